@@ -67,6 +67,8 @@ pub struct RaftStoreConfig {
     pub hibernate_ticks: u32,
     /// A peer without a leader for so many ticks asks the scheduler whether it is still a member.
     pub leader_missing_ticks: u32,
+    /// A leader tells the scheduler of a member that has been silent for so many ticks.
+    pub peer_down_ticks: u32,
     /// Ticks between two looks at left-over snapshot files.
     pub snap_gc_ticks: u32,
     /// A snapshot file that nobody came for is deleted after so many milliseconds.
@@ -132,6 +134,7 @@ impl Default for RaftStoreConfig {
             consistency_check_ticks: 0,
             hibernate_ticks: 0,
             leader_missing_ticks: 3000,
+            peer_down_ticks: 300,
             snap_gc_ticks: 600,
             snap_keep_ms: 4 * 3600 * 1000,
             snap_sending_max: 16,
@@ -306,6 +309,7 @@ impl RaftStoreConfig {
             ("region_split_bytes", self.region_split_bytes, "a region would be cut at each of its keys"),
             ("split_check_ticks", self.split_check_ticks.into(), "regions would be looked at all the time"),
             ("leader_missing_ticks", self.leader_missing_ticks.into(), "the scheduler would be flooded"),
+            ("peer_down_ticks", self.peer_down_ticks.into(), "every follower would be down"),
             ("snap_gc_ticks", self.snap_gc_ticks.into(), "snapshot files would be looked at all the time"),
             ("snap_keep_ms", self.snap_keep_ms, "snapshots would be deleted before they are sent"),
             ("store_heartbeat_ticks", self.store_heartbeat_ticks.into(), "the scheduler would be flooded"),

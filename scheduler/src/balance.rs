@@ -111,9 +111,7 @@ fn free<'a>(
     let from = scatter(view.now_ms) % (highest + 1);
     let some = ids.range(from..).chain(ids.range(..from)).take(LOOKS_MAX);
     let free = some.filter(|id| placement.operator(**id).is_none());
-    free.filter_map(move |id| view.regions.get(*id)).filter(move |info| {
-        info.leader.is_some() && info.pending.is_empty() && info.region.peers.len() == view.replicas
-    })
+    free.filter_map(move |id| view.regions.get(*id)).filter(move |info| info.is_well(view.replicas))
 }
 
 /// Spreads numbers that follow each other over all that there are: multiplies by 2⁶⁴ divided by the golden ratio.

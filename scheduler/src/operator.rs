@@ -36,8 +36,8 @@ impl Step {
     fn is_done(self, info: &RegionInfo) -> bool {
         let find = |peer: Peer| info.region.peers.iter().find(|other| other.id == peer.id);
         match self {
-            // One that still waits for its data would be no help if it voted.
-            Step::AddLearner(peer) => find(peer).is_some() && !info.pending.contains(&peer.id),
+            // One that still waits for its data, or is silent, would be no help if it voted.
+            Step::AddLearner(peer) => find(peer).is_some() && info.is_fit(&peer),
             Step::Promote(peer) => find(peer).is_some_and(|known| !known.is_learner()),
             Step::TransferLeader(peer) => info.leader.is_some_and(|leader| leader.id == peer.id),
             Step::RemovePeer(peer) => find(peer).is_none(),
@@ -48,7 +48,7 @@ impl Step {
     fn instruction(self, info: &RegionInfo, may_lead: &dyn Fn(u64) -> bool) -> Option<Instruction> {
         Some(match self {
             Step::RemovePeer(peer) if info.leader.is_some_and(|leader| leader.id == peer.id) => {
-                let is_fit = |other: &Peer| !other.is_learner() && !info.pending.contains(&other.id);
+                let is_fit = |other: &Peer| !other.is_learner() && info.is_fit(other);
                 let could = |other: &&Peer| other.id != peer.id && is_fit(other) && may_lead(other.store_id);
                 Instruction::TransferLeader(info.region.peers.iter().find(could).copied()?)
             }
@@ -223,6 +223,8 @@ mod tests {
         assert_eq!(operator.advance(&info(&[a, b, learner], a, 6, &[30]), &|_| true), Progress::Waits);
         let promote = Progress::Next(Instruction::ChangePeer(ConfChangeType::AddNode, c));
         assert_eq!(operator.advance(&info(&[a, b, learner], a, 6, &[]), &|_| true), promote);
+        let deaf = RegionInfo { down: vec![b.id], ..info(&[a, b, c], a, 7, &[]) };
+        assert_eq!(operator.advance(&deaf, &|_| true), Progress::Next(Instruction::TransferLeader(c)));
         let hand_over = Progress::Next(Instruction::TransferLeader(b));
         assert_eq!(operator.advance(&info(&[a, b, c], a, 7, &[]), &|_| true), hand_over);
         let remove = Progress::Next(Instruction::ChangePeer(ConfChangeType::RemoveNode, a));

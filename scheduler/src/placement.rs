@@ -170,9 +170,7 @@ impl Placement {
 
     /// Brings a region to where least is. Returns whether it can be moved: nobody else does, and all its peers are well.
     pub fn scatter(&mut self, view: View<'_>, info: &RegionInfo, new_id: &mut dyn FnMut() -> u64) -> bool {
-        let is_well = info.leader.is_some()
-            && info.pending.is_empty()
-            && info.region.peers.len() == view.replicas
+        let is_well = info.is_well(view.replicas)
             && info.region.peers.iter().all(|peer| !peer.is_learner() && view.is_alive(peer.store_id));
         if !is_well || self.operators.contains_key(&info.region.id) {
             return false;

@@ -20,11 +20,24 @@ pub struct RegionInfo {
     pub term: u64,
     /// Raft ids of peers that still wait for their data. Volatile.
     pub pending: Vec<u64>,
+    /// Raft ids of peers that the leader has not heard for long, whether or not their stores are heard here. Volatile.
+    pub down: Vec<u64>,
     /// About how many bytes it holds. Volatile; 0 if nobody knows.
     pub bytes: u64,
 }
 
 impl RegionInfo {
+    /// Whether a peer is of use to a majority: it has its data, and the leader hears it.
+    pub fn is_fit(&self, peer: &Peer) -> bool {
+        !self.pending.contains(&peer.id) && !self.down.contains(&peer.id)
+    }
+
+    /// Whether it has a leader and so many peers, all of them fit.
+    pub fn is_well(&self, replicas: usize) -> bool {
+        let peers = &self.region.peers;
+        self.leader.is_some() && peers.len() == replicas && peers.iter().all(|peer| self.is_fit(peer))
+    }
+
     /// Whether a store has a peer of it.
     pub fn has_peer_on(&self, store_id: u64) -> bool {
         self.region.peers.iter().any(|peer| peer.store_id == store_id)

@@ -34,7 +34,7 @@ pub fn check(
     let mut steps = Vec::new();
     if voters < view.replicas {
         match learner {
-            Some(learner) if info.pending.contains(&learner.id) => {
+            Some(learner) if !info.is_fit(&learner) => {
                 // Its store may have no room for the data: then another one gets a chance.
                 return (!view.has_room(learner.store_id)).then(|| vec![Step::RemovePeer(learner)]);
             }
@@ -61,13 +61,13 @@ fn target(view: View<'_>, placement: &Placement, info: &RegionInfo) -> Option<u6
     view.stores.keys().copied().filter(may).min_by_key(|id| plans.weight(*id))
 }
 
-/// Of the peers that do not lead, a learner; or else one whose store was not heard lately, or that waits for its data; or else the one whose
+/// Of the peers that do not lead, a learner; or else one whose store was not heard lately, or that is not fit; or else the one whose
 /// store bears most.
 fn heaviest<'a>(view: View<'_>, info: &'a RegionInfo) -> Option<&'a Peer> {
     let leads = |peer: &Peer| info.leader.is_some_and(|leader| leader.id == peer.id);
     let others = info.region.peers.iter().filter(|peer| !leads(peer));
     others.max_by_key(|peer| {
-        let is_in_trouble = !view.takes_leaders(peer.store_id) || info.pending.contains(&peer.id);
+        let is_in_trouble = !view.takes_leaders(peer.store_id) || !info.is_fit(peer);
         (peer.is_learner(), is_in_trouble, view.load(peer.store_id).weight)
     })
 }

@@ -22,7 +22,7 @@ use kv::config::RaftStoreConfig;
 use kv::raftstore::context::{self, PeerStatus};
 use kv::snap::SnapManager;
 use proto::metapb::{Peer, Region, Store};
-use proto::pdpb::{RegionHeartbeatRequest, StoreStats};
+use proto::pdpb::{PeerStats, RegionHeartbeatRequest, StoreStats};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::control::Control;
@@ -51,6 +51,8 @@ pub struct Sources {
     pub snap: SnapManager,
     /// How busy it is.
     pub stats: Arc<context::StoreStats>,
+    /// For how long a member that is down has been silent at least.
+    pub down_after: Duration,
 }
 
 /// What happens between two streams.
@@ -114,7 +116,7 @@ impl Sources {
         self.tell_store(stream, start_time).await?;
         retry.on_told();
         let every = |ticks: u32| {
-            let length = Duration::from_millis(config.raft_base_tick_ms.saturating_mul(ticks.into()));
+            let length = length_of(ticks, config);
             let mut interval = interval_at(Instant::now() + length, length);
             interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
             interval
@@ -134,7 +136,7 @@ impl Sources {
     /// Tells about the regions that `peers` lead, and does what the scheduler wants of them.
     async fn tell_of(&self, stream: &mut Heartbeats, peers: Vec<PeerStatus>) -> pd::Result<()> {
         let leaders = peers.into_iter().filter(|peer| peer.raft.role == raft::Role::Leader);
-        for wish in stream.tell(leaders.map(heartbeat).collect()).await? {
+        for wish in stream.tell(leaders.map(|leader| heartbeat(leader, self.down_after)).collect()).await? {
             self.control.carry_out(wish);
         }
         Ok(())
@@ -179,13 +181,22 @@ impl Sources {
     }
 }
 
+/// How long so many base ticks take.
+pub fn length_of(ticks: u32, config: &RaftStoreConfig) -> Duration {
+    Duration::from_millis(config.raft_base_tick_ms.saturating_mul(ticks.into()))
+}
+
 /// What a leader tells of its region.
-fn heartbeat(peer: PeerStatus) -> RegionHeartbeatRequest {
+fn heartbeat(peer: PeerStatus, down_after: Duration) -> RegionHeartbeatRequest {
     let is_pending = |member: &&Peer| peer.pending.contains(&member.id);
+    let down = peer.region.peers.iter().filter(|member| peer.down.contains(&member.id));
     RegionHeartbeatRequest {
         region: Some(Region::clone(&peer.region)),
         leader: Some(peer.peer),
         term: peer.raft.term,
+        down_peers: down
+            .map(|member| PeerStats { peer: Some(*member), down_seconds: down_after.as_secs() })
+            .collect(),
         pending_peers: peer.region.peers.iter().filter(is_pending).copied().collect(),
         approximate_size: peer.approximate_bytes,
         ..RegionHeartbeatRequest::default()

@@ -9,6 +9,8 @@ pub struct CatchingUp {
     term: u64,
     /// By peer: index of the last snapshot.
     snapshots: BTreeMap<u64, u64>,
+    /// What this peer had applied at its last periodic look at the log, in whichever term.
+    applied_at_look: u64,
 }
 
 impl CatchingUp {
@@ -43,9 +45,20 @@ impl CatchingUp {
         floor
     }
 
+    /// This peer has its periodic look at the log, and has applied so much.
+    pub fn on_look(&mut self, applied_index: u64) {
+        self.applied_at_look = applied_index;
+    }
+
+    /// Whether a peer that holds the log up to `matched` lacks what others have had for a while.
+    pub fn is_far_behind(&self, matched: u64) -> bool {
+        matched < self.applied_at_look
+    }
+
     fn enter(&mut self, term: u64) {
         if self.term != term {
-            *self = CatchingUp { term, ..CatchingUp::default() };
+            self.term = term;
+            self.snapshots.clear();
         }
     }
 }

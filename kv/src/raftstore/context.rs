@@ -110,6 +110,8 @@ pub struct PeerStatus {
     pub applying_snapshot: bool,
     /// Raft ids of members that still wait for data which the log has no more. Only the leader knows.
     pub pending: Vec<u64>,
+    /// Raft ids of members that have been silent for `peer_down_ticks`. Only the leader knows.
+    pub down: Vec<u64>,
     /// About how many bytes of keys and values the region holds; 0 if nobody has looked. Only its leader does.
     pub approximate_bytes: u64,
 }

@@ -5,8 +5,9 @@ use raft::LogId;
 
 /// What a peer has handed to its apply side. Volatile.
 ///
-/// Invariants: entries are handed on once, in order and without a gap; `compacting` only moves on.
-#[derive(Debug)]
+/// Invariants: entries are handed on once, in order and without a gap; `compacting` only moves on; one report at most is asked for
+/// at a time.
+#[derive(Debug, Default)]
 pub struct HandedLog {
     /// Last entry that was handed on.
     last_index: u64,
@@ -14,17 +15,21 @@ pub struct HandedLog {
     bytes: u64,
     /// Last entry that this peer, as leader of that term, has asked to compact.
     compacting: LogId,
+    /// Whether something waits until more is applied.
+    wants_report: bool,
+    /// Whether the apply side was asked to tell at once what has been applied, and has not told yet.
+    report_asked: bool,
 }
 
 impl HandedLog {
     /// Of a peer that starts: everything up to `applied_index` has been applied, and the log holds so many bytes of it.
     pub fn new(applied_index: u64, bytes: u64) -> HandedLog {
-        HandedLog { last_index: applied_index, bytes, compacting: LogId::default() }
+        HandedLog { last_index: applied_index, bytes, ..HandedLog::default() }
     }
 
     /// A snapshot has taken the place of the log up to `applied_index`.
     pub fn restart(&mut self, applied_index: u64) {
-        *self = HandedLog { compacting: self.compacting, ..HandedLog::new(applied_index, 0) };
+        (self.last_index, self.bytes) = (applied_index, 0);
     }
 
     /// Entries are handed on: those behind the last ones.
@@ -45,6 +50,25 @@ impl HandedLog {
     /// About how many bytes of entries that were handed on the log still holds.
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// Something waits until more is applied: the peer is to hear of that at once.
+    pub fn want_report(&mut self) {
+        self.wants_report = true;
+    }
+
+    /// Whether to ask the apply side for a report now; it counts as asked then. The last report has told of `applied_index`.
+    pub fn maybe_ask_report(&mut self, applied_index: u64) -> bool {
+        // A question to which there is no answer would stay open, and keep the next one from being asked.
+        let asks =
+            std::mem::take(&mut self.wants_report) && !self.report_asked && applied_index != self.last_index;
+        self.report_asked |= asks;
+        asks
+    }
+
+    /// The apply side has told how far it is.
+    pub fn on_report(&mut self) {
+        self.report_asked = false;
     }
 
     /// The log began at `first_index`, and begins behind `truncated_index` now.

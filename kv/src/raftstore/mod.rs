@@ -52,11 +52,12 @@
 //! | `context.rs`, `router.rs` | what a store is given: engines, network, clock, workers; its addresses |
 //! | `operation/` | what peers do, one operation a file: start here |
 //! | `peer.rs`, `apply.rs` | the state of a peer, and of its apply side |
-//! | `work.rs` | what a peer is doing with a `Ready`, and where it is in its life |
+//! | `work.rs`, `life.rs` | what a peer is doing with a `Ready`, and where it is in its life |
 //! | `cache_budget.rs` | memory for the ends of all logs |
 //! | `catching_up.rs` | the peers that will need the log behind a snapshot |
 //! | `disk.rs` | room on the disk here, and on those of the others |
 //! | `handed_log.rs` | what a peer has handed to its apply side |
+//! | `heirs.rs`, `silences.rs` | whom a leader has asked to lead instead, and whom it has not heard for long |
 //! | `hibernation.rs` | whether a peer sleeps, as its region is idle |
 //! | `region_size.rs`, `checksums.rs` | how large a region is, and whether its replicas are equal |
 //! | `proposals.rs`, `reads.rs` | commands and reads that wait, and how each is answered exactly once |
@@ -94,8 +95,10 @@ pub mod disk;
 pub mod error;
 pub mod fsm;
 pub mod handed_log;
+pub mod heirs;
 pub mod hibernation;
 pub mod lease;
+pub mod life;
 pub mod local_reader;
 pub mod meta;
 pub mod msg;
@@ -108,6 +111,7 @@ pub mod reads;
 pub mod region_size;
 pub mod router;
 pub mod runner;
+pub mod silences;
 pub mod system;
 pub mod task;
 pub mod ticker;

@@ -12,8 +12,10 @@ use super::context::{PeerStatus, StoreContext};
 use super::disk::MateDisks;
 use super::error::{Error, Result};
 use super::handed_log::HandedLog;
+use super::heirs::Heirs;
 use super::hibernation::Hibernation;
 use super::lease::Lease;
+use super::life::{Contact, Life};
 use super::meta::region::{find_peer, find_peer_by_id, is_same_region};
 use super::meta::states;
 use super::meta::store_meta::RangeClaim;
@@ -21,8 +23,9 @@ use super::msg::Proposal;
 use super::peer_storage::PeerStorage;
 use super::reads::PendingReads;
 use super::region_size::RegionSize;
+use super::silences::Silences;
 use super::ticker::{PeerTick, Ticker};
-use super::work::{Life, Work};
+use super::work::Work;
 use super::{RegionId, StoreId};
 use crate::config::{RaftStoreConfig, ReadMode};
 use crate::snap::{Backoff, SnapPin};
@@ -52,6 +55,8 @@ pub struct Peer {
     pub(super) peer_cache: PeerCache,
     /// How full their disks are.
     pub(super) mate_disks: MateDisks,
+    /// Whom of them it has not heard for long, as leader.
+    pub(super) silences: Silences,
 
     // ---- the Ready at hand ----
     /// What is being done with it.
@@ -70,16 +75,10 @@ pub struct Peer {
     pub(super) lease: Lease,
 
     // ---- apply, log compaction ----
-    /// What was handed to the apply side.
+    /// What was handed to the apply side, and whether that is asked how far it has come.
     pub(super) handed: HandedLog,
-    /// Whether something waits until more is applied.
-    pub(super) wants_report: bool,
-    /// Whether the apply side was asked to tell at once what has been applied, and has not told yet.
-    pub(super) report_asked: bool,
     /// Whom it has sent snapshots, as leader.
     pub(super) catching_up: CatchingUp,
-    /// Last entry by which this peer, as leader, has proposed to split the region; 0 if it has not.
-    pub(super) split_proposed_at: u64,
     /// How large the region is.
     pub(super) size: RegionSize,
     /// What its data adds up to, here and at the leader.
@@ -90,18 +89,14 @@ pub struct Peer {
     pub(super) ticker: Ticker<PeerTick>,
     /// Whether it hears ticks at all.
     pub(super) hibernation: Hibernation,
-    /// Base tick at which it last led, or heard its leader.
-    pub(super) leader_heard_at: u64,
-    /// What it had applied when it last looked at the length of its log.
-    pub(super) applied_at_look: u64,
 
     // ---- life ----
     /// Where it is between its start and its end.
     pub(super) life: Life,
-    /// Before its first snapshot: the latest `conf_ver` as of which somebody has counted it as a member.
-    pub(super) counted_at: u64,
+    /// What it has heard from its region.
+    pub(super) contact: Contact,
     /// Peers that were asked to lead instead, as the store is about to stop.
-    pub(super) heirs_asked: Vec<u64>,
+    pub(super) heirs: Heirs,
     /// What the observer was told last.
     told: Option<PeerStatus>,
 }
@@ -136,6 +131,7 @@ impl Peer {
             raft_group,
             peer_cache: PeerCache::default(),
             mate_disks: MateDisks::default(),
+            silences: Silences::default(),
             work: Work::at_start(is_installing),
             incoming_snapshots: IncomingSnapshots::default(),
             snap_backoff: snap_backoff(&ctx.config, region_id),
@@ -143,19 +139,14 @@ impl Peer {
             pending_reads: PendingReads::default(),
             lease: Lease::new(&ctx.config, ctx.clock.now()),
             handed: HandedLog::new(applied, log_bytes),
-            wants_report: false,
-            report_asked: false,
             catching_up: CatchingUp::default(),
-            split_proposed_at: 0,
             size: RegionSize::default(),
             checksums: Checksums::default(),
             ticker: Ticker::default(),
             hibernation: Hibernation::default(),
-            leader_heard_at: 0,
-            applied_at_look: 0,
-            life: if differs { Life::Halted } else { Life::Alive },
-            counted_at: 0,
-            heirs_asked: Vec::new(),
+            life: Life::at_start(differs),
+            contact: Contact::default(),
+            heirs: Heirs::default(),
             told: None,
         })
     }
@@ -253,12 +244,12 @@ impl Peer {
 
     /// Whether it takes part; otherwise it is on its way out.
     pub fn is_alive(&self) -> bool {
-        self.life == Life::Alive
+        self.life.is_alive()
     }
 
     /// Whether nothing of it is left, or will be after this round.
     pub fn is_destroyed(&self) -> bool {
-        matches!(self.life, Life::Fading | Life::Destroyed)
+        self.life.is_destroyed()
     }
 
     /// Whether everything that was handed to the apply side has been applied.
@@ -275,6 +266,7 @@ impl Peer {
             apply_state: *self.get_store().apply_state(),
             applying_snapshot: self.is_applying_snapshot(),
             pending: self.pending().collect(),
+            down: self.silences.down().collect(),
             approximate_bytes: self.size.bytes(),
         }
     }
@@ -295,6 +287,7 @@ impl Peer {
             && told.apply_state == *self.get_store().apply_state()
             && told.applying_snapshot == self.is_applying_snapshot()
             && told.pending.iter().copied().eq(self.pending())
+            && told.down.iter().copied().eq(self.silences.down())
             && is_same_region(&told.region, self.region())
     }
 
@@ -415,8 +408,8 @@ fn raft_config(config: &RaftStoreConfig, peer_id: u64, applied: u64) -> raft::Co
         // A leader that nobody hears steps down: without it, it would keep its clients waiting, and leases would be unsafe.
         check_quorum: true,
         // A peer that was cut off asks before it raises its term: else it would depose a healthy leader when it returns.
-        lazy_commit: true,
         pre_vote: true,
+        lazy_commit: true,
         read_mode,
         ..raft::Config::new(peer_id)
     }

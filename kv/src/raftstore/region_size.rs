@@ -19,6 +19,8 @@ pub struct RegionSize {
     /// Bytes written since that look began.
     written: u64,
     is_being_measured: bool,
+    /// Last entry by which this peer, as leader, has proposed to split the region; 0 if it has not.
+    split_proposed_at: u64,
 }
 
 impl RegionSize {
@@ -49,9 +51,19 @@ impl RegionSize {
         found.map_or(&[], |found| &found.split_keys)
     }
 
+    /// This peer proposes a split, by the entry at `index`.
+    pub fn on_split_proposed(&mut self, index: u64) {
+        self.split_proposed_at = index;
+    }
+
+    /// Whether such an entry stands behind `applied_index`.
+    pub fn is_splitting(&self, applied_index: u64) -> bool {
+        self.split_proposed_at > applied_index
+    }
+
     /// The region has lost or gained keys: nobody knows its size.
     pub fn forget(&mut self) {
-        *self = RegionSize { is_being_measured: self.is_being_measured, ..RegionSize::default() };
+        (self.measured, self.written) = (None, 0);
     }
 
     /// About how many bytes it holds; 0 if nobody knows.

@@ -1,4 +1,4 @@
-//! What a peer is doing: with the `Ready` at hand, and with its life.
+//! What a peer is doing with the `Ready` at hand.
 
 use proto::eraftpb::{Entry, Message};
 use raft::Ready;
@@ -131,52 +131,6 @@ impl Work {
     }
 }
 
-/// Where a peer is between its start and its end.
-///
-/// ```text
-///            removed from       its last words       the apply side     its states are       that is
-///            its region         have gone out        has ended          being deleted        durable
-///   Alive ──────────────► Leaving ──────────► Ending ──────────► Ended ──────────► Fading ──────────► Destroyed
-///     │ │                                       ▲
-///     │ └───────────────────────────────────────┤
-///     │   told that it is gone, or replaced     │
-///     └─────────► Halted ───────────────────────┘
-///      its data is wrong
-/// ```
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Life {
-    /// It takes part.
-    #[default]
-    Alive,
-    /// It hears nobody any more, and says only what it has to: who has led a region until its own removal tells the others that this is
-    /// committed.
-    Leaving,
-    /// Its data is not what it should be: it does nothing any more, and stays for somebody to look at it.
-    Halted,
-    /// It is silent, and waits for its apply side to end.
-    Ending,
-    /// Nobody touches its data any more: its states may be deleted.
-    Ended,
-    /// The deletion of its states is in the batches of the current round.
-    Fading,
-    /// Nothing of it is left but messages that still wait in its mailbox.
-    Destroyed,
-}
-
-impl Life {
-    /// Whether it matters to a peer that it is none of its region's members: one whose end has begun knows.
-    pub fn hears_of_its_end(self) -> bool {
-        matches!(self, Life::Alive | Life::Halted)
-    }
-
-    /// The apply side has ended. That brings a peer on which has asked for it, and is nothing to any other.
-    pub fn on_apply_ended(&mut self) {
-        if *self == Life::Ending {
-            *self = Life::Ended;
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -235,20 +189,5 @@ mod tests {
     #[should_panic(expected = "no snapshot is being installed")]
     fn nothing_is_released_that_was_not_held() {
         Work::at_start(false).take_held();
-    }
-
-    #[test]
-    fn a_peer_ends_only_if_it_is_being_destroyed() {
-        for (before, after) in [
-            (Life::Alive, Life::Alive),
-            (Life::Leaving, Life::Leaving),
-            (Life::Halted, Life::Halted),
-            (Life::Ending, Life::Ended),
-            (Life::Destroyed, Life::Destroyed),
-        ] {
-            let mut life = before;
-            life.on_apply_ended();
-            assert_eq!(life, after);
-        }
     }
 }

@@ -379,3 +379,21 @@ fn the_last_member_learns_from_a_tombstone_that_it_is_alone() {
     assert_eq!(cluster.region(REGION).peers.len(), 1);
     cluster.must_put(stays, "a", "1");
 }
+
+#[test]
+fn a_member_is_down_while_its_leader_has_not_heard_it_for_long() {
+    let mut cluster = Cluster::new(3, RaftStoreConfig { peer_down_ticks: 30, ..config(ReadMode::Index) });
+    let leader = cluster.elect();
+    let away = (1..4).find(|id| *id != leader).unwrap();
+    let down_after = |cluster: &mut Cluster, ticks| {
+        (0..ticks).for_each(|_| cluster.tick());
+        assert!(cluster.status(away).unwrap().down.is_empty(), "a follower misses nobody");
+        cluster.status(leader).unwrap().down
+    };
+    assert!(down_after(&mut cluster, 40).is_empty());
+    cluster.cut = [away].into();
+    assert!(down_after(&mut cluster, 25).is_empty());
+    assert_eq!(down_after(&mut cluster, 10), [cluster.status(away).unwrap().peer.id]);
+    cluster.cut.clear();
+    assert!(down_after(&mut cluster, 5).is_empty());
+}

@@ -34,7 +34,7 @@ pub enum Build {
     Done {
         /// The worker's executable.
         worker: PathBuf,
-        /// What the compiler warned of,.
+        /// What the compiler warned of.
         warnings: Vec<String>,
     },
     /// The code does not compile.
@@ -103,13 +103,23 @@ impl Span {
     }
 }
 
+/// What is spent on compiling, to be saved in running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effort {
+    /// A fifth of the usual. Enough for exact tests; for simulations the worker is too slow.
+    Quick,
+    /// As code is graded.
+    Usual,
+    /// Minutes, for a worker that is nearly twice as fast. Its runs are the same.
+    Soak,
+}
+
 /// How to build.
 struct Order<'a> {
     worker: String,
     /// The tree is a copy of this one, and is built in its target folder.
     copy_of: Option<(&'a Path, PathBuf)>,
-    /// For exact tests only.
-    quick: bool,
+    effort: Effort,
     /// Program that starts cargo's shell, with its arguments; none: this one does.
     starter: &'a [String],
     cancelled: &'a (dyn Fn() -> bool + Sync),
@@ -117,7 +127,7 @@ struct Order<'a> {
 
 /// Builds the worker of a suite in the tree at `root`. An error is none of the student's doing.
 pub fn build(root: &Path, suite: &str) -> Result<Build> {
-    build_until(root, suite, false, &|| false)
+    build_until(root, suite, Effort::Usual, &|| false)
 }
 
 /// The same for code that somebody else has written: `starter` starts the compiler, which may take so long. If it does not get to an end
@@ -125,20 +135,19 @@ pub fn build(root: &Path, suite: &str) -> Result<Build> {
 pub fn build_within(root: &Path, suite: &str, starter: &[String], time: Duration) -> Result<Build> {
     let (worker, began) = (format!("{suite}-worker"), Instant::now());
     let cancelled = || began.elapsed() > time;
-    let order = Order { worker, copy_of: None, quick: false, starter, cancelled: &cancelled };
+    let order = Order { worker, copy_of: None, effort: Effort::Usual, starter, cancelled: &cancelled };
     build_as(root, suite, order)
 }
 
-/// The same, until nobody waits for it any more: then it ends in an error. A `quick` worker is built in a fifth of the time,
-/// and runs exact tests; for simulations it is too slow.
+/// The same, until nobody waits for it any more: then it ends in an error.
 pub fn build_until(
     root: &Path,
     suite: &str,
-    quick: bool,
+    effort: Effort,
     cancelled: &(dyn Fn() -> bool + Sync),
 ) -> Result<Build> {
     let worker = format!("{suite}-worker");
-    build_as(root, suite, Order { worker, copy_of: None, quick, starter: &[], cancelled })
+    build_as(root, suite, Order { worker, copy_of: None, effort, starter: &[], cancelled })
 }
 
 /// Builds a tree that was made out of the one at `of`, in the same target folder, so that libraries are compiled once.
@@ -147,7 +156,11 @@ pub fn build_copy(of: &Path, root: &Path, suite: &str, name: &str) -> Result<Bui
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or("target".into(), PathBuf::from);
     let worker = format!("{suite}-worker-{name}");
     let copy_of = Some((of, of.join(target)));
-    build_as(root, suite, Order { worker, copy_of, quick: false, starter: &[], cancelled: &|| false })
+    build_as(
+        root,
+        suite,
+        Order { worker, copy_of, effort: Effort::Usual, starter: &[], cancelled: &|| false },
+    )
 }
 
 /// Where a suite's manifest stands.
@@ -163,7 +176,7 @@ pub fn rename_worker(manifest: &str, suite: &str, name: &str) -> Result<String> 
 }
 
 fn build_as(root: &Path, suite: &str, order: Order<'_>) -> Result<Build> {
-    let Order { worker, copy_of, quick, starter, cancelled } = order;
+    let Order { worker, copy_of, effort, starter, cancelled } = order;
     // A copy is our own work. Thousands of its mutants are refused, and each error that is not told costs another build.
     let errors_max = if copy_of.is_some() { usize::MAX } else { ERRORS_MAX };
     let loud = std::io::stderr().is_terminal();
@@ -174,7 +187,8 @@ fn build_as(root: &Path, suite: &str, order: Order<'_>) -> Result<Build> {
     cargo.args(["-c", &format!("{UNTIL_CLOSED}{CARGO}"), "cargo", "build"]);
     cargo.args(["-p", &format!("{suite}-tests"), "--bin", &worker]).current_dir(root);
     cargo.arg(if loud { "--message-format=json-diagnostic-rendered-ansi" } else { "--message-format=json" });
-    for package in EDITED.iter().filter(|_| quick) {
+    cargo.args((effort == Effort::Soak).then_some("--profile=soak"));
+    for package in EDITED.iter().filter(|_| effort == Effort::Quick) {
         for setting in ["opt-level=0", "debug=false"] {
             cargo.args(["--config", &format!("profile.dev.package.{package}.{setting}")]);
         }
@@ -201,7 +215,7 @@ fn build_as(root: &Path, suite: &str, order: Order<'_>) -> Result<Build> {
         let built = |line: &Line| line.reason == "compiler-artifact" && named(line) == worker;
         let artifact = lines.into_iter().find(built).and_then(|line| line.executable);
         let artifact = artifact.with_context(|| format!("cargo built no {worker}"))?;
-        return Ok(Build::Done { worker: keep(&artifact, root, quick)?, warnings });
+        return Ok(Build::Done { worker: keep(&artifact, root, effort)?, warnings });
     }
     let errors = errors(&lines, errors_max);
     // What has no place in the source is not the student's: a linker that was killed, a disk that is full.
@@ -245,10 +259,9 @@ fn run(script: &mut Command, cancelled: &(dyn Fn() -> bool + Sync)) -> std::io::
 
 /// Gives a worker a name of its own: this tree, or another one that shares the target folder, may be built again while it runs. Those of
 /// gradings that are over go.
-fn keep(worker: &Path, root: &Path, quick: bool) -> Result<PathBuf> {
+fn keep(worker: &Path, root: &Path, effort: Effort) -> Result<PathBuf> {
     let mut tree = blake3::Hasher::new();
-    let tree =
-        tree.update(root.as_os_str().as_encoded_bytes()).update(&[u8::from(quick)]).finalize().to_hex();
+    let tree = tree.update(root.as_os_str().as_encoded_bytes()).update(&[effort as u8]).finalize().to_hex();
     let name = |grading: &str| worker.with_extension(format!("{}-{grading}", &tree[..8]));
     let (kept, all) = (name(&std::process::id().to_string()), name(""));
     let all = all.file_name().unwrap_or_default().to_string_lossy().into_owned();

@@ -32,15 +32,26 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
     if let Some(only) = wanted.only {
         ensure!(names.iter().any(|name| *name == only), "there is no part or core `{only}`");
     }
+    let names = names
+        .iter()
+        .enumerate()
+        .filter(|(n, name)| chosen(*n) && wanted.only.is_none_or(|only| only == **name));
+    let (of_parts, of_cores): (Vec<_>, Vec<_>) = names.partition(|(n, _)| *n < parts.len());
+    let out = root.join("target/stamped/tree");
+    let tree = Examined { root, stamper: &stamper, out: &out, name: "with our files", seeds: wanted.seeds };
     let mut bad = 0;
-    for (n, name) in names.iter().enumerate() {
-        if !chosen(n) || wanted.only.is_some_and(|only| only != **name) {
-            continue;
-        }
-        bad += match parts.get(n) {
-            Some(part) => from(root, (&guided, &stamper), part, &parts[..n], wanted.seeds)?,
-            None => core(root, &stamper, name, &parts, wanted.seeds)?,
-        };
+    for (n, part) in &of_parts {
+        stamper.stamp(&Open::From(part.to_string()), &out, true)?;
+        let name = &format!("open from {part}");
+        bad += examine(&Examined { name, ..tree }, |part| parts[..*n].contains(&part.id))?;
+    }
+    // Once: with our files in them, they are all the same.
+    if !of_parts.is_empty() {
+        put_back(root, &guided, &out)?;
+        bad += examine(&tree, |_| true)?;
+    }
+    for (_, name) in of_cores {
+        bad += core(&tree, name, &parts)?;
     }
     println!(
         "open level: {}",
@@ -62,40 +73,28 @@ fn cores(root: &Path) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// The tree that is open from `part` on, as it is handed out, and then with the reference's files in it.
-fn from(
-    root: &Path,
-    (guided, stamper): (&Stamper, &Stamper),
-    part: &str,
-    before: &[String],
-    seeds: Option<u64>,
-) -> Result<usize> {
-    let out = root.join("target/stamped/tree");
-    stamper.stamp(&Open::From(part.into()), &out, true)?;
-    let name = format!("open from {part}");
-    let tree = Examined { root, stamper, out: &out, name: &name, seeds };
-    let bad = examine(&tree, |part| before.contains(&part.id))?;
-
+/// Lays the reference's files over a stamped tree.
+fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> {
     let solved = root.join("target/stamped/solved");
-    let all = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
+    let all = guided.course().parts.iter().map(|part| part.id.clone()).collect();
     guided.stamp(&Open::AllBut(all), &solved, true)?;
     for name in guided.course().student_crates() {
         let folder = guided.crates().folder(name).context("a crate has a folder")?;
         lay_over(&solved.join(folder), &out.join(folder))?;
     }
-    Ok(bad + examine(&Examined { name: "with our files", ..tree }, |_| true)?)
+    Ok(())
 }
 
 /// The tree in which just the parts of a core are open, with that core in it.
-fn core(root: &Path, stamper: &Stamper, name: &str, parts: &[String], seeds: Option<u64>) -> Result<usize> {
+fn core(tree: &Examined<'_>, name: &str, parts: &[String]) -> Result<usize> {
+    let Examined { root, stamper, out, .. } = *tree;
     let folder = root.join(CORES).join(name);
     let about: Core = toml::from_str(&std::fs::read_to_string(folder.join(ABOUT))?)
         .with_context(|| format!("in {CORES}/{name}/{ABOUT}"))?;
     let solved = parts.iter().filter(|part| !about.parts.contains(part)).cloned().collect();
-    let out = root.join("target/stamped/tree");
-    stamper.stamp(&Open::AllBut(solved), &out, true)?;
-    lay_over(&folder, &out)?;
-    examine(&Examined { root, stamper, out: &out, name: &format!("core `{name}`"), seeds }, |_| true)
+    stamper.stamp(&Open::AllBut(solved), out, true)?;
+    lay_over(&folder, out)?;
+    examine(&Examined { name: &format!("core `{name}`"), ..*tree }, |_| true)
 }
 
 /// Copies the files of a folder into another one.

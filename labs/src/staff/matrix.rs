@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use verdict::{Layers, TestKind};
 
-use super::selftest::{cause, judge};
+use super::selftest::{cause, judge, patience};
 use super::zoo::{Animal, Kind, Zoo};
 use crate::grade::{Options, Silent, TestResult, run_part};
 use crate::report::scorecard::short;
@@ -21,6 +21,8 @@ pub const FILE: &str = "labs/bugs/matrix.md";
 /// A bug that no exact test catches must fall to so many of [`BASES`] base seeds.
 const NEEDED: u64 = 99;
 const BASES: u64 = 100;
+/// Seeds of each simulation for a bug that exact tests catch anyway: to see it pass all the others would take hours.
+const GLANCE: u64 = 16;
 
 const NONE: Layers = Layers { relation: false, invariants: false, liveness: false, determinism: false };
 
@@ -139,15 +141,17 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 fn row(stamper: &Stamper, zoo: &Zoo, bug: &Animal, sure: bool) -> Result<Row> {
     let part = stamper.course().part(&bug.part)?;
-    let first = |kind, layers, base_seed, test| -> Result<Option<Hit>> {
-        let kinds = vec![kind];
-        let options = Options { kinds, layers, base_seed, test, stop_early: true, ..Options::bare() };
-        Ok(judge(stamper, part, zoo.with(bug, part), &options)?.first.as_ref().map(Hit::of))
-    };
-    let exact = Options { kinds: vec![TestKind::Unit], ..Options::bare() };
-    let (_, exact) = run_part(part, zoo.with(bug, part), stamper.course(), &exact, &Silent)?;
+    let options =
+        |kind| Options { kinds: vec![kind], limit: Some(patience(kind)), jobs: 1, ..Options::bare() };
+    let (_, exact) =
+        run_part(part, zoo.with(bug, part), stamper.course(), &options(TestKind::Unit), &Silent)?;
     let failed = exact.into_iter().filter(|result| result.points < result.info.points);
     let exact: Vec<String> = failed.map(|result| short(&result.info.name).to_string()).collect();
+    let seeds = (!exact.is_empty()).then_some(GLANCE);
+    let first = |kind, layers, base_seed, test| -> Result<Option<Hit>> {
+        let options = Options { layers, base_seed, test, seeds, stop_early: true, ..options(kind) };
+        Ok(judge(stamper, part, zoo.with(bug, part), &options)?.first.as_ref().map(Hit::of))
+    };
     let random = first(TestKind::Simulation, Layers::ALL, 1, None)?;
     let alone = |(_, layers): &(&str, Layers)| {
         // What all layers together miss, none catches alone.
@@ -175,7 +179,7 @@ fn render(bugs: &[&Animal], rows: &[Row]) -> String {
     let count = |test: &dyn Fn(&Row) -> bool| rows.iter().filter(|row| test(row)).count();
     let _ = writeln!(
         text,
-        "{} bugs are planted, {} are caught by their part. Alone would catch:\n",
+        "{} bugs are planted, {} are caught by their part. One that exact tests catch meets only {GLANCE} seeds of each simulation. Alone would catch:\n",
         rows.len(),
         count(&Row::caught)
     );

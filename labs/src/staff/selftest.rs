@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use verdict::TestKind;
@@ -44,6 +45,11 @@ pub fn cause(result: &TestResult) -> String {
         (_, Some(died)) => died.clone(),
         _ => rule.unwrap_or_else(|| "failed".into()),
     }
+}
+
+/// CPU time after which wrong code is taken to run in circles: far more than any test of this kind takes.
+pub fn patience(kind: TestKind) -> Duration {
+    Duration::from_secs(if kind == TestKind::Unit { 1 } else { 30 })
 }
 
 /// Which of `n` things belong to a shard such as `2/14`, or `today/14`.

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use verdict::TestKind;
 
-use crate::grade::build::{self, Build};
+use crate::grade::build::{self, Build, Effort};
 use crate::grade::{self, Options, Silent, Status, run_part};
 use crate::manifest::{Course, Part};
 use crate::report::explain;
@@ -33,7 +33,7 @@ struct State {
 pub fn soak(root: &Path, suite: &str, runs: u64, test: Option<&str>) -> Result<u8> {
     let course = Course::load(root)?;
     ensure!(course.suites().contains(&suite), "there is no suite `{suite}`: {}", course.suites().join(", "));
-    let worker = match build::build(root, suite)? {
+    let worker = match build::build_until(root, suite, Effort::Soak, &|| false)? {
         Build::Done { worker, .. } => worker,
         Build::Broken(_) => bail!("the reference does not compile"),
     };

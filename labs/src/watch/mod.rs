@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::Result;
 use verdict::TestKind;
 
-use crate::grade::build::{self, Build};
+use crate::grade::build::{self, Build, Effort};
 use crate::grade::untouched::Untouched;
 use crate::grade::{Graded, Options, program, run_part};
 use crate::manifest::{Course, Part};
@@ -80,14 +80,15 @@ fn round(
 fn run(root: &Path, course: &Course, name: &str, parts: &[&Part], options: &Options) -> Result<()> {
     let scorecard = Scorecard::new();
     let mut all = Graded::new(name);
-    for quick in [true, false] {
+    for effort in [Effort::Quick, Effort::Usual] {
+        let quick = effort == Effort::Quick;
         let kinds = if quick { vec![TestKind::Unit] } else { vec![TestKind::Simulation, TestKind::Search] };
         let mut options = Options { kinds, ..options.clone() };
         // A compiler that optimises and is killed on its way may leave notes for the next build that do not fit together.
         let cancelled = || quick && options.cancelled.load(Ordering::Relaxed);
         let mut programs = Vec::new();
         for part in parts {
-            match build::build_until(root, &part.suite, quick, &cancelled)? {
+            match build::build_until(root, &part.suite, effort, &cancelled)? {
                 Build::Done { worker, .. } => programs.push(program(worker)),
                 Build::Broken(errors) => {
                     let student = course.student_crates().contains(errors.crate_name.as_str());

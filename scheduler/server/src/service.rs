@@ -208,6 +208,7 @@ impl Service {
             leader: Some(leader),
             term: request.term,
             pending: request.pending_peers.iter().map(|peer| peer.id).collect(),
+            down: request.down_peers.iter().filter_map(|down| down.peer).map(|peer| peer.id).collect(),
             bytes: request.approximate_size,
         };
         let answer = self.decide(RestsOn::Decisions, |cluster, now_ms| {

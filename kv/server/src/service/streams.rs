@@ -48,10 +48,11 @@ impl RaftStreams {
         stream: Request<Streaming<RaftMessage>>,
     ) -> Result<Response<Done>, Status> {
         let mut messages = self.gate.admit(stream)?;
+        let mut stopping = std::pin::pin!(self.stopping.wait());
         loop {
             let message = tokio::select! {
                 message = messages.message() => message?,
-                () = self.stopping.wait() => return Err(self.stops()),
+                () = &mut stopping => return Err(self.stops()),
             };
             let Some(message) = message else { return Ok(Response::new(Done {})) };
             let message = PeerMessage::parse(message, self.store_id).map_err(|refused| refusal(&refused))?;

@@ -185,6 +185,7 @@ impl Observer for Board {
                 || before.raft.term != told.raft.term
                 || before.region != told.region
                 || before.pending != told.pending
+                || before.down != told.down
         });
         if is_leader && is_news {
             lock(&self.led).insert(told.region.id);

@@ -160,7 +160,7 @@ impl Peer {
         let ApplyRes::Applied { apply_state, applied_term, results, written_bytes } = res else {
             return self.on_apply_destroyed(ctx);
         };
-        self.report_asked = false;
+        self.handed.on_report();
         if self.work.is_installing() {
             // Nothing is handed over before a snapshot is in place, so this speaks of a time before it.
             return;
@@ -204,13 +204,13 @@ impl Peer {
     /// If something waits until more is applied, has the apply side tell at once what has been; otherwise its reports are read
     /// when there is something else to do.
     pub fn ask_for_report(&mut self, ctx: &StoreContext) {
-        let wants = std::mem::take(&mut self.wants_report) || self.pending_reads.wait_for_apply();
-        // A question to which there is no answer would stay open, and keep the next one from being asked.
-        if wants && !self.report_asked && !self.is_apply_idle() {
-            self.report_asked = true;
-            if ctx.mailboxes.force_send_apply(self.region_id(), ApplyMsg::Report).is_err() {
-                log::debug!("{} has no apply side any more", self.tag());
-            }
+        if self.pending_reads.wait_for_apply() {
+            self.handed.want_report();
+        }
+        if self.handed.maybe_ask_report(self.get_store().applied_index())
+            && ctx.mailboxes.force_send_apply(self.region_id(), ApplyMsg::Report).is_err()
+        {
+            log::debug!("{} has no apply side any more", self.tag());
         }
     }
 }

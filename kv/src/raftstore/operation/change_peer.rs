@@ -122,7 +122,7 @@ impl Peer {
         let is_promoted = change.change_type == ConfChangeType::AddNode
             && find_peer_by_id(self.region(), change.peer.id).is_some_and(metapb::Peer::is_learner);
         let held = self.raft_group.progress(change.peer.id).map_or(0, |progress| progress.matched);
-        if is_promoted && held < self.applied_at_look {
+        if is_promoted && self.catching_up.is_far_behind(held) {
             return Err(Error::ServerIsBusy(format!(
                 "peer {} still lacks what others have had for a while: as a voter, it would hold them up",
                 change.peer.id

@@ -75,7 +75,7 @@ impl Peer {
     /// drops entries from memory that nobody is going to ask for.
     pub fn on_raft_gc_log_tick(&mut self, ctx: &StoreContext) {
         let log = self.log_extent(ctx);
-        self.applied_at_look = log.applied_index;
+        self.catching_up.on_look(log.applied_index);
         if !self.is_leader() {
             return self.mut_store().compact_cache_to(log.applied_index + 1);
         }

@@ -27,7 +27,6 @@ use crate::raftstore::msg::{ApplyMsg, ExecResult};
 use crate::raftstore::peer::Peer;
 use crate::raftstore::task::SnapshotTask;
 use crate::raftstore::ticker::PeerTick;
-use crate::raftstore::work::Life;
 
 impl Peer {
     /// The leader has all replicas compute their checksums.
@@ -55,6 +54,10 @@ impl Peer {
 
     fn compare_checksums(&mut self, ctx: &StoreContext, compared: Compared) {
         let Compared::Different { index } = compared else { return };
+        if !self.is_alive() {
+            // It has halted already, or its data is about to go.
+            return;
+        }
         log::error!(
             "{} holds other data than its leader as of entry {index}. It takes no part any more. Compare the replicas, and remove the wrong \
              one from the region",
@@ -64,12 +67,10 @@ impl Peer {
         self.halt(ctx);
         ctx.observer.on_event(StoreEvent::ReplicaDiffers { region_id, peer_id, index });
     }
-}
 
-impl Peer {
     /// It takes no part any more. Whoever waits for an answer gets one, and nobody is sent here any more.
     fn halt(&mut self, ctx: &StoreContext) {
-        self.life = Life::Halted;
+        self.life.halt();
         self.fall_silent(ctx);
         ctx.lock_meta().set_leader(self.region_id(), raft::NONE);
         if ctx.mailboxes.force_send_apply(self.region_id(), ApplyMsg::Destroy).is_err() {

@@ -27,24 +27,21 @@ use crate::raftstore::msg::ApplyMsg;
 use crate::raftstore::peer::Peer;
 use crate::raftstore::peer_storage::{RoundWrites, clear_ended};
 use crate::raftstore::task::RegionTask;
-use crate::raftstore::work::Life;
 
 impl Peer {
     /// This peer has applied its own removal: it says what it has to say still, and then it ends.
     pub fn begin_to_leave(&mut self) {
-        self.life = Life::Leaving;
+        self.life.leave();
     }
 
     /// First phase: this peer is none of its region's members any more. It falls silent, answers what waits, and asks its
     /// apply side to end.
     pub fn begin_destroy(&mut self, ctx: &StoreContext) {
-        if !matches!(self.life, Life::Alive | Life::Leaving | Life::Halted)
-            || !ctx.lock_meta().newcomers.begin_end(self.region_id())
-        {
+        if self.life.has_begun_to_end() || !ctx.lock_meta().newcomers.begin_end(self.region_id()) {
             return;
         }
         log::info!("{} ends: it is no member any more", self.tag());
-        self.life = Life::Ending;
+        self.life.begin_end();
         self.fall_silent(ctx);
         self.mut_store().cancel_applying_snap();
         if ctx.mailboxes.force_send_apply(self.region_id(), ApplyMsg::Destroy).is_err() {
@@ -66,7 +63,7 @@ impl Peer {
 
     /// A peer that was removed has said all that it had to.
     pub fn maybe_leave(&mut self, ctx: &StoreContext) {
-        if self.life == Life::Leaving && !self.raft_group.has_ready() {
+        if self.life.is_leaving() && !self.raft_group.has_ready() {
             self.begin_destroy(ctx);
         }
     }
@@ -75,7 +72,7 @@ impl Peer {
     pub fn on_apply_destroyed(&mut self, ctx: &StoreContext) {
         log::info!("{} has no apply side any more", self.tag());
         self.life.on_apply_ended();
-        if self.life == Life::Halted {
+        if self.life.is_halted() {
             self.remember_difference(ctx);
         }
     }
@@ -87,11 +84,11 @@ impl Peer {
     /// kvdb is synced first. If raftdb does not come to forget the log, the next start finds the tombstone, and sees to it; and to the
     /// data, which no region holds then.
     pub fn collect_end(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) -> bool {
-        if matches!(self.life, Life::Alive | Life::Leaving) {
+        if self.life.speaks() {
             return false;
         }
         // The worker, or the apply side, wakes this peer when it is out of the way.
-        if self.life != Life::Ended || !self.mut_store().cancel_applying_snap() {
+        if !self.life.may_fade() || !self.mut_store().cancel_applying_snap() {
             return true;
         }
         let applied = match self.forget_states(ctx, writes) {
@@ -103,7 +100,7 @@ impl Peer {
         };
         let tombstone = tombstone(Region::clone(self.region()), self.peer(), applied);
         writes.kv.put_msg(Cf::Raft, keys::region_state_key(self.region_id()), &tombstone);
-        self.life = Life::Fading;
+        self.life.fade();
         true
     }
 
@@ -120,12 +117,11 @@ impl Peer {
 
     /// The tombstone is durable: the data goes, and then others may have the range. Returns whether the peer is ending at all.
     pub fn finish_end(&mut self, ctx: &StoreContext) -> bool {
-        if matches!(self.life, Life::Alive | Life::Leaving) {
+        if self.life.speaks() {
             return false;
         }
         // Once: others may have the range from now on, while messages still come for this peer.
-        if self.life == Life::Fading {
-            self.life = Life::Destroyed;
+        if self.life.maybe_finish() {
             let (region_id, peer_id) = (self.region_id(), self.peer_id());
             if self.get_store().is_initialized() {
                 let region = self.region();

@@ -23,7 +23,6 @@ impl Peer {
         }
         let Some(heir) = self.choose_heir() else { return };
         log::info!("{} hands over to peer {heir}, as its store stops", self.tag());
-        self.heirs_asked.push(heir);
         self.raft_group.transfer_leader(heir);
     }
 
@@ -32,25 +31,16 @@ impl Peer {
     fn choose_heir(&mut self) -> Option<u64> {
         let others: Vec<u64> =
             self.raft_group.conf_state().voters.into_iter().filter(|id| *id != self.peer_id()).collect();
-        let best = |candidates: &mut dyn Iterator<Item = u64>| {
-            candidates.max_by_key(|id| {
-                let known = self.raft_group.progress(*id);
-                known.map(|known| (known.state == ProgressState::Replicate, known.matched))
-            })
-        };
-        let fresh = best(&mut others.iter().copied().filter(|id| !self.heirs_asked.contains(id)));
-        if fresh.is_some() {
-            return fresh;
-        }
-        let again = best(&mut others.iter().copied());
-        self.heirs_asked.clear();
-        again
+        self.heirs.ask(&others, |id| {
+            let known = self.raft_group.progress(id);
+            known.map(|known| (known.state == ProgressState::Replicate, known.matched))
+        })
     }
 
     /// Whom to send commands to instead, while leadership is handed over because the store stops.
     pub fn heir(&self) -> Option<metapb::Peer> {
         let transferee = self.raft_group.transferee();
-        let is_heir = transferee != raft::NONE && self.heirs_asked.contains(&transferee);
+        let is_heir = transferee != raft::NONE && self.heirs.was_asked(transferee);
         if is_heir { self.get_peer_from_cache(transferee) } else { None }
     }
 

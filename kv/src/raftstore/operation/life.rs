@@ -5,7 +5,6 @@ use crate::raftstore::context::{StoreContext, StoreEvent};
 use crate::raftstore::msg::ApplyMsg;
 use crate::raftstore::peer::Peer;
 use crate::raftstore::ticker::PeerTick;
-use crate::raftstore::work::Life;
 
 /// Election timeouts without a leader after which nobody waits for what was proposed here.
 const PATIENCE: u64 = 3;
@@ -34,7 +33,7 @@ impl Peer {
     /// A base tick has passed: does the periodic jobs that are due. None is while a snapshot is on its way in: Raft's log begins
     /// behind its end then, and a campaign would be nonsense.
     pub fn on_base_tick(&mut self, ctx: &StoreContext) {
-        if self.life == Life::Halted {
+        if self.life.is_halted() {
             // It is silent: whoever removes it from the region cannot tell it.
             self.ticker.tick_clock();
             self.ask_if_member(ctx);
@@ -68,6 +67,14 @@ impl Peer {
             self.on_consistency_check_tick(ctx);
         }
         self.look_for_leader(ctx);
+        self.look_for_followers(ctx);
+    }
+
+    /// Notes for how long those have been silent whom it leads.
+    fn look_for_followers(&mut self, ctx: &StoreContext) {
+        let (own, leads) = (self.peer_id(), self.is_leader());
+        let members = self.raft_group.storage().region().peers.iter().map(|peer| peer.id);
+        self.silences.on_tick(members.filter(|id| leads && *id != own), ctx.config.peer_down_ticks);
     }
 
     /// Notes whether somebody leads. What Raft believes does not count: who has no vote never doubts its leader.
@@ -75,8 +82,8 @@ impl Peer {
         let now = self.ticker.now();
         let patience = PATIENCE * u64::from(ctx.config.raft_election_timeout_ticks);
         if self.is_leader() {
-            self.leader_heard_at = now;
-        } else if now - self.leader_heard_at == patience {
+            self.contact.renew(now);
+        } else if self.contact.silence(now) == patience {
             self.abandon_proposals(ctx);
         } else {
             self.ask_if_member(ctx);
@@ -87,8 +94,8 @@ impl Peer {
     /// it asks the scheduler.
     fn ask_if_member(&mut self, ctx: &StoreContext) {
         let now = self.ticker.now();
-        if now - self.leader_heard_at >= u64::from(ctx.config.leader_missing_ticks) {
-            self.leader_heard_at = now;
+        if self.contact.silence(now) >= u64::from(ctx.config.leader_missing_ticks) {
+            self.contact.renew(now);
             log::info!("{} misses a leader, and asks whether it is still a member", self.tag());
             ctx.placement.validate_peer(self.region().clone(), self.peer());
         }

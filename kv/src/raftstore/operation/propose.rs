@@ -42,7 +42,7 @@ impl Peer {
             }
             CommandBody::Admin(AdminCommand::Split(ref split)) => {
                 self.propose_split(&ctx.config, &command, split, callback);
-                self.split_proposed_at = self.raft_group.last_index();
+                self.size.on_split_proposed(self.raft_group.last_index());
             }
             CommandBody::Read(_) | CommandBody::Write(_) | CommandBody::Admin(_) => {
                 self.propose_normal(&ctx.config, &command, callback);

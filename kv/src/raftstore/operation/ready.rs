@@ -23,7 +23,7 @@ use crate::raftstore::msg::{ApplyMsg, PeerMsg, SignificantMsg};
 use crate::raftstore::peer::Peer;
 use crate::raftstore::peer_storage::RoundWrites;
 use crate::raftstore::ticker::PeerTick;
-use crate::raftstore::work::{Held, Life, Writing};
+use crate::raftstore::work::{Held, Writing};
 
 /// Raft hands out only so many bytes of entries that it has not heard to be applied: from here on it is to hear at once.
 const UNREPORTED_BYTES_MAX: u64 = 1 << 20;
@@ -58,7 +58,7 @@ impl Peer {
         if next.snapshot.is_some() && !self.is_apply_idle() {
             // Entries that are still being applied would land in the data of the snapshot.
             self.work.postpone(next);
-            self.wants_report = true;
+            self.handed.want_report();
             return None;
         }
         Some(next)
@@ -95,7 +95,7 @@ impl Peer {
     /// say (`post_ready`), the messages still in it go out, the committed entries go to the apply side, Raft hears that the `Ready`
     /// is done, and its reads are served. If Raft has more to do at once, the peer is woken up. So it is if Raft is to be asked
     /// about more reads (`pending_reads.are_to_be_asked`). If Raft has not heard of `UNREPORTED_BYTES_MAX` or more that was handed
-    /// out, the peer wants a report of what is applied.
+    /// out, the peer wants a report of what is applied (`handed.want_report`).
     ///
     /// If the `Ready` has brought a snapshot, [`Peer::on_snapshot_accepted`] hears of it, and `Work` holds messages and
     /// entries back.
@@ -113,7 +113,9 @@ impl Peer {
         }
         self.raft_group.advance(ready);
         self.on_read_states(ctx, read_states);
-        self.wants_report |= self.raft_group.unapplied_bytes() >= UNREPORTED_BYTES_MAX;
+        if self.raft_group.unapplied_bytes() >= UNREPORTED_BYTES_MAX {
+            self.handed.want_report();
+        }
         if self.raft_group.has_ready() || self.pending_reads.are_to_be_asked(self.ticker.now()) {
             // More was committed than one `Ready` takes; or only now, as a lone leader's log counts once it is written; or reads
             // have waited for the answer to those before them. The next round goes on with it.
@@ -133,7 +135,7 @@ impl Peer {
     /// All messages of a peer leave here. One of them may end its lease, and then nobody may read under that any more.
     pub fn send_messages(&mut self, ctx: &StoreContext, messages: Vec<Message>) {
         self.lease.revoke_unless_promised(ctx, self.region_id(), self.raft_group.lease_age());
-        if !matches!(self.life, Life::Alive | Life::Leaving) {
+        if !self.life.speaks() {
             return;
         }
         for message in messages {

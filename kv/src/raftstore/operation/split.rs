@@ -101,7 +101,7 @@ impl Peer {
 
     /// Whether this peer, as leader, has proposed a split that may be committed and is not applied here.
     pub fn is_splitting(&self) -> bool {
-        self.split_proposed_at > self.get_store().applied_index()
+        self.size.is_splitting(self.get_store().applied_index())
     }
 
     /// The region is split into `parts`, on disk; those that were `born` have a new peer here. From now on, in one step, everybody on

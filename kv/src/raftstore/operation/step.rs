@@ -35,8 +35,9 @@ impl Peer {
             return;
         }
         let PeerMessage { from, epoch, disk_usage, content, .. } = message;
+        self.silences.on_heard(from.id);
         if !self.get_store().is_initialized() {
-            self.counted_at = self.counted_at.max(epoch.conf_ver);
+            self.contact.on_counted(epoch.conf_ver);
         }
         let message = match content {
             PeerContent::Raft(message) => message,
@@ -45,7 +46,7 @@ impl Peer {
             PeerContent::WakeUp | PeerContent::Tombstone => return,
         };
         if from.id == self.leader_id() {
-            self.leader_heard_at = self.ticker.now();
+            self.contact.renew(self.ticker.now());
         }
         if find_peer_by_id(self.region(), from.id).is_some() {
             self.mate_disks.hear(from.id, disk_usage, self.ticker.now());
@@ -109,7 +110,7 @@ impl Peer {
     /// those do who have spoken to it as to a member, says nothing about now.
     fn may_be_gone(&self, since: RegionEpoch) -> bool {
         let own_epoch = self.region().region_epoch.unwrap_or_default();
-        since.conf_ver > own_epoch.conf_ver.max(self.counted_at)
+        since.conf_ver > own_epoch.conf_ver.max(self.contact.counted_at())
     }
 
     /// The scheduler does not know this peer.

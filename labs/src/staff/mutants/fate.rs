@@ -13,13 +13,13 @@ use crate::grade::worker::Program;
 use crate::grade::{Options, TestResult};
 use crate::manifest::Part;
 use crate::report::scorecard::short;
-use crate::staff::selftest::{cause, judge};
+use crate::staff::selftest::{cause, judge, patience};
 use crate::stamp::Stamper;
 
-/// The cheapest first. A mutant that waits or runs in circles is stopped after so many seconds of CPU time.
-const KINDS: [(TestKind, u64); 3] = [(TestKind::Unit, 1), (TestKind::Search, 20), (TestKind::Simulation, 20)];
+/// The cheapest first.
+const KINDS: [TestKind; 3] = [TestKind::Unit, TestKind::Search, TestKind::Simulation];
 
-fn kinds(exact: bool) -> &'static [(TestKind, u64)] {
+fn kinds(exact: bool) -> &'static [TestKind] {
     if exact { &KINDS[..1] } else { &KINDS }
 }
 
@@ -50,7 +50,7 @@ pub struct Kill {
 impl Fate {
     /// Is this all that can be found out, if only exact tests matter, or if all do?
     fn is_final(&self, exact: bool) -> bool {
-        self.killed.is_some() || kinds(exact).iter().all(|(kind, _)| self.passed.contains(kind))
+        self.killed.is_some() || kinds(exact).iter().all(|kind| self.passed.contains(kind))
     }
 }
 
@@ -117,15 +117,14 @@ impl Judge<'_> {
         if let Some(kill) =
             known.and_then(|fate| fate.killed.as_ref()).filter(|kill| kill.part == self.part.id)
         {
-            let limit = KINDS.iter().find(|(kind, _)| *kind == kill.kind).map_or(1, |(_, limit)| *limit);
-            fate.killed = self.first_failure(self.part, program, (kill.kind, limit), Some(&kill.test))?;
+            fate.killed = self.first_failure(self.part, program, kill.kind, Some(&kill.test))?;
         }
         if let Some(known) = known.filter(|known| known.build == self.build) {
             fate.passed = known.passed.clone();
         }
-        for &(kind, limit) in kinds(self.exact) {
+        for &kind in kinds(self.exact) {
             if fate.killed.is_none() && !fate.passed.contains(&kind) {
-                fate.killed = self.first_failure(self.part, program, (kind, limit), None)?;
+                fate.killed = self.first_failure(self.part, program, kind, None)?;
                 if fate.killed.is_none() && (self.seeds.is_none() || kind != TestKind::Simulation) {
                     fate.passed.push(kind);
                 }
@@ -136,7 +135,7 @@ impl Judge<'_> {
             parts.iter().filter(|of| !self.exact && of.suite == self.part.suite && of.id != self.part.id);
         for other in others {
             if fate.killed.is_none() {
-                fate.killed = self.first_failure(other, program, KINDS[0], None)?;
+                fate.killed = self.first_failure(other, program, TestKind::Unit, None)?;
             }
         }
         Ok(fate)
@@ -146,7 +145,7 @@ impl Judge<'_> {
         &self,
         part: &Part,
         program: &Program,
-        (kind, limit): (TestKind, u64),
+        kind: TestKind,
         test: Option<&str>,
     ) -> Result<Option<Kill>> {
         let options = Options {
@@ -156,7 +155,7 @@ impl Judge<'_> {
             jobs: 1,
             stop_early: true,
             topics: vec![self.topic.clone()],
-            limit: Some(Duration::from_secs(limit)),
+            limit: Some(patience(kind)),
             ..Options::bare()
         };
         let verdict = judge(self.stamper, part, program.clone(), &options)?;

@@ -112,11 +112,12 @@ fn write_regions(html: &mut String, overview: &Overview) -> std::fmt::Result {
         "<section><h2>Regions</h2><table><thead><tr><th>region<th>keys<th class=n>size<th class=n>epoch<th>leader<th>peers</thead>\
          <tbody>",
     );
-    for RegionInfo { region, leader, bytes, pending, .. } in &overview.regions {
+    for RegionInfo { region, leader, bytes, pending, down, .. } in &overview.regions {
         let epoch = region.region_epoch.unwrap_or_default();
         let leader =
             leader.map_or_else(|| "unknown".to_owned(), |leader| format!("store {}", leader.store_id));
         let peer = |peer: &Peer| match (peer.is_learner(), pending.contains(&peer.id)) {
+            _ if down.contains(&peer.id) => format!("{} (silent)", peer.store_id),
             (_, true) => format!("{} (gets its data)", peer.store_id),
             (true, false) => format!("{} (learns)", peer.store_id),
             (false, false) => peer.store_id.to_string(),

@@ -155,7 +155,7 @@ impl Group {
 
     /// Another entry is committed.
     pub fn push(&mut self, entry: Committed) {
-        debug_assert_eq!(entry.index, self.commit() + 1);
+        assert_eq!(entry.index, self.commit() + 1);
         self.log.push(entry);
     }
 

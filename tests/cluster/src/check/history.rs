@@ -169,7 +169,7 @@ impl History {
 
     /// Records an operation that has ended. What is still under way when the run ends is to be recorded as unknown.
     pub fn push(&mut self, operation: Operation) {
-        debug_assert!(operation.invoked <= operation.returned);
+        assert!(operation.invoked <= operation.returned);
         self.operations.push(operation);
     }
 }

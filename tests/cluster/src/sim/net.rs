@@ -99,26 +99,6 @@ impl Net {
 
 /// A digest of all that a message says.
 pub fn digest(envelope: &RaftMessage) -> u64 {
-    let mut digest = rng::fold(envelope.region_id, u64::from(envelope.is_tombstone));
-    let Some(message) = &envelope.message else { return digest };
-    let numbers = [
-        message.from << 32 | message.to,
-        message.msg_type as u64,
-        message.term,
-        message.log_term,
-        message.index,
-        message.commit,
-        u64::from(message.reject) << 63 | message.reject_hint,
-        message.entries.len() as u64,
-    ];
-    digest = numbers.into_iter().fold(digest, rng::fold);
-    for entry in &message.entries {
-        digest = rng::fold(rng::fold(digest, entry.term), entry.index);
-        digest = rng::fold_bytes(digest, &entry.data);
-    }
-    let snapshot = message.snapshot.as_ref();
-    if let Some(meta) = snapshot.and_then(|snapshot| snapshot.metadata.as_ref()) {
-        digest = rng::fold(rng::fold(digest, meta.term), meta.index);
-    }
-    digest
+    let digest = rng::fold(envelope.region_id, u64::from(envelope.is_tombstone));
+    envelope.message.iter().map(raft_tests::sim::digest).fold(digest, rng::fold)
 }

@@ -423,6 +423,7 @@ impl World<'_> {
                 leader: Some(peer.peer),
                 term: peer.raft.term,
                 pending: peer.pending,
+                down: peer.down,
                 bytes: peer.approximate_bytes,
             };
             self.say(Word::Heartbeat { from, info });

@@ -283,7 +283,7 @@ pub(crate) fn advise(
     node: u64,
     seen: impl FnOnce() -> String,
 ) {
-    debug_assert_eq!(rule.strength, Strength::Should);
+    assert_eq!(rule.strength, Strength::Should);
     if !findings.iter().any(|finding| finding.rule.id == rule.id && finding.node == node) {
         findings.push(Violation { rule, node, seen: seen() });
     }

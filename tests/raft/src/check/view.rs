@@ -236,7 +236,7 @@ impl View {
         {
             // What is being written is replaced: the core cannot tell how much of it counts, and may begin anew.
             low = low.min(first);
-            debug_assert!(first <= last);
+            assert!(first <= last);
         }
         handed.dirty = (handed.dirty.0.min(low), handed.dirty.1.min(from));
     }

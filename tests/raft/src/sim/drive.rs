@@ -7,7 +7,7 @@ use raft::{Config, ReadMode, Ready};
 use verdict::Step;
 
 use super::event::{End, Event};
-use super::net::{Flying, Sent};
+use super::net::{Flying, digest};
 use super::world::{Stop, World};
 use crate::core::{Face, Input};
 use crate::host::{CallResult, Host};
@@ -160,7 +160,7 @@ impl World<'_> {
         }
         self.doing.seams += messages.len() as u64;
         for message in messages {
-            self.send(i, &message)?;
+            self.send(i, message)?;
         }
         if dies {
             return Err(Stop::Died);
@@ -265,22 +265,22 @@ impl World<'_> {
         self.nodes[i].host.as_mut().expect("a running peer")
     }
 
-    fn send(&mut self, i: usize, message: &Message) -> Result<(), Stop> {
+    fn send(&mut self, i: usize, message: Message) -> Result<(), Stop> {
         self.net.count += 1;
         self.cost.copies += message.entries.len() as u64;
-        self.spend_message(message)?;
-        let (copy, digest) = self.net.travel(message);
-        self.hash = rng::fold(self.hash, digest);
+        self.spend_message(&message)?;
+        self.hash = rng::fold(self.hash, digest(&message));
         let number = self.net.count;
-        self.told(i, super::story::What::Send { number, message: &copy });
-        let known = copy.to >= 1 && copy.to <= self.nodes.len() as u64;
-        let flying = Flying { message: copy, number, from: self.nodes[i].id, life: self.nodes[i].life };
+        self.told(i, super::story::What::Send { number, message: &message });
+        let known = (1..=self.nodes.len() as u64).contains(&message.to);
+        let flying = Flying { message, number, from: self.nodes[i].id, life: self.nodes[i].life };
         if !self.plan.schedule.is_empty() {
             self.net.keep(flying);
             return Ok(());
         }
-        if !known || self.net.send(self.now, flying.clone(), &mut self.queue) == Sent::Lost {
-            self.told(i, super::story::What::Lose { number, to: message.to });
+        let lost = if known { self.net.send(self.now, flying, &mut self.queue) } else { Some(flying) };
+        if let Some(flying) = lost {
+            self.told(i, super::story::What::Lose { number, to: flying.message.to });
             self.lost(&flying);
         }
         Ok(())

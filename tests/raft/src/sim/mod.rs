@@ -31,4 +31,5 @@ mod story;
 mod swarm;
 mod world;
 
+pub use net::digest;
 pub use profile::{PROFILES, Profile, SimTest, bench};

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{Bytes, BytesMut};
 use harness::links::{Fate, Links, Weather};
 use harness::queue::Queue;
 use harness::rng::{self, Noise};
@@ -11,11 +10,12 @@ use prost::Message as _;
 use proto::eraftpb::Message;
 
 use super::event::Event;
+use crate::disk::chain;
 
 /// A message on its way.
 #[derive(Clone, Debug)]
 pub struct Flying {
-    /// What the receiver gets: decoded from what the sender encoded, so that no two peers share memory.
+    /// What the receiver gets.
     pub message: Message,
     /// The sender; what the message itself says is checked elsewhere.
     pub from: u64,
@@ -37,45 +37,21 @@ pub struct Net {
     flying: Slab<Flying>,
     /// Messages sent so far.
     pub count: u64,
-    buffer: BytesMut,
     /// In a schedule: every message ever sent, and whether it was delivered.
     pool: BTreeMap<PoolKey, Vec<(Flying, bool)>>,
-}
-
-/// What became of a message at its sender's end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sent {
-    /// It is on its way.
-    Flying,
-    /// It is lost already.
-    Lost,
 }
 
 impl Net {
     /// A network in the given weather.
     pub fn new(noise: Noise, weather: Weather) -> Net {
-        Net {
-            links: Links::new(noise, weather),
-            flying: Slab::default(),
-            count: 0,
-            buffer: BytesMut::new(),
-            pool: BTreeMap::new(),
-        }
+        Net { links: Links::new(noise, weather), flying: Slab::default(), count: 0, pool: BTreeMap::new() }
     }
 
-    /// Writes a message down, and reads it again: what the receiver will get, and a digest of the bytes between.
-    pub fn travel(&mut self, message: &Message) -> (Message, u64) {
-        message.encode(&mut self.buffer).expect("the buffer grows");
-        let wire: Bytes = self.buffer.split().freeze();
-        let digest = rng::fold_bytes(0, &wire);
-        (Message::decode(wire).expect("what was just encoded"), digest)
-    }
-
-    /// Sends a message at `now`. Loss, delay and a copy are decided here; a cut is met at both ends.
-    pub fn send(&mut self, now: u64, flying: Flying, queue: &mut Queue<Event>) -> Sent {
+    /// Sends a message at `now`. Loss, delay and a copy are decided here; a cut is met at both ends. Returns it if it is lost already.
+    pub fn send(&mut self, now: u64, flying: Flying, queue: &mut Queue<Event>) -> Option<Flying> {
         let Fate::Arrives { after_us, copy_after_us } = self.links.fate(flying.from, flying.message.to)
         else {
-            return Sent::Lost;
+            return Some(flying);
         };
         if let Some(after_us) = copy_after_us {
             let slot = self.flying.hold(flying.clone());
@@ -83,7 +59,7 @@ impl Net {
         }
         let slot = self.flying.hold(flying);
         queue.push(now + after_us, Event::Deliver { slot });
-        Sent::Flying
+        None
     }
 
     /// Keeps a message until a step of the schedule delivers it.
@@ -114,4 +90,30 @@ impl Net {
     pub fn receiver(&self, slot: usize) -> u64 {
         self.flying.get(slot).message.to
     }
+}
+
+/// A digest of all that a message says.
+pub fn digest(message: &Message) -> u64 {
+    let Message {
+        msg_type,
+        to,
+        from,
+        term,
+        log_term,
+        index,
+        ref entries,
+        commit,
+        ref snapshot,
+        reject,
+        reject_hint,
+        ref context,
+        commit_term,
+    } = *message;
+    let kind = (msg_type as u64) << 1 | u64::from(reject);
+    let numbers = [from << 32 | to, term, log_term, index, commit, commit_term, reject_hint];
+    let mut digest = entries.iter().fold(numbers.into_iter().fold(kind, rng::fold), chain);
+    if !context.is_empty() {
+        digest = rng::fold_bytes(digest, context);
+    }
+    snapshot.iter().fold(digest, |digest, snapshot| rng::fold_bytes(digest, &snapshot.encode_to_vec()))
 }

@@ -244,18 +244,24 @@ pub fn the_new_peer_comes_first() -> Check {
 
 const SICK: Promise = Promise::new(
     "3c-scheduler.md#balance",
-    "a region moves only if it is well: it has a leader, all of its peers, and they have their data",
+    "a region moves only if it is well: it has a leader, all of its peers, and they have their data and are heard",
     "one peer more, or less, may be the one that a majority needs",
 );
 
 /// All regions of the full stores are unwell, each in its way.
 pub fn regions_in_trouble_stay() -> Check {
     let mut town = Town::new(3);
-    for (number, change) in [(1, "no leader"), (2, "a peer waits for its data"), (3, "a peer is missing")] {
+    for (number, change) in [
+        (1, "no leader"),
+        (2, "a peer waits for its data"),
+        (3, "a peer is silent"),
+        (4, "a peer is missing"),
+    ] {
         let mut info = region(number, &[1, 2], 30);
         match number {
             1 => info.leader = None,
             2 => info.pending = vec![info.region.peers[1].id],
+            3 => info.down = vec![info.region.peers[1].id],
             _ => info.region.peers.truncate(1),
         }
         story::note(format!(

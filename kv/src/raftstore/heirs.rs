@@ -1,0 +1,34 @@
+//! Whom a leader asks to lead instead, as its store is about to stop.
+
+/// The peers that were asked. Nobody is asked again before everybody else has been. Volatile.
+#[derive(Debug, Default)]
+pub struct Heirs(Vec<u64>);
+
+impl Heirs {
+    /// Whom of `voters` to ask next: the one of the highest `rank` whose turn it is. `None` if there is nobody.
+    pub fn ask<R: Ord>(&mut self, voters: &[u64], rank: impl Fn(u64) -> R) -> Option<u64> {
+        if voters.iter().all(|id| self.was_asked(*id)) {
+            self.0.clear();
+        }
+        let heir = voters.iter().copied().filter(|id| !self.was_asked(*id)).max_by_key(|id| rank(*id))?;
+        self.0.push(heir);
+        Some(heir)
+    }
+
+    /// Whether this peer was asked in the present turn.
+    pub fn was_asked(&self, peer_id: u64) -> bool {
+        self.0.contains(&peer_id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_best_is_asked_first_and_again_after_all_others() {
+        let mut heirs = Heirs::default();
+        assert_eq!([(); 4].map(|()| heirs.ask(&[2, 4, 3], |id| id)), [4, 3, 2, 4].map(Some));
+        assert_eq!(heirs.ask(&[], |id| id), None);
+    }
+}
