@@ -14,6 +14,9 @@ use super::worker::{self, Ending, Limits, Program};
 use super::{Options, Status, TestResult};
 use crate::manifest::Course;
 
+/// A test with thousands of seeds gets a process for so many: each has limits, and those are no matter of the seeds.
+const SHARD_SEEDS: u64 = 200;
+
 /// Runs tests of one program, so many processes at a time.
 pub struct Runner<'a> {
     /// What runs the tests.
@@ -148,7 +151,8 @@ impl<'a> Runner<'a> {
             }
         };
         result.seeds = if info.seeds == 0 { 0 } else { count };
-        let shards = (count / 8).clamp(1, 2 * self.options.jobs as u64);
+        let shards =
+            (count / 8).clamp(1, 2 * self.options.jobs as u64).max(count.min(info.seeds) / SHARD_SEEDS);
         let starts: Vec<u64> = (0..=shards).map(|n| first + count * n / shards).collect();
         let stops: Vec<AtomicBool> = (0..shards).map(|_| AtomicBool::new(false)).collect();
         let done = Mutex::new(0);

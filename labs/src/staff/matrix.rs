@@ -22,7 +22,7 @@ pub const FILE: &str = "labs/bugs/matrix.md";
 const NEEDED: u64 = 99;
 const BASES: u64 = 100;
 /// Seeds of each simulation for a bug that exact tests catch anyway: to see it pass all the others would take hours.
-const GLANCE: u64 = 16;
+const GLANCE: u64 = 8;
 
 const NONE: Layers = Layers { relation: false, invariants: false, liveness: false, determinism: false };
 

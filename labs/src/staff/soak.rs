@@ -5,11 +5,13 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
-use verdict::TestKind;
+use verdict::{TestInfo, TestKind};
 
 use crate::grade::build::{self, Build, Effort};
-use crate::grade::{self, Options, Silent, Status, run_part};
-use crate::manifest::{Course, Part};
+use crate::grade::run::Runner;
+use crate::grade::worker::Program;
+use crate::grade::{self, Options, Status};
+use crate::manifest::Course;
 use crate::report::explain;
 
 /// Part of a suite that no student is graded on: what lies beyond the course, with as many seeds as it takes to see all of it.
@@ -24,8 +26,10 @@ struct State {
     build: String,
     /// Runs that passed.
     runs: u64,
-    /// The next round; its base seed.
+    /// The round at hand; its base seed.
     round: u64,
+    /// Simulations of it that are done.
+    done: usize,
 }
 
 /// Runs of the parts that `suite` judges, and of what lies beyond the course, until `runs` of this build have passed, over all calls.
@@ -40,38 +44,46 @@ pub fn soak(root: &Path, suite: &str, runs: u64, test: Option<&str>) -> Result<u
     let digest = blake3::hash(&std::fs::read(&worker)?).to_hex().to_string();
     let file = root.join(format!("target/soak-{suite}-{}.json", test.unwrap_or("all")));
     let known = std::fs::read(&file).ok().and_then(|text| serde_json::from_slice::<State>(&text).ok());
-    let fresh = State { build: digest.clone(), runs: 0, round: 1 };
+    let fresh = State { build: digest.clone(), runs: 0, round: 1, done: 0 };
     let mut state = known.filter(|state| state.build == digest).unwrap_or(fresh);
     let started = (std::time::Instant::now(), state.runs);
     // Virtual time of this call, in ticks of 10 ms.
     let mut ticks = 0;
-    let mut parts: Vec<Part> = course.parts.iter().filter(|part| part.suite == suite).cloned().collect();
-    let beyond = parts.first().map(|part| Part { id: BEYOND.to_owned(), ..part.clone() });
-    parts.extend(beyond);
+    let program = grade::program(worker);
+    let simulations = simulations(&course, suite, &program, test.unwrap_or_default())?;
+    ensure!(
+        !simulations.is_empty(),
+        "no simulation of `{suite}` is called so: leave TEST out to run them all"
+    );
     while state.runs < runs {
-        for part in &parts {
-            let seeds = (part.id != BEYOND).then_some(ROUND);
-            let (kinds, test) = (vec![TestKind::Simulation], test.map(str::to_owned));
-            let options = Options { kinds, seeds, test, base_seed: state.round, ..Options::bare() };
-            let (_, results) = run_part(part, grade::program(worker.clone()), &course, &options, &Silent)?;
-            if results.is_empty() {
-                continue;
-            }
-            if let Some(failed) = results.iter().find(|result| result.status != Status::Passed) {
-                anstream::println!("\n{}", explain::failure(failed, &options));
-                return Ok(1);
-            }
-            state.runs += results.iter().map(|result| result.cost.runs).sum::<u64>();
-            ticks += results.iter().map(|result| result.cost.ticks).sum::<u64>();
-            tell(state.runs, runs, state.runs - started.1, ticks, started.0.elapsed().as_secs_f64())?;
+        let info = &simulations[state.done];
+        let seeds = (!info.name.starts_with(BEYOND)).then_some(ROUND);
+        let options = Options { seeds, base_seed: state.round, ..Options::bare() };
+        let result = Runner::new(program.clone(), &course, &options, &|_, _, _| {}).test(info)?;
+        if result.status != Status::Passed {
+            anstream::println!("\n{}", explain::failure(&result, &options));
+            return Ok(1);
         }
-        ensure!(state.runs > 0, "no simulation of `{suite}` is called so: leave TEST out to run them all");
-        state.round += 1;
+        state.runs += result.cost.runs;
+        state.done = (state.done + 1) % simulations.len();
+        state.round += u64::from(state.done == 0);
         std::fs::write(&file, serde_json::to_vec(&state)?)
             .context("cannot write how far the soak has come")?;
+        ticks += result.cost.ticks;
+        tell(state.runs, runs, state.runs - started.1, ticks, started.0.elapsed().as_secs_f64())?;
     }
     println!("soak: {} runs of this build, none failed", state.runs);
     Ok(0)
+}
+
+/// The simulations of a suite whose names hold `wanted`.
+fn simulations(course: &Course, suite: &str, program: &Program, wanted: &str) -> Result<Vec<TestInfo>> {
+    let options = Options::bare();
+    let runner = Runner::new(program.clone(), course, &options, &|_, _, _| {});
+    let parts = course.parts.iter().filter(|part| part.suite == suite).map(|part| part.id.as_str());
+    let mut tests = parts.chain([BEYOND]).map(|part| runner.list(part)).collect::<Result<Vec<_>>>()?.concat();
+    tests.retain(|test| test.kind == TestKind::Simulation && test.name.contains(wanted));
+    Ok(tests)
 }
 
 /// Tells how far it has come: `done` of `all` runs, `lately` of them in so many seconds of this call.

@@ -179,7 +179,7 @@ pub fn scan_reads_what_is_asked_for() -> Check {
     const SLACK: usize = 8;
     let bench = Bench::new();
     let many = (0..1000).map(|n| put(Cf::Default, &format!("{n:04}"), "1")).collect();
-    bench.storage.write(many).map_err(|error| LAZY.broken(format!("a write of 1000 keys fails: {error}")))?;
+    bench.write_well(many)?;
     let reader = bench.reader()?;
     for backwards in [false, true] {
         let before = bench.pairs_read();
