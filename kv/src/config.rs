@@ -35,7 +35,7 @@ pub struct RaftStoreConfig {
     pub raft_inflight_bytes_max: u64,
     /// Bytes of entries that a leader takes before they are committed; further commands are refused.
     pub raft_uncommitted_bytes_max: u64,
-    /// Bytes of committed entries that wait to be applied; further ones wait in the log.
+    /// Bytes of committed entries that wait to be applied; further ones wait in the log. With a MiB or less, they may wait for a tick.
     pub raft_unapplied_bytes_max: u64,
     /// A larger command is refused, in bytes.
     pub raft_entry_bytes_max: u64,

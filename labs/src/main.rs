@@ -138,9 +138,7 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
     let written = json.map_or(Ok(()), |(mut open, file)| {
         open.write_all(json::render(&graded, &options).as_bytes()).with_context(|| unwritable(file))
     });
-    if let Some(costs) = costs::costs(&graded) {
-        say(costs);
-    }
+    costs::costs(&graded).into_iter().for_each(say);
     say(scorecard::total(&graded));
     written?;
     Ok(graded.status())

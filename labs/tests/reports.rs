@@ -173,6 +173,7 @@ fn the_schema_describes_every_field_and_no_other() {
         let (mut graded, options) = graded_in(&sharing(), test);
         graded.broken = (test == "does not compile").then(broken);
         graded.sealed = vec![("s".into(), 15)];
+        graded.tests.iter_mut().for_each(|test| test.cost = with_rates());
         let options = Options { seeds: Some(64), ..options };
         let mut result = serde_json::from_str(&json::render(&graded, &options)).expect("it is JSON");
         let told = schema.iter_errors(&result).map(|error| format!("{}: {error}", error.instance_path()));
@@ -186,10 +187,22 @@ fn the_schema_describes_every_field_and_no_other() {
 #[test]
 fn an_entry_has_a_price_only_if_somebody_asks_for_one() {
     let (mut graded, _) = graded("seeds");
-    assert_eq!(costs::costs(&graded), None);
+    assert!(costs::costs(&graded).is_empty());
     graded.tests[0].cost = Cost { committed: 20, messages: 155, copies: 42, ..Cost::default() };
     let told = "a committed entry took 7.7 messages, 2.1 copies sent to followers, all peers together";
-    assert_eq!(costs::costs(&graded).as_deref(), Some(told));
+    assert_eq!(costs::costs(&graded), [told]);
+    graded.tests[0].cost = with_rates();
+    let told = [
+        "a calm second took 150.0 messages to and from each follower",
+        "a follower that was behind the log took 1.5 snapshots",
+        "a scan read 1.5 pairs for each that it brought",
+    ];
+    assert_eq!(costs::costs(&graded), told);
+}
+
+fn with_rates() -> Cost {
+    let rate = verdict::Rate { spent: 3, units: 2 };
+    Cost { calm: rate, snapshots: rate, scanned: rate, ..Cost::default() }
 }
 
 fn broken() -> CompileErrors {

@@ -13,7 +13,8 @@ pub struct Config {
     pub election_ticks: u32,
     /// A leader sends a heartbeat every so many ticks. Less than `election_ticks`.
     pub heartbeat_ticks: u32,
-    /// Decides the random election timeouts. Two peers of a group differ even with equal seeds.
+    /// Decides the random election timeouts. Two peers of a group differ even with equal seeds. Give them equal or unrelated
+    /// ones: a seed that is made of the id may cancel it out.
     pub seed: u64,
     /// Last index that the caller's state machine has applied; 0 on the first start. `Ready` hands out later entries.
     pub applied: Index,
@@ -37,7 +38,7 @@ pub struct Config {
     /// Tell the others what is committed with the next append or heartbeat, and not in a message of its own. Fewer messages for a
     /// busy group; in an idle one, followers apply an entry up to a heartbeat later than the leader.
     pub lazy_commit: bool,
-    /// Whether this peer has never run before, in any process: then it has promised nothing to any leader, and may vote at once.
+    /// Whether this peer has never run before, in any process: then it has promised nothing to any leader, and votes at once.
     /// Otherwise it takes it that it has just done so. Only with `check_quorum`.
     pub is_new: bool,
     /// Ask for votes before raising the term, so that a peer that was cut off does not disturb (thesis §9.6). Needs

@@ -1,25 +1,45 @@
-//! What an entry costs, in units that no machine changes.
+//! What a solution costs, in units that no machine changes.
 
-use verdict::{Cost, TestKind};
+use verdict::{Cost, Rate, TestKind};
 
 use crate::grade::{Graded, Status};
 
-/// What the peers of all simulated runs did for each entry that they committed; `None` if nobody asked for any.
-pub fn costs(graded: &Graded) -> Option<String> {
-    let mut all = Cost::default();
-    let simulated = graded.tests.iter().filter(|result| result.info.kind == TestKind::Simulation);
-    let passed = simulated.filter(|result| result.status == Status::Passed && result.cost.committed > 0);
-    passed.for_each(|result| all += &result.cost);
-    let each = |count: u64, what: &str| {
-        let tenths = (count * 10).checked_div(all.committed).filter(|tenths| *tenths > 0)?;
-        Some(format!("{}.{} {what}", tenths / 10, tenths % 10))
-    };
-    let parts = [
-        each(all.messages, "messages"),
-        each(all.copies, "copies sent to followers"),
-        each(all.writes, "writes"),
-        each(all.syncs, "syncs"),
+/// Ticks in a virtual second.
+const SECOND: u64 = 100;
+
+/// A line for each thing that the tests which have passed have measured.
+pub fn costs(graded: &Graded) -> Vec<String> {
+    let (mut all, mut busy) = (Cost::default(), Cost::default());
+    for result in graded.tests.iter().filter(|result| result.status == Status::Passed) {
+        all += &result.cost;
+        if result.info.kind == TestKind::Simulation && result.cost.committed > 0 {
+            busy += &result.cost;
+        }
+    }
+    let calm = Rate { spent: all.calm.spent * SECOND, ..all.calm };
+    let lines = [
+        of_an_entry(&busy),
+        each(calm).map(|n| format!("a calm second took {n} messages to and from each follower")),
+        each(all.snapshots).map(|n| format!("a follower that was behind the log took {n} snapshots")),
+        each(all.scanned).map(|n| format!("a scan read {n} pairs for each that it brought")),
     ];
-    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    lines.into_iter().flatten().collect()
+}
+
+fn of_an_entry(cost: &Cost) -> Option<String> {
+    let counts = [
+        (cost.messages, "messages"),
+        (cost.copies, "copies sent to followers"),
+        (cost.writes, "writes"),
+        (cost.syncs, "syncs"),
+    ];
+    let told = |(spent, what)| Some(format!("{} {what}", each(Rate { spent, units: cost.committed })?));
+    let parts: Vec<String> = counts.into_iter().filter_map(told).collect();
     (!parts.is_empty()).then(|| format!("a committed entry took {}, all peers together", parts.join(", ")))
+}
+
+/// What one unit took, to a tenth; `None` if that is nothing, or unknown.
+fn each(rate: Rate) -> Option<String> {
+    let tenths = (rate.spent * 10).checked_div(rate.units).filter(|tenths| *tenths > 0)?;
+    Some(format!("{}.{}", tenths / 10, tenths % 10))
 }

@@ -1,6 +1,8 @@
 //! Exact tests: one promise each, told as a short scene.
 
-use verdict::{Failure, FailureKind, Finding, Strength};
+use std::cell::RefCell;
+
+use verdict::{Cost, Failure, FailureKind, Finding, Strength};
 
 use crate::story;
 
@@ -56,14 +58,24 @@ macro_rules! ensure {
     };
 }
 
-/// Runs an exact test. A panic of the code under test passes through; the story so far can then still be taken from
+thread_local! {
+    static MEASURED: RefCell<Cost> = RefCell::default();
+}
+
+/// Adds to what the test at hand has measured, for the scorecard.
+pub fn measure(cost: Cost) {
+    MEASURED.with_borrow_mut(|all| *all += &cost);
+}
+
+/// Runs an exact test, and returns what it has measured. A panic of the code under test passes through; the story so far can then still be taken from
 /// [`story::take_last`].
 ///
 /// # Errors
 /// The broken promise, ready to be shown.
-pub fn run(full_name: &str, about: &str, body: fn() -> Check) -> Result<(), Box<Failure>> {
+pub fn run(full_name: &str, about: &str, body: fn() -> Check) -> Result<Cost, Box<Failure>> {
+    MEASURED.set(Cost { runs: 1, ..Cost::default() });
     story::forget();
-    body().map_err(|fail| Box::new(failure(full_name, about, fail)))
+    body().map(|()| MEASURED.take()).map_err(|fail| Box::new(failure(full_name, about, fail)))
 }
 
 fn failure(full_name: &str, about: &str, fail: Fail) -> Failure {

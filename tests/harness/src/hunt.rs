@@ -49,7 +49,7 @@ pub fn hunt(suites: &Suites, test: &str, first: u64, count: u64, words: &[String
 fn passes(test: &Test) -> bool {
     let (Body::Exact(body) | Body::Real(body)) = test.body else { return true };
     match panics::catch(|| exact::run(&test.full_name(), test.about, body)) {
-        Ok(Ok(())) => return true,
+        Ok(Ok(_)) => return true,
         Ok(Err(failure)) => tell(&failure, true),
         Err(panic) => {
             println!("{}: {} at {}", test.full_name(), panic.message, panic.place);

@@ -143,7 +143,7 @@ impl Worker {
     fn run_exact(&mut self, test: &Test, body: fn() -> Check) {
         self.send(&Record::Seed(0));
         let record = match panics::catch(|| exact::run(&test.full_name(), test.about, body)) {
-            Ok(Ok(())) => Record::Passed { cost: Cost { runs: 1, ..Cost::default() } },
+            Ok(Ok(cost)) => Record::Passed { cost },
             Ok(Err(failure)) => Record::Failed(failure),
             Err(panic) => match panic.not_implemented() {
                 Some(text) => Record::NotImplemented(text.to_owned()),

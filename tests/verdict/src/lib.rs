@@ -220,6 +220,37 @@ pub struct Cost {
     /// Histories of clients of which the checker for linearizability could not tell within its budget whether they are. The
     /// order of the log has judged them; but this is not the same as being found linearizable.
     pub undecided: u64,
+    /// Messages of a group that has nothing to do, and the ticks of 10 ms for which each of its followers was watched.
+    #[serde(default, skip_serializing_if = "Rate::is_unknown")]
+    pub calm: Rate,
+    /// Snapshots sent over a network that loses nothing, and the followers that needed one.
+    #[serde(default, skip_serializing_if = "Rate::is_unknown")]
+    pub snapshots: Rate,
+    /// Pairs read from the engine, and the pairs that scans have brought.
+    #[serde(default, skip_serializing_if = "Rate::is_unknown")]
+    pub scanned: Rate,
+}
+
+/// So much was spent for so many of something.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rate {
+    /// What was spent.
+    pub spent: u64,
+    /// For how many; 0 if nobody has measured.
+    pub units: u64,
+}
+
+impl Rate {
+    fn is_unknown(&self) -> bool {
+        self.units == 0
+    }
+}
+
+impl AddAssign for Rate {
+    fn add_assign(&mut self, other: Rate) {
+        self.spent += other.spent;
+        self.units += other.units;
+    }
 }
 
 impl AddAssign<&Cost> for Cost {
@@ -233,5 +264,8 @@ impl AddAssign<&Cost> for Cost {
         self.writes += other.writes;
         self.syncs += other.syncs;
         self.undecided += other.undecided;
+        self.calm += other.calm;
+        self.snapshots += other.snapshots;
+        self.scanned += other.scanned;
     }
 }

@@ -117,8 +117,8 @@ impl Peer {
             self.handed.want_report();
         }
         if self.raft_group.has_ready() || self.pending_reads.are_to_be_asked(self.ticker.now()) {
-            // More was committed than one `Ready` takes; or only now, as a lone leader's log counts once it is written; or reads
-            // have waited for the answer to those before them. The next round goes on with it.
+            // More was committed than one `Ready` takes; or reads have waited for the answer to those before them.
+            // The next round goes on with it.
             self.wake(ctx);
         }
     }

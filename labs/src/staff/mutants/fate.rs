@@ -111,7 +111,7 @@ impl Judge<'_> {
     }
 
     /// Runs the part's tests against a program in which the mutant is alive, until one fails. What failed it in an earlier
-    /// build goes first, the exact tests of other parts last.
+    /// build goes first, the exact tests of later parts last.
     pub fn run(&self, program: &Program, known: Option<&Fate>) -> Result<Fate> {
         let mut fate = Fate { build: self.build.into(), ..Fate::default() };
         if let Some(kill) =
@@ -131,8 +131,9 @@ impl Judge<'_> {
             }
         }
         let parts = &self.stamper.course().parts;
-        let others =
-            parts.iter().filter(|of| !self.exact && of.suite == self.part.suite && of.id != self.part.id);
+        let others = parts
+            .iter()
+            .filter(|of| !self.exact && of.suite == self.part.suite && of.order > self.part.order);
         for other in others {
             if fate.killed.is_none() {
                 fate.killed = self.first_failure(other, program, TestKind::Unit, None)?;

@@ -65,7 +65,7 @@ pub struct Wanted {
     /// None: only ask which code of the holes the runs of their parts enter.
     #[arg(long, conflicts_with = "known")]
     coverage: bool,
-    /// Seeds of each simulation, for a first look; with 0, only exact tests judge.
+    /// Seeds of each simulation for those that are listed as legal, and pass them all; with 0, only exact tests judge.
     #[arg(long)]
     seeds: Option<u64>,
 }
@@ -115,8 +115,8 @@ pub fn run(root: &Path, wanted: &Wanted) -> Result<u8> {
     }
     complaints.iter().for_each(|complaint| println!("  ✘ {complaint}"));
     let open: usize = rows.iter().map(|row| row.open).sum();
-    // More seeds can change the table only where a mutant has got past its own part.
-    let is_final = wanted.seeds.is_none() || rows.iter().all(|row| row.open + row.elsewhere == 0);
+    // What exact tests leave open, others may still fail.
+    let is_final = wanted.seeds != Some(0) || open == 0;
     if wanted.is_all() && is_final {
         table::write(root, &rows)?;
     }
@@ -223,7 +223,8 @@ impl<'a> Trial<'a> {
 
     fn judge(&self, mutant: &Mutant) -> Result<Judge<'_>> {
         // What is listed as legal is to pass all tests, which takes long: every day a few exact ones must do.
-        let daily = self.wanted.shard != ALL && self.legal.contains_key(&mutant.key());
+        let is_listed = self.legal.contains_key(&mutant.key());
+        let daily = self.wanted.shard != ALL && is_listed;
         let exact = self.wanted.seeds == Some(0) || daily;
         Ok(Judge {
             stamper: self.stamper,
@@ -231,7 +232,7 @@ impl<'a> Trial<'a> {
             build: &self.build,
             topic: self.stamper.course().handout_of(&mutant.path),
             exact,
-            seeds: self.wanted.seeds,
+            seeds: self.wanted.seeds.filter(|_| is_listed),
         })
     }
 

@@ -1,6 +1,6 @@
 //! Every rule of the store, in words that a student can learn from.
 //!
-//! `S1` to `S22` judge what crosses the seams of a store (the numbers that are missing belong to parts that are still to come);
+//! `S` rules judge what crosses the seams of a store (what holds only once a cluster is at rest stands among the laws, as `SL`);
 //! `H` rules judge what clients saw; progress is judged by the laws of the simulation. The promises of Raft itself (`R1`
 //! to `R14`) are those of the Raft parts, in `raft_tests::check::rules`: a store can break them all with a correct Raft core, by
 //! writing, syncing and sending in the wrong order.

@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use harness::plan::TICK_US;
 use harness::rule::{Rule, Violation};
+use verdict::Rate;
 
 use super::laws;
 use super::world::{Stop, World};
@@ -84,8 +85,9 @@ impl World<'_> {
     }
 
     /// So many messages were sent in a time in which nobody asked for anything.
-    pub fn check_quiet(&self, sent: u64, time_us: u64) -> Result<(), Stop> {
+    pub fn check_quiet(&mut self, sent: u64, time_us: u64) -> Result<(), Stop> {
         let others = self.acts.members().len() as u64 - 1;
+        self.cost.calm += Rate { spent: sent, units: others * time_us / TICK_US };
         let intervals = time_us / self.heartbeat_us();
         // One interval more, as the time may begin and end with a heartbeat.
         if sent <= QUIET_MESSAGES * (intervals + 1) * others {

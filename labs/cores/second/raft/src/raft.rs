@@ -85,7 +85,8 @@ impl<S: Storage> Raft<S> {
             return Err(Error::CorruptState(format!("the log is ahead of term {}", found.hard_state.term)));
         }
         // Whoever voted or heard a leader before it stopped may still owe something.
-        let heard = if config.check_quorum && found.hard_state.term > 0 { 0 } else { u32::MAX };
+        let heard =
+            if config.check_quorum && !config.is_new && found.hard_state.term > 0 { 0 } else { u32::MAX };
         let mut raft = Raft {
             log,
             config: config.clone(),
@@ -152,6 +153,12 @@ impl<S: Storage> Raft<S> {
         let follows = |(at, entry): (usize, &Entry)| entry.index == message.index + 1 + at as u64;
         let wrong = if message.from == NONE || message.to != self.config.id {
             "it is not from a peer to us"
+        } else if message.from == self.config.id && kind != MsgTransferLeader {
+            "it is our own"
+        } else if message.term == 0
+            && matches!(kind, MsgAppend | MsgHeartbeat | MsgSnapshot | MsgRequestVote | MsgRequestPreVote)
+        {
+            "nobody asks for anything in term 0"
         } else if kind == MsgAppend && !message.entries.iter().enumerate().all(follows) {
             "its entries do not follow each other"
         } else if kind == MsgSnapshot

@@ -83,7 +83,8 @@ impl<S: Storage> RawNode<S> {
     /// Handles a message from another peer.
     ///
     /// # Errors
-    /// `LocalMessage` for a kind that no peer may send, `Malformed` for a message that no correct peer of this group can have sent.
+    /// `LocalMessage` for a kind that no peer may send, `Malformed` for a message that no correct peer of this group can have sent:
+    /// at least, one for somebody else, one from this peer itself (but a `MsgTransferLeader`), and a request of term 0.
     /// It was dropped, and nothing has changed.
     pub fn step(&mut self, message: Message) -> Result<()> {
         match message.msg_type() {

@@ -1,7 +1,9 @@
 //! Readers: one moment, nothing left open, nothing read for nothing.
 
+use harness::exact::measure;
 use kv::engine::Cf;
 use kv::storage::Reader;
+use verdict::{Cost, Rate};
 
 use super::bench::{Bench, delete, put, show};
 use crate::unit::{Check, Promise, ensure, story};
@@ -188,6 +190,7 @@ pub fn scan_reads_what_is_asked_for() -> Check {
         let taken =
             if backwards { pairs.by_ref().rev().take(3).count() } else { pairs.by_ref().take(3).count() };
         let read = bench.pairs_read() - before;
+        measure(Cost { scanned: Rate { spent: read as u64, units: taken as u64 }, ..Cost::default() });
         ensure!(
             LAZY,
             taken == 3 && read <= 3 + SLACK,

@@ -103,6 +103,26 @@ fn with_leases() -> Check<Store> {
     setup.serving()
 }
 
+/// Whether this Raft core ever has a lease. One of the open level need not.
+fn core_has_leases() -> bool {
+    let config = raft::Config {
+        check_quorum: true,
+        is_new: true,
+        read_mode: raft::ReadMode::Lease,
+        ..raft::Config::new(1)
+    };
+    let Ok(mut alone) = raft::RawNode::new(&config, raft::MemStorage::new(&[1])) else { return false };
+    (0..4 * config.election_ticks).any(|_| {
+        alone.tick();
+        let ready = alone.ready();
+        alone.storage_mut().append(&ready.entries);
+        let applied = ready.committed_entries.last().map(|entry| entry.index);
+        alone.advance(ready);
+        applied.into_iter().for_each(|index| alone.advance_apply(index));
+        alone.lease_age().is_some()
+    })
+}
+
 /// A read that is confirmed, one that needs nobody, and one after the leader was deposed.
 pub(super) fn lease_is_shared() -> Check {
     let mut store = with_leases()?;
@@ -113,6 +133,9 @@ pub(super) fn lease_is_shared() -> Check {
     let read = store.is_asked(command(&[get("a")]));
     store.replicates()?;
     ensure!(BY_LEASE, read.succeeded(), "all have answered; the read heard {}", read.describe());
+    if !core_has_leases() {
+        return Ok(());
+    }
     let read = reads_by_itself(&store, snap());
     let Some(Answer::Said(result, _)) = read.answer() else {
         return Err(
@@ -159,4 +182,12 @@ pub(super) fn lease_is_not_shared_in_a_split() -> Check {
         read.describe()
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn our_core_is_not_spared_the_test_of_leases() {
+        assert!(super::core_has_leases());
+    }
 }

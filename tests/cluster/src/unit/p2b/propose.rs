@@ -40,12 +40,18 @@ const NOT_LEADER: Promise = Promise::new(
 
 /// A follower that knows its leader, and a peer that has just started.
 pub fn follower_names_the_leader() -> Check {
-    let mut store = Setup::new(3).follower()?;
+    let mut setup = Setup::new(3);
+    setup.config.raft_entry_bytes_max = 100;
+    let mut store = setup.follower()?;
     let response = refused(&mut store, &NOT_LEADER, command(&[put("a", "1")]))?;
     let told = error_of(&response).and_then(|error| error.not_leader);
     let leader = told.and_then(|told| told.leader).map(|peer| (peer.id, peer.store_id));
     ensure!(NOT_LEADER, told.is_some(), "peer {TWO} leads; the client heard {}", describe(&response));
     ensure!(NOT_LEADER, leader == Some((TWO, 2)), "peer {TWO} on store 2 leads; NotLeader names {leader:?}");
+    // What else is wrong with it is for the leader to say.
+    let response = refused(&mut store, &NOT_LEADER, command(&[put("a", &"v".repeat(500))]))?;
+    let is_told = error_of(&response).is_some_and(|error| error.not_leader.is_some());
+    ensure!(NOT_LEADER, is_told, "peer {TWO} leads; a put that is too long heard {}", describe(&response));
 
     let mut store = Setup::new(3).start()?;
     let response = refused(&mut store, &NOT_LEADER, command(&[get("a")]))?;

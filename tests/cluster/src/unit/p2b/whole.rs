@@ -270,6 +270,11 @@ pub fn a_burst_is_applied_at_once() -> Check {
         "1500 short puts came at once; one of them heard {}",
         late.map_or(String::new(), Ask::describe)
     );
+    // Raft hands the short one out alone, which is too little to be reported: only the peer knows that there is more.
+    store.ticks(1)?;
+    let [_, long] = [1, 3 << 20].map(|bytes| store.is_asked(command(&[put("k", &"v".repeat(bytes))])));
+    store.runs()?;
+    ensure!(GOES_ON, long.succeeded(), "a short put came with one of 3 MiB, which heard {}", long.describe());
     Ok(())
 }
 

@@ -84,6 +84,10 @@ pub fn when_and_how_far_by_the_table() -> Check {
             "threshold 10 entries, limits 100 entries and 5000 bytes; {extent:?}: {told:?}, not {expected:?}"
         );
     }
+    let extent =
+        LogExtent { first_index: 6, replicated_index: 7, applied_index: 7, last_free_index: 7, bytes: 0 };
+    let told = compact_index(&extent, &RaftStoreConfig { raft_log_gc_count_limit: 1, ..config });
+    ensure!(WHEN, told == Some(6), "limit 1 entry; {extent:?}: {told:?}, not Some(6)");
     Ok(())
 }
 
@@ -150,12 +154,16 @@ pub fn compact_log_truncates() -> Check {
     let told = ask.response().and_then(|response| response.header).map_or(0, |header| header.current_term);
     let term = leader.term();
     ensure!(ANSWERED, told == term, "in term {term}, the answer to CompactLog says that it is term {told}");
+    let ask = leader.is_asked(compact_log(leader.last_index() + 10, term));
+    leader.runs()?;
+    let is_refused = ask.response().is_some() && !ask.succeeded();
+    ensure!(ANSWERED, is_refused, "CompactLog of entries that are not applied heard {}", ask.describe());
     Ok(())
 }
 
 const ANSWERED: Promise = Promise::new(
     "2b-store.md#apply",
-    "an answer tells in which term it was given, that to an administrative command too",
+    "an answer tells whether the command was refused, and in which term it was given, that to an administrative command too",
     "whoever asked cannot tell an old leader's word from a new one's",
 );
 

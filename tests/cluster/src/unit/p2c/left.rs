@@ -252,6 +252,17 @@ pub fn size_of_the_log_is_known() -> Check {
         );
         before = now;
     }
+    // Far from its beginning, a log that loses one entry has still lost only one.
+    grows(&mut store, 200)?;
+    store.is_asked(compact_log(store.last_index(), store.term()));
+    let before = grows(&mut store, 0).and_then(|_| grows(&mut store, 14))? + 1;
+    store.is_asked(compact_log(before, store.term()));
+    let now = grows(&mut store, 0).and_then(|_| grows(&mut store, 10))?;
+    ensure!(
+        SIZE,
+        now > before,
+        "14 puts of 500 bytes, one entry compacted, 10 more; limit 10000 bytes; the truncated index stays {now}"
+    );
     Ok(())
 }
 

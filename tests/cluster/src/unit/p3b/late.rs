@@ -1,13 +1,16 @@
 //! A split that comes late: the new region has spoken to this store before.
 
-use kv::engine::Cf;
+use kv::engine::{Cf, Engine as _, WriteBatch};
+use kv::raftstore::meta::keys;
 use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::raft_serverpb::{PeerState, RaftMessage};
 use raft_tests::unit::msg;
 
 use crate::unit::fixture::snap::made;
 use crate::unit::fixture::store::{Setup, Store};
-use crate::unit::fixture::words::{ME, REGION, TWO, data, entry, pairs, region, region_on, split, text};
+use crate::unit::fixture::words::{
+    INIT, ME, REGION, TWO, data, entry, pairs, region, region_on, split, text,
+};
 use crate::unit::{Check, Promise, ensure, story};
 
 /// The region that comes into being in these scenes, from `m` on.
@@ -65,6 +68,24 @@ pub(super) fn peer_that_is_here_already() -> Check {
         regions.sort_unstable();
         ensure!(ALREADY, regions == [REGION, NEW], "{what}: there are peers of {regions:?}");
     }
+    unreadable_past_stops_the_store()
+}
+
+const UNREADABLE: Promise = Promise::new(
+    "3b-regions.md#split",
+    "a store that cannot read whether it has had the new region before stops: an error of the engine is no refusal",
+    "the other replicas split the region, and this one goes on with all of its keys",
+);
+
+fn unreadable_past_stops_the_store() -> Check {
+    let mut store = Setup::new(3).follower()?;
+    story::note(format!("what kvdb says of region {NEW} is damaged"));
+    let mut damage = WriteBatch::new();
+    damage.put(Cf::Raft, keys::region_state_key(NEW), text("no state"));
+    store.disks.kv.write(damage).expect("the disk is well");
+    store.is_sent(6, (INIT, 5), &[entry(6, 6, &split(&[("m", NEW)], 3, false))], 6);
+    store.runs()?;
+    ensure!(UNREADABLE, store.why_it_stopped().is_some(), "region {NEW} is split off, and the store goes on");
     Ok(())
 }
 

@@ -190,6 +190,15 @@ pub fn later_peer_takes_the_place() -> Check {
     }
     let now = store.status().map(|status| status.peer.id);
     ensure!(LATER, now == Some(301), "peer 201 has no data yet; the region's peer here is {now:?}, not 301");
+    story::note(format!(
+        "peer {TWO} tells peer 201 that it is gone, and then peer 301, as of the same members"
+    ));
+    for id in [201, 301] {
+        let word = first_words(&store, id);
+        store.receives(RaftMessage { message: None, is_tombstone: true, region_epoch: members(5), ..word });
+        store.runs()?;
+    }
+    ensure!(LATER, store.status().is_none(), "peer 301 stays: what was said to 201 has counted for it");
     Ok(())
 }
 

@@ -126,6 +126,14 @@ pub fn stores_in_trouble_get_nothing() -> Check {
         let right = matches!(found, Some((_, _, 4)));
         ensure!(ABLE, right, "{trouble:?}: 3 cannot take anything, and 4 can; the move is {found:?}");
     }
+    for (mut town, what) in [
+        (Town::new(3), "all stores are empty"),
+        (Town::new(1).in_trouble(1, Trouble::Leaves), "no store is up"),
+    ] {
+        story::note(what.to_owned());
+        let found = town.next_move();
+        ensure!(ABLE, found.is_none(), "{what}, and this is to move: {found:?}");
+    }
     Ok(())
 }
 

@@ -143,6 +143,7 @@ pub fn current_write_by_the_table() -> Check {
         write("k", 25, 10, Kind::Put, "x"),
         write("k", 35, 30, Kind::Put, "y"),
         rollback("k", 40),
+        rollback("k", 1),
         write("k", 95, 90, Kind::Delete, ""),
     ]);
     for (start_ts, expected) in [
@@ -151,6 +152,7 @@ pub fn current_write_by_the_table() -> Check {
         (30, Some((35, Kind::Put))),
         (40, Some((40, Kind::Rollback))),
         (90, Some((95, Kind::Delete))),
+        (1, Some((1, Kind::Rollback))),
         (25, None),
         (35, None),
         (5, None),

@@ -153,6 +153,15 @@ pub fn dead_transactions_are_rolled_back() -> Check {
     }
     check(ask_at(&DEAD, &locked, start_ts, u64::MAX)?, Action::TtlExpireRollback)?;
     check(ask(&DEAD, std::slice::from_ref(&others), 0)?, Action::LockNotExistRollback)?;
+    // Only the milliseconds count, also of the last timestamp that has them.
+    let last_ts = at_ms(BEGAN_MS + 1) - 1;
+    let (answer, _) =
+        ask_at(&DEAD, &[lock("a", last_ts, Kind::Put, "x")], last_ts, at_ms(BEGAN_MS + TTL_MS))?;
+    ensure!(
+        DEAD,
+        answer.action() == Action::TtlExpireRollback,
+        "its time is just over; the answer is {answer:?}"
+    );
     // Another one's lock is no trace of it.
     let theirs = lock("a", start_ts + 50, Kind::Put, "theirs");
     let (answer, after) = ask(&DEAD, &[others.clone(), theirs.clone()], 0)?;

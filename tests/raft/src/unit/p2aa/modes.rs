@@ -20,10 +20,15 @@ const ROUNDS: Promise = Promise::new(
 /// A peer that nobody answers asks for pre-votes.
 pub fn pre_votes_come_once_a_timeout() -> Check {
     let mut peer = Setup::bare(1, 3).mode(Mode::PreVote).start()?;
-    let (timeouts, mut rounds) = (10, 0);
-    for _ in 0..timeouts * ELECTION {
+    let (timeouts, mut rounds) = (100, 0);
+    let mut last_at = 0;
+    for now in 1..=timeouts * ELECTION {
         peer.tick(1)?;
-        rounds += u32::from(!peer.sends_kind(MsgRequestPreVote).is_empty());
+        if !peer.sends_kind(MsgRequestPreVote).is_empty() {
+            let waited = now - std::mem::replace(&mut last_at, now);
+            ensure!(ROUNDS, waited >= ELECTION, "it asks after {waited} ticks; election_ticks is {ELECTION}");
+            rounds += 1;
+        }
     }
     let right = (timeouts / 2 - 1..=timeouts).contains(&rounds) && peer.term() == 0;
     ensure!(
@@ -113,6 +118,21 @@ fn higher_term_ends_no_promise() -> Check {
             peer.describe()
         );
     }
+    new_peer_has_promised_nothing()
+}
+
+const UNBOUND: Promise = Promise::new(
+    "`Config::is_new`",
+    "a peer that has never run before has promised nothing to any leader, and votes at once",
+    "a region that a split has made would be without a leader for an election timeout",
+);
+
+fn new_peer_has_promised_nothing() -> Check {
+    let mut setup = Setup::bare(1, 3).mode(Mode::CheckQuorum).hard(5, 0, 0);
+    setup.config.is_new = true;
+    let mut peer = setup.start()?;
+    peer.hears(msg::vote(2, 1, 6, msg::at(0, 0)))?;
+    ensure!(UNBOUND, peer.status().vote == 2, "it is new, and 2 asked for its vote; {}", peer.describe());
     Ok(())
 }
 

@@ -152,6 +152,14 @@ pub fn leader_follows_nobody_in_its_term() -> Check {
         peer.round()?;
         let leads = peer.role() == Role::Leader && peer.status().leader_id == 1;
         ensure!(ONE_LEADER, leads, "leader of term 1 heard a heartbeat of 2, term 1; {}", peer.describe());
+        let answers = peer.sends_kind(MsgHeartbeatResponse);
+        let agrees = answers.iter().any(|answer| !answer.reject);
+        ensure!(
+            ONE_LEADER,
+            !agrees,
+            "leader of term 1 answers 2 as its follower: {}",
+            msg::describe_all(&answers)
+        );
     }
     Ok(())
 }

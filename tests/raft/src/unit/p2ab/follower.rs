@@ -383,15 +383,15 @@ const GIVEN_ONCE: Promise = Promise::new(
     "writes would be applied twice, or not at all",
 );
 
-/// Four committed entries, in batches of several sizes; the state machine is slow.
+/// Twenty committed entries, in batches of several sizes; the state machine is slow.
 pub fn committed_entries_are_given_once() -> Check {
     for limit in [1, 7, 8, 1 << 20] {
-        let mut setup = Setup::bare(1, 3).log(&[1; 4]);
+        let mut setup = Setup::bare(1, 3).log(&[1; 20]);
         setup.config.max_ready_bytes = limit;
         let mut peer = setup.start()?;
-        peer.answer = peer.core.step(msg::heartbeat(2, 1, 1, 4));
+        peer.answer = peer.core.step(msg::heartbeat(2, 1, 1, 20));
         let mut given: Vec<Index> = Vec::new();
-        for _ in 0..8 {
+        for _ in 0..24 {
             let ready = peer.core.ready();
             given.extend(ready.committed_entries.iter().map(|entry| entry.index));
             let bytes: usize = ready.committed_entries.iter().map(|entry| entry.data.len()).sum();
@@ -402,12 +402,12 @@ pub fn committed_entries_are_given_once() -> Check {
         }
         ensure!(
             GIVEN_ONCE,
-            given == [1, 2, 3, 4],
-            "1 to 4 are committed, max_ready_bytes {limit}; given: {given:?}"
+            given.iter().copied().eq(1..=20),
+            "1 to 20 are committed, max_ready_bytes {limit}; given: {given:?}"
         );
-        peer.core.advance_apply(4);
+        peer.core.advance_apply(20);
         let applied = peer.status().applied;
-        ensure!(GIVEN_ONCE, applied == 4, "everything is applied; status().applied is {applied}");
+        ensure!(GIVEN_ONCE, applied == 20, "everything is applied; status().applied is {applied}");
     }
     Ok(())
 }

@@ -106,6 +106,23 @@ pub fn answer_that_commits_nothing_is_no_news() -> Check {
             msg::describe_all(&sent)
         );
     }
+    late_answer_to_a_probe_is_no_news()
+}
+
+/// The first answer of a follower in this term comes when its entry is committed already.
+fn late_answer_to_a_probe_is_no_news() -> Check {
+    let mut peer = Setup::bare(1, 3).leader()?;
+    peer.hears(msg::append_ok(3, 1, 1, 1))?;
+    peer.sends();
+    peer.hears(msg::append_ok(2, 1, 1, 1))?;
+    let sent = peer.sends_kind(MsgAppend);
+    let right = sent.iter().all(|append| append.to == 2);
+    ensure!(
+        NO_NEWS,
+        right,
+        "1 was committed already when 2 answered for it; it sent {}",
+        msg::describe_all(&sent)
+    );
     Ok(())
 }
 

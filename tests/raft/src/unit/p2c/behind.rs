@@ -1,7 +1,9 @@
 //! Snapshots and appends that are behind what a follower has; compaction; a whole group.
 
+use harness::exact::measure;
 use proto::eraftpb::MessageType::{MsgAppendResponse, MsgSnapshot};
 use raft::{Index, Term};
+use verdict::{Cost, Rate};
 
 use crate::unit::fixture::{Peer, Setup};
 use crate::unit::msg::{at, describe_entries, describe_log};
@@ -281,7 +283,7 @@ const NO_STORM: Promise = Promise::new(
 
 /// How many snapshots an absent peer is sent, in a network that loses nothing.
 pub fn one_snapshot_is_enough() -> Check {
-    let mut net = Net::start((1..=3).map(|id| Setup::raw(id, 3).seed(id)))?;
+    let mut net = Net::start((1..=3).map(|id| Setup::raw(id, 3)))?;
     net.elect(1)?;
     net.isolate(3);
     for number in 0..10 {
@@ -298,7 +300,7 @@ pub fn one_snapshot_is_enough() -> Check {
                 break;
             }
             for message in sent {
-                snapshots += u32::from(msg::is(&message, MsgSnapshot));
+                snapshots += u64::from(msg::is(&message, MsgSnapshot));
                 net.peer(message.to).hears(message)?;
             }
         }
@@ -311,6 +313,7 @@ pub fn one_snapshot_is_enough() -> Check {
         third.last,
         describe_log(&first)
     );
+    measure(Cost { snapshots: Rate { spent: snapshots, units: 1 }, ..Cost::default() });
     ensure!(NO_STORM, snapshots == 1, "3 was sent {snapshots} snapshots");
     let given = describe_entries(&net.peer(3).applied);
     let again = net.peer(3).applied.iter().any(|entry| entry.index > 1);

@@ -72,7 +72,25 @@ pub fn change_anywhere_in_the_backlog_counts() -> Check {
     let megabytes = Bytes::from(vec![7; 3 << 20]);
     let entries: Vec<Entry> = (1..=3).map(|index| entry(index, index == 3, megabytes.clone())).collect();
     ensure_right(follower(&entries, 3, 0, 1 << 20)?, 3, 3, 0)?;
+    snapshot_is_no_backlog()?;
     unreadable_backlog_is_told()
+}
+
+/// A snapshot is installed, and the host has not said yet that so much is applied: the log does not reach back to the applied index.
+fn snapshot_is_no_backlog() -> Check {
+    let mut peer = Setup::raw(1, 3).start()?;
+    peer.answer = peer.core.step(msg::snapshot(2, 1, 1, at(10, 1), &[1, 2, 3]));
+    let ready = peer.core.ready();
+    peer.writes(&ready);
+    peer.core.advance(ready);
+    // To wait for the host is right, too.
+    let answer = peer.core.campaign();
+    ensure!(
+        ANYWHERE,
+        answer.is_ok(),
+        "a snapshot at 10 is written, and not applied; told to campaign: {answer:?}"
+    );
+    Ok(())
 }
 
 const TOLD: Promise = Promise::new(

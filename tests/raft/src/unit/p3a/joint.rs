@@ -38,7 +38,7 @@ fn members(net: &mut Net, id: PeerId) -> Vec<PeerId> {
 pub fn group_changes_peer_by_peer() -> Check {
     for compacted in [false, true] {
         let joining = if compacted { Setup::raw(4, 3).voters(&[]) } else { Setup::raw(4, 3) };
-        let old = (1..=3).map(|id| Setup::raw(id, 3).seed(id));
+        let old = (1..=3).map(|id| Setup::raw(id, 3));
         let mut net = Net::start(old.chain([joining]))?;
         net.elect(1)?;
         for data in ["a", "b"] {

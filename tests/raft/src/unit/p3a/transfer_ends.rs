@@ -162,7 +162,7 @@ pub fn leadership_moves_to_the_target() -> Check {
 }
 
 fn leadership_moves_in(mode: Mode) -> Check {
-    let mut net = Net::start((1..=3).map(|id| Setup::raw(id, 3).seed(id).mode(mode)))?;
+    let mut net = Net::start((1..=3).map(|id| Setup::raw(id, 3).mode(mode)))?;
     net.elect_in_any_mode(1)?;
     net.propose(1, "a")?;
     net.beats(1, 1)?;
