@@ -108,10 +108,11 @@ verify:
 bugs-caught:
 	@$(LAB) selftest bugs
 
-# Every hole stubbed alone, and, a third of them a day, the checkpoints as students meet them, with solved parts that are sealed.
+# Every hole stubbed alone, and the trees that students get: each day another one of each level. `selftest` has them all.
 checkpoints:
 	@$(LAB) selftest holes
-	@$(LAB) selftest parts --shard today/3 --seeds 4 --sealed
+	@$(LAB) selftest parts --shard today/14 --seeds 4 --sealed
+	@$(LAB) selftest open --shard today/14 --seeds 2
 
 selftest:
 	@$(LAB) selftest holes
@@ -126,7 +127,7 @@ bugs:
 mutants:
 	@$(LAB) mutants $(if $(PART),--part $(PART)) $(if $(ONLY),--only '$(ONLY)') $(if $(SURVIVORS),--survivors) $(if $(SEEDS),--seeds $(SEEDS))
 
-# Another shard every day. Not in `test` as long as there are open ones.
+# Another shard every day.
 mutants-shard:
 	@$(LAB) mutants --shard today/14
 
@@ -205,4 +206,4 @@ compat:
 
 # Everything is built once here, so that the compiler's notes for the next build would only fill the disk.
 test: export CARGO_INCREMENTAL := 0
-test: verify checkpoints bugs-caught
+test: verify checkpoints bugs-caught mutants-shard

@@ -143,6 +143,24 @@ const MANY: [Held; 4] = [
     Held { region_id: 9, deleted: 5, truncated: None, last: 20 },
 ];
 
+/// Twenty regions have something to delete at the same time.
+fn syncs_are_shared() -> Check {
+    let disks = Disks::new();
+    let ends: Vec<(u64, u64)> = (1..=20).map(|region_id| (region_id, 10)).collect();
+    for &(region_id, _) in &ends {
+        hold(&disks, &Held { region_id, ..MANY[0] });
+    }
+    disks.power.forget();
+    deletes(&disks, &ends);
+    let syncs = disks.power.deeds().iter().filter(|deed| matches!(deed, Deed::Synced(Db::Kv))).count();
+    ensure!(
+        STOPPED,
+        (1..4).contains(&syncs),
+        "tasks of 20 regions were done together, with {syncs} syncs of kvdb"
+    );
+    Ok(())
+}
+
 /// The power goes after every write and sync of the worker, with all that each database may keep.
 pub fn worker_may_be_stopped_anywhere() -> Check {
     /// Places at which the power goes.
@@ -159,12 +177,7 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
         told.len() == 2 && expected.iter().all(|event| told.contains(event)),
         "entries of the regions 6 and {REGION} were to be deleted, up to 9 and 2500; the worker told {told:?}"
     );
-    let syncs = disks.power.deeds().iter().filter(|deed| matches!(deed, Deed::Synced(Db::Kv))).count();
-    ensure!(
-        STOPPED,
-        (1..4).contains(&syncs),
-        "tasks of 4 regions were done together, with {syncs} syncs of kvdb"
-    );
+    syncs_are_shared()?;
     let sizes = disks.power.deeds().into_iter().map(|deed| match deed {
         Deed::Wrote(Db::Raft, batch) => batch.ops().len(),
         _ => 0,

@@ -19,8 +19,13 @@ const ROUNDS: Promise = Promise::new(
 
 /// A peer that nobody answers asks for pre-votes.
 pub fn pre_votes_come_once_a_timeout() -> Check {
-    let mut peer = Setup::bare(1, 3).mode(Mode::PreVote).start()?;
-    let (timeouts, mut rounds) = (100, 0);
+    // The term stays, and so may the timeout: some of these draw the shortest.
+    (0..40).try_for_each(asks_in_vain)
+}
+
+fn asks_in_vain(seed: u64) -> Check {
+    let mut peer = Setup::bare(1, 3).seed(seed).mode(Mode::PreVote).start()?;
+    let (timeouts, mut rounds) = (10, 0);
     let mut last_at = 0;
     for now in 1..=timeouts * ELECTION {
         peer.tick(1)?;
