@@ -51,8 +51,6 @@ pub struct Sources {
     pub snap: SnapManager,
     /// How busy it is.
     pub stats: Arc<context::StoreStats>,
-    /// For how long a member that is down has been silent at least.
-    pub down_after: Duration,
 }
 
 /// What happens between two streams.
@@ -112,8 +110,8 @@ impl Sources {
         start_time: u32,
         retry: &mut Retry,
     ) -> pd::Result<Infallible> {
-        self.tell_of(stream, self.board.peers()).await?;
-        self.tell_store(stream, start_time).await?;
+        self.tell_of(stream, config, self.board.peers()).await?;
+        self.tell_store(stream, config, start_time).await?;
         retry.on_told();
         let every = |ticks: u32| {
             let length = length_of(ticks, config);
@@ -126,23 +124,33 @@ impl Sources {
         loop {
             tokio::select! {
                 error = stream.ended() => return Err(error),
-                _ = of_store.tick() => self.tell_store(stream, start_time).await?,
-                _ = of_regions.tick() => self.tell_of(stream, self.board.peers()).await?,
-                leaders = self.board.new_leaders() => self.tell_of(stream, leaders).await?,
+                _ = of_store.tick() => self.tell_store(stream, config, start_time).await?,
+                _ = of_regions.tick() => self.tell_of(stream, config, self.board.peers()).await?,
+                leaders = self.board.new_leaders() => self.tell_of(stream, config, leaders).await?,
             }
         }
     }
 
     /// Tells about the regions that `peers` lead, and does what the scheduler wants of them.
-    async fn tell_of(&self, stream: &mut Heartbeats, peers: Vec<PeerStatus>) -> pd::Result<()> {
+    async fn tell_of(
+        &self,
+        stream: &mut Heartbeats,
+        config: &RaftStoreConfig,
+        peers: Vec<PeerStatus>,
+    ) -> pd::Result<()> {
         let leaders = peers.into_iter().filter(|peer| peer.raft.role == raft::Role::Leader);
-        for wish in stream.tell(leaders.map(|leader| heartbeat(leader, self.down_after)).collect()).await? {
+        for wish in stream.tell(leaders.map(|leader| heartbeat(leader, config)).collect()).await? {
             self.control.carry_out(wish);
         }
         Ok(())
     }
 
-    async fn tell_store(&mut self, stream: &mut Heartbeats, start_time: u32) -> pd::Result<()> {
+    async fn tell_store(
+        &mut self,
+        stream: &mut Heartbeats,
+        config: &RaftStoreConfig,
+        start_time: u32,
+    ) -> pd::Result<()> {
         let (all, available) = capacity(&self.path).unwrap_or_default();
         let (peers, snap) = (self.board.peers(), self.snap.stats());
         let applying = peers.iter().filter(|peer| peer.applying_snapshot).count();
@@ -160,7 +168,7 @@ impl Sources {
         };
         let wanted = self.pd.store_heartbeat(stats).await?;
         let wanted = wanted.into_iter().filter_map(|region_id| self.board.peer(region_id)).collect();
-        self.tell_of(stream, wanted).await?;
+        self.tell_of(stream, config, wanted).await?;
         let stores = self.pd.stores().await?;
         self.check_identity(&stores);
         self.board.set_stores(stores);
@@ -182,21 +190,20 @@ impl Sources {
 }
 
 /// How long so many base ticks take.
-pub fn length_of(ticks: u32, config: &RaftStoreConfig) -> Duration {
+fn length_of(ticks: u32, config: &RaftStoreConfig) -> Duration {
     Duration::from_millis(config.raft_base_tick_ms.saturating_mul(ticks.into()))
 }
 
 /// What a leader tells of its region.
-fn heartbeat(peer: PeerStatus, down_after: Duration) -> RegionHeartbeatRequest {
+fn heartbeat(peer: PeerStatus, config: &RaftStoreConfig) -> RegionHeartbeatRequest {
+    let down_seconds = length_of(config.peer_down_ticks, config).as_secs();
     let is_pending = |member: &&Peer| peer.pending.contains(&member.id);
     let down = peer.region.peers.iter().filter(|member| peer.down.contains(&member.id));
     RegionHeartbeatRequest {
         region: Some(Region::clone(&peer.region)),
         leader: Some(peer.peer),
         term: peer.raft.term,
-        down_peers: down
-            .map(|member| PeerStats { peer: Some(*member), down_seconds: down_after.as_secs() })
-            .collect(),
+        down_peers: down.map(|member| PeerStats { peer: Some(*member), down_seconds }).collect(),
         pending_peers: peer.region.peers.iter().filter(is_pending).copied().collect(),
         approximate_size: peer.approximate_bytes,
         ..RegionHeartbeatRequest::default()

@@ -132,7 +132,6 @@ impl Node {
             path: path.clone(),
             snap: store.snap_manager().clone(),
             stats: store.stats().clone(),
-            down_after: heartbeat::length_of(config.raftstore.peer_down_ticks, &config.raftstore),
         };
         tokio::spawn(heartbeat::run(sources, config.raftstore.clone(), stopping));
         Ok(Node {
