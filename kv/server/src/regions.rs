@@ -100,7 +100,12 @@ impl Regions {
             }
             let info = self.pd.region_at(first).await?;
             let failure = match self.try_split(&info, keys).await {
-                Ok(regions) => return Ok(regions),
+                Ok(parts) => {
+                    for part in &parts {
+                        self.until_heard(began, part.id, &info.region).await;
+                    }
+                    return Ok(parts);
+                }
                 Err(failure) => failure,
             };
             self.wait(began, failure).await?;
@@ -199,10 +204,22 @@ impl Regions {
                 ..AdminRequest::default()
             };
             let failure = match self.command(&info, admin).await {
-                Ok(()) => return Ok(()),
+                Ok(()) => {
+                    self.until_heard(began, region_id, &info.region).await;
+                    return Ok(());
+                }
                 Err(failure) => failure,
             };
             self.wait(began, failure).await?;
+        }
+    }
+
+    /// A change of `before` is made: waits until the scheduler knows this region as of that, for the next command begins with what it
+    /// knows. If patience ends first, the change is made all the same.
+    async fn until_heard(&mut self, began: Instant, region_id: u64, before: &Region) {
+        let is_newer = |known: RegionInfo| known.region.region_epoch != before.region_epoch;
+        while began.elapsed() < self.patience && !self.pd.region(region_id).await.is_ok_and(is_newer) {
+            tokio::time::sleep(AGAIN).await;
         }
     }
 

@@ -57,13 +57,13 @@ async fn regions_are_split_and_moved_under_a_client() {
     regions.transfer_leader(moved, newcomer).await.unwrap();
     let old = first.peers[0].store_id;
     regions.remove_peer(moved, old).await.unwrap();
+    let peers = client.pd().clone().region(moved).await.unwrap().region.peers;
+    assert!(
+        peers.len() == 3 && peers.iter().all(|peer| peer.store_id != old),
+        "the scheduler knows {peers:?}"
+    );
     client.put("", b"n001", b"3").await.unwrap();
     assert_eq!(client.scan("", b"n", b"o", 1000).await.unwrap().len(), 100);
-    until(&mut regions, "the region has moved", |all| {
-        let peers = &all.iter().find(|info| info.region.id == moved).unwrap().region.peers;
-        peers.len() == 3 && peers.iter().all(|peer| peer.store_id != old)
-    })
-    .await;
     let refused = regions.remove_peer(moved, old).await.unwrap_err();
     assert!(matches!(refused, Error::Refused(_)), "{refused}");
     cluster.stop().await;
