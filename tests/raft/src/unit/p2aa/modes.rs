@@ -20,7 +20,7 @@ const ROUNDS: Promise = Promise::new(
 /// A peer that nobody answers asks for pre-votes.
 pub fn pre_votes_come_once_a_timeout() -> Check {
     // The term stays, and so may the timeout: some of these draw the shortest.
-    (0..40).try_for_each(asks_in_vain)
+    (0..200).try_for_each(asks_in_vain)
 }
 
 fn asks_in_vain(seed: u64) -> Check {
