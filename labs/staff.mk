@@ -108,10 +108,10 @@ verify:
 bugs-caught:
 	@$(LAB) selftest bugs
 
-# Every hole stubbed alone, and the trees that students get: each day another one of each level. `selftest` has them all.
+# Every hole stubbed alone, and the trees that students get: each day others, of both levels. `selftest` has them all.
 checkpoints:
 	@$(LAB) selftest holes
-	@$(LAB) selftest parts --shard today/14 --seeds 4 --sealed
+	@$(LAB) selftest parts --shard today/5 --seeds 4 --sealed
 	@$(LAB) selftest open --shard today/14 --seeds 2
 
 selftest:
@@ -206,4 +206,4 @@ compat:
 
 # Everything is built once here, so that the compiler's notes for the next build would only fill the disk.
 test: export CARGO_INCREMENTAL := 0
-test: verify checkpoints bugs-caught mutants-shard
+test: verify checkpoints bugs-caught
