@@ -14,7 +14,7 @@ use super::worker::{self, Ending, Limits, Program};
 use super::{Options, Status, TestResult};
 use crate::manifest::Course;
 
-/// A test with thousands of seeds gets a process for so many: each has limits, and those are no matter of the seeds.
+/// A test with thousands of seeds gets a process for every so many, so that none runs into its limits.
 const SHARD_SEEDS: u64 = 200;
 
 /// Runs tests of one program, so many processes at a time.
