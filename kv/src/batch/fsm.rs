@@ -15,9 +15,9 @@ pub trait Fsm: Send + 'static {
         false
     }
 
-    /// Whether this message means nothing to the FSM as long as it is idle: then it never gets it. For messages to all
-    /// ([`super::Router::broadcast`]), most of whom may have nothing to do for long.
-    fn sleeps_through(&self, _message: &Self::Message) -> bool {
+    /// Whether time means nothing to it until another message comes: as long as it is idle, it is left out of
+    /// [`super::Router::tick`], and costs that nothing.
+    fn is_asleep(&self) -> bool {
         false
     }
 

@@ -118,10 +118,9 @@ impl<F: Fsm> BasicMailbox<F> {
         self.add(message, None)
     }
 
-    /// Like [`BasicMailbox::force_send`], unless the FSM is idle and sleeps through the message ([`Fsm::sleeps_through`]).
-    pub(crate) fn send_to_awake(&self, message: F::Message) -> Result<Option<Box<F>>, SendError<F::Message>> {
-        let sleeps = matches!(&lock(&self.contents).fsm, FsmState::Idle(fsm) if fsm.sleeps_through(&message));
-        if sleeps { Ok(None) } else { self.force_send(message) }
+    /// Whether the FSM lies here, and sleeps ([`Fsm::is_asleep`]).
+    pub(crate) fn holds_sleeper(&self) -> bool {
+        matches!(&lock(&self.contents).fsm, FsmState::Idle(fsm) if fsm.is_asleep())
     }
 
     /// Adds a message, however full it is, and wakes nobody: an idle FSM finds it when it is next polled for another reason.

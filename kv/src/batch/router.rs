@@ -1,12 +1,12 @@
 //! From an address to a mailbox.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::fsm::{Address, Fsm};
 use super::mailbox::{BasicMailbox, Capacity, SendError};
 use super::ready::{Ready, ReadyList};
-use crate::sync::RwLock;
+use crate::sync::{Mutex, RwLock, lock};
 
 /// Brings messages to FSMs, and FSMs with messages to the pollers. Clones are the same router.
 ///
@@ -16,6 +16,8 @@ pub struct Router<N: Fsm, C: Fsm>(Arc<Shared<N, C>>);
 
 struct Shared<N: Fsm, C: Fsm> {
     normals: RwLock<Normals<N>>,
+    /// Addresses that the next tick goes to: a timing wheel with one slot, as whoever is awake wants every tick.
+    awake: Mutex<BTreeSet<u64>>,
     control: BasicMailbox<C>,
     ready: ReadyList<N, C>,
 }
@@ -36,7 +38,7 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
     pub(crate) fn new(control: Box<C>, control_capacity: Capacity) -> Router<N, C> {
         let control = BasicMailbox::new(Address::Control, control, control_capacity);
         let normals = RwLock::new(Normals { mailboxes: BTreeMap::new(), open: true });
-        Router(Arc::new(Shared { normals, control, ready: ReadyList::new() }))
+        Router(Arc::new(Shared { normals, awake: Mutex::default(), control, ready: ReadyList::new() }))
     }
 
     /// Makes an FSM reachable. An FSM that had this address before is closed as by [`Router::close`]. After [`Router::shutdown`] the FSM is dropped instead.
@@ -60,6 +62,7 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
         let unreachable =
             if normals.open { normals.mailboxes.insert(address, mailbox) } else { Some(mailbox) };
         drop(normals);
+        lock(&self.0.awake).insert(address);
         if let Some(mailbox) = unreachable {
             mailbox.close();
         }
@@ -131,17 +134,26 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
         Ok(())
     }
 
-    /// Sends a message to every normal FSM, in the order of their addresses, even where the mailbox is full; but for idle ones that
-    /// sleep through it ([`Fsm::sleeps_through`]).
+    /// Sends a message to every normal FSM, in the order of their addresses, even where the mailbox is full.
     pub fn broadcast(&self, mut make_message: impl FnMut() -> N::Message) {
-        let normals = self.0.normals.read().expect("nothing panics while it holds this lock");
-        let mailboxes: Vec<BasicMailbox<N>> = normals.mailboxes.values().cloned().collect();
-        drop(normals);
-        for mailbox in mailboxes {
+        for address in self.addresses() {
             // One that has left in the meantime needs no message.
-            let idle = mailbox.send_to_awake(make_message()).ok().flatten();
-            self.wake(&mailbox, idle);
+            _ = self.force_send(address, make_message());
         }
+    }
+
+    /// Like [`Router::broadcast`], to those that are awake. One that is found asleep ([`Fsm::is_asleep`]) is not looked at again until
+    /// it has got another message. For one caller at a time: a store has one clock.
+    pub fn tick(&self, mut make_message: impl FnMut() -> N::Message) {
+        // Taken before anybody is looked at, and added to afterwards: whoever is woken up in between is not struck off.
+        let mut awake = std::mem::take(&mut *lock(&self.0.awake));
+        awake.retain(|&address| {
+            let Some(mailbox) = self.mailbox(address).filter(|mailbox| !mailbox.holds_sleeper()) else {
+                return false;
+            };
+            mailbox.force_send(make_message()).map(|idle| self.wake(&mailbox, idle)).is_ok()
+        });
+        lock(&self.0.awake).append(&mut awake);
     }
 
     /// The addresses of the normal FSMs, in order.
@@ -188,9 +200,11 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
     }
 
     fn wake(&self, mailbox: &BasicMailbox<N>, idle: Option<Box<N>>) {
-        if let Some(fsm) = idle {
-            self.0.ready.push_normal(Ready { fsm, mailbox: mailbox.clone() });
+        let Some(fsm) = idle else { return };
+        if let (true, Address::Normal(address)) = (fsm.is_asleep(), mailbox.address()) {
+            lock(&self.0.awake).insert(address);
         }
+        self.0.ready.push_normal(Ready { fsm, mailbox: mailbox.clone() });
     }
 
     fn wake_control(&self, idle: Option<Box<C>>) {

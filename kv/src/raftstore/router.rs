@@ -73,7 +73,7 @@ impl RaftRouter {
     /// One base tick has passed. Ticks must not come faster than `raft_base_tick_ms` apart, and those missed must not be made up
     /// for: followers would count an election timeout that has not passed.
     pub fn tick(&self) {
-        self.peers.broadcast(|| PeerMsg::Tick);
+        self.peers.tick(|| PeerMsg::Tick);
         if self.peers.send_control(StoreMsg::Tick).is_err() {
             log::debug!("the store FSM misses a tick");
         }

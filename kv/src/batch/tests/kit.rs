@@ -17,6 +17,8 @@ pub(super) enum Order {
     Busy(u32, usize),
     /// Leave this order and those behind it alone until more orders than now are waiting.
     Wait,
+    /// Sleep until another order comes, and count here each look at the sleeper.
+    Sleep(Arc<AtomicUsize>),
     /// Stop.
     Stop,
     /// Remember this number; the order holds so many bytes; 0 makes it a word.
@@ -50,13 +52,15 @@ pub(super) struct Puppet {
     pub(super) address: Address,
     busy: usize,
     pub(super) stopped: bool,
+    /// Looks at it, if it sleeps.
+    pub(super) sleep: Option<Arc<AtomicUsize>>,
     /// Counts its own end.
     _token: Option<Token>,
 }
 
 impl Puppet {
     pub(super) fn new(address: Address) -> Box<Puppet> {
-        Box::new(Puppet { address, busy: 0, stopped: false, _token: None })
+        Box::new(Puppet { address, busy: 0, stopped: false, sleep: None, _token: None })
     }
 
     pub(super) fn normal(id: u64) -> Box<Puppet> {
@@ -81,6 +85,10 @@ impl Fsm for Puppet {
 
     fn can_wait(&self, order: &Order) -> bool {
         matches!(order, Order::Patient(_))
+    }
+
+    fn is_asleep(&self) -> bool {
+        self.sleep.as_ref().map(|looks| looks.fetch_add(1, Ordering::SeqCst)).is_some()
     }
 
     fn is_stopped(&self) -> bool {
@@ -111,6 +119,7 @@ impl Recorder {
         let mut waits = false;
         puppet.busy = puppet.busy.saturating_sub(1);
         while !orders.is_empty() && !waits {
+            puppet.sleep = None;
             match orders.remove(0) {
                 Order::Number(number) | Order::Patient(number) | Order::Bulk(number, _) => {
                     numbers.push(number)
@@ -123,6 +132,7 @@ impl Recorder {
                     waits = true;
                     orders.insert(0, Order::Number(0));
                 }
+                Order::Sleep(looks) => puppet.sleep = Some(looks),
                 Order::Stop => puppet.stopped = true,
                 Order::Token(_) => {}
             }

@@ -54,6 +54,7 @@ impl PollHandler<Puppet, Puppet> for Ledger {
 
     fn handle_normal(&mut self, puppet: &mut Puppet, orders: &mut Vec<Order>) -> Option<usize> {
         for order in orders.drain(..) {
+            puppet.sleep = None;
             match order {
                 Order::Number(number) => {
                     self.0.0.lock().unwrap().push((puppet.address, number));
@@ -118,6 +119,25 @@ fn every_message_is_handled_exactly_once() {
     shuttle::check_pct(|| exactly_once(CONFIG), RUNS, 3);
     let config = BatchConfig { batch_size_max: 3, messages_per_round: 3, ..CONFIG };
     shuttle::check_random(move || exactly_once(config), RUNS);
+}
+
+/// A tick strikes a sleeper off just as a message wakes it up.
+#[test]
+fn whoever_is_woken_up_during_a_tick_gets_the_next_one() {
+    let race = || {
+        let (router, threads, ledger) = start(1, CONFIG);
+        let mut sleeper = Puppet::normal(1);
+        sleeper.sleep = Some(Arc::default());
+        router.register(1, sleeper, room(9));
+        let clock = router.clone();
+        let clock = thread::spawn(move || clock.tick(|| Order::Wait));
+        router.send(1, Order::Number(1)).unwrap();
+        clock.join().unwrap();
+        router.tick(|| Order::Number(2));
+        ledger.wait_for(2);
+        threads.shutdown();
+    };
+    shuttle::check_random(race, RUNS);
 }
 
 /// The hand-over itself, in every order of steps: two senders and a poller that lays the FSM down. Whoever gets the FSM

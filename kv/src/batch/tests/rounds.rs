@@ -184,6 +184,23 @@ fn everybody_hears_a_broadcast_even_with_a_full_mailbox() {
 }
 
 #[test]
+fn ticks_do_not_even_look_at_a_sleeper_until_it_is_woken_up() {
+    let (router, mut poller) = single(8, 8);
+    let looks = Arc::new(AtomicUsize::new(0));
+    router.register_with(1, Puppet::normal(1), room(1), Order::Sleep(looks.clone()));
+    router.register(2, Puppet::normal(2), room(1));
+    poller.step();
+    (1..=3).for_each(|number| router.tick(|| Order::Number(number)));
+    assert_eq!(poller.step(), [(B, vec![1, 2, 3])]);
+    assert_eq!(count(&looks), 1);
+
+    router.send(1, Order::Number(8)).unwrap();
+    poller.step();
+    router.tick(|| Order::Number(4));
+    assert_eq!(poller.step(), [(A, vec![4]), (B, vec![4])]);
+}
+
+#[test]
 fn a_stopped_control_fsm_takes_no_more_messages() {
     let (router, mut poller) = single(8, 8);
     router.send_control(Order::Stop).unwrap();

@@ -30,8 +30,8 @@ impl Fsm for PeerFsm {
         }
     }
 
-    fn sleeps_through(&self, message: &PeerMsg) -> bool {
-        matches!(message, PeerMsg::Tick) && self.peer.hibernation.is_asleep()
+    fn is_asleep(&self) -> bool {
+        self.peer.hibernation.is_asleep()
     }
 
     fn is_stopped(&self) -> bool {
