@@ -37,7 +37,9 @@ pub struct FjallOptions {
 
 impl Default for FjallOptions {
     fn default() -> FjallOptions {
-        FjallOptions { worker_threads: 1, cache_bytes: 32 << 20, memtable_bytes: 16 << 20, open_files: 400 }
+        // Whoever deletes a large range fills the cache and all memtables at once. Blocks are not compressed, so the system's cache of files is
+        // nearly as good as ours. Smaller memtables are no help: writers would wait for merges, and leaders be deposed.
+        FjallOptions { worker_threads: 1, cache_bytes: 16 << 20, memtable_bytes: 16 << 20, open_files: 400 }
     }
 }
 
