@@ -7,7 +7,7 @@ help-staff:
 	@echo 'Teaching:'
 	@echo '  make init-course OUT=dir PART=2aa'
 	@echo '                            a tree for students, and what grades it on'
-	@echo '                            GitHub, GitLab, Gradescope and Docker'
+	@echo '                            GitHub, GitLab, Gradescope and Docker; LEVEL=open'
 	@echo '  make grade PART=2b SUBMISSION=file.zip JSON=result.json'
 	@echo '                            what somebody has handed in: Makefile, manifests'
 	@echo '                            and tests are ours, whatever is in there'
@@ -16,7 +16,7 @@ help-staff:
 	@echo '                            goes on where it stopped'
 	@echo '  make audit PART=2b SUBMISSIONS=folder OUT=grades SAMPLE=5'
 	@echo '                            has anybody changed a result? Grades 5 % again'
-	@echo '  All of them: KEY=course.key BASE=n JOBS=n'
+	@echo '  All of them: KEY=course.key BASE=n JOBS=n COURSE=dir'
 	@echo '  make grade:  FORMAT="gradescope=results.json junit=junit.xml"'
 	@echo '  make attacks              submissions that want more than they deserve;'
 	@echo '                            ATTACKS=name tries some'
@@ -55,8 +55,8 @@ help-staff:
 
 # Whatever was handed in: a folder or an archive, of which only the files count that students write.
 GRADER := labs/run grader grader
-# KEY=course.key hides seeds and seals results; JOBS=n processes at a time.
-FAIRLY = $(if $(KEY),--key '$(KEY)') $(if $(BASE),--base $(BASE)) $(if $(JOBS),--jobs $(JOBS)) $(FLAGS)
+# KEY=course.key hides seeds and seals results; JOBS=n processes at a time; COURSE=dir is another tree to grade by.
+FAIRLY = $(if $(COURSE),--course '$(COURSE)') $(if $(KEY),--key '$(KEY)') $(if $(BASE),--base $(BASE)) $(if $(JOBS),--jobs $(JOBS)) $(FLAGS)
 EVERYBODY = $(or $(wildcard $(SUBMISSIONS)/*),$(error make $@ needs SUBMISSIONS=folder)) --out '$(or $(OUT),grades)'
 
 grade:
@@ -71,7 +71,7 @@ audit:
 	@$(GRADER) audit '$(or $(PART),$(error make audit needs PART=2b))' $(EVERYBODY) $(if $(SAMPLE),--sample $(SAMPLE)) $(FAIRLY)
 
 init-course:
-	@$(GRADER) init-course '$(or $(OUT),$(error make init-course needs OUT=dir))' $(if $(PART),--part '$(PART)')
+	@$(GRADER) init-course '$(or $(OUT),$(error make init-course needs OUT=dir))' $(if $(PART),--part '$(PART)') $(if $(LEVEL),--level '$(LEVEL)')
 
 GRADINGS := $(RUN_CARGO) test --no-run -p grader --test grading
 GRADING := cargo test -q -p grader --test grading -- --nocapture
@@ -111,7 +111,7 @@ bugs-caught:
 # Every hole stubbed alone, and the trees that students get: each day others, of both levels. `selftest` has them all.
 checkpoints:
 	@$(LAB) selftest holes
-	@$(LAB) selftest parts --shard today/5 --seeds 4 --sealed
+	@$(LAB) selftest parts --shard today/14 --seeds 4 --sealed
 	@$(LAB) selftest open --shard today/14 --seeds 2
 
 selftest:
@@ -206,4 +206,4 @@ compat:
 
 # Everything is built once here, so that the compiler's notes for the next build would only fill the disk.
 test: export CARGO_INCREMENTAL := 0
-test: verify checkpoints bugs-caught
+test: verify checkpoints bugs-caught mutants-shard

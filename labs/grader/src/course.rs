@@ -14,8 +14,9 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use labs::report::text::say;
+use labs::staff::Level;
+use labs::stamp::Open;
 use labs::stamp::tree::{self, Files};
-use labs::stamp::{Open, Stamper};
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
@@ -26,16 +27,17 @@ use crate::seals::Seals;
 ///
 /// # Errors
 /// A tree without solutions, a part that does not exist, or a folder that is not empty.
-pub fn init(root: &Path, part: &str, out: &Path) -> Result<()> {
+pub fn init(root: &Path, part: &str, level: Level, out: &Path) -> Result<()> {
     let platforms = root.join("labs/grader/platforms");
     ensure!(platforms.is_dir(), "{} is not the course's own tree", root.display());
-    let stamper = Stamper::new(root)?;
+    let stamper = level.stamper(root)?;
     let (_, first) = stamper.course().target("course")?;
     let first = first.first().context("a course has parts")?.id.clone();
     stamper.course().target(part)?;
     stamper.stamp(&Open::From(first.clone()), &out.join("students"), false)?;
     add(&platforms.join("students"), part, &out.join("students"))?;
-    let stamper = Stamper::new(root)?.with("labs/grader/", &["labs/grader/platforms/", "labs/grader/tests/"]);
+    let stamper =
+        level.stamper(root)?.with("labs/grader/", &["labs/grader/platforms/", "labs/grader/tests/"]);
     stamper.stamp(&Open::From(first), &out.join("grader"), false)?;
     Seals::of(&stamper)?.write(&out.join("grader"))?;
     let grader = add(&platforms.join("grader"), part, &out.join("grader"))?;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use labs::grade::build::{CompileError, CompileErrors};
+use labs::grade::confirm::Judge;
 use labs::grade::{self, Graded, Options, Watch};
 use labs::manifest::Course;
 use labs::report::json;
@@ -19,8 +20,8 @@ use crate::{Objection, jail};
 /// In results, what is refused stands where errors of the compiler do, in a crate of this name.
 pub const SUBMISSION: &str = "submission";
 
-/// Suites whose runs can be judged by what the code under test answers.
-const JUDGED: [&str; 1] = ["raft"];
+/// Suites whose exact tests ask the code under test in one place, so that they can be judged by what it answers.
+const JUDGED_EXACTLY: [&str; 1] = ["raft"];
 /// How long the tests of a part may take together: some ten times as long as they do.
 const PART_TIME: Duration = Duration::from_secs(600);
 
@@ -62,12 +63,14 @@ impl Examiner {
         let (_, parts) = course.target(target)?;
         let suites: BTreeSet<&str> = parts.iter().map(|part| part.suite.as_str()).collect();
         let judges = workshop.judges(&suites.into_iter().collect::<Vec<_>>())?;
-        // Of the other suites, not all that they ask of the code goes through one place.
-        let judges = judges.into_iter().filter(|(suite, _)| JUDGED.contains(&suite.as_str()));
+        let judges = judges.into_iter().map(|(suite, worker)| {
+            let judges_exact = JUDGED_EXACTLY.contains(&suite.as_str());
+            (suite, Judge { program: grade::program(worker), judges_exact })
+        });
         let options = Options {
             starter,
             builder,
-            judges: judges.map(|(suite, judge)| (suite, grade::program(judge))).collect(),
+            judges: judges.collect(),
             part_time: Some(PART_TIME),
             failures: workshop.failures(),
             width: width(),

@@ -10,6 +10,7 @@ use grader::formats::Output;
 use grader::formats::result::Report;
 use grader::key::{Key, Seeds};
 use grader::{audit, blame, course, jail, many, one};
+use labs::staff::Level;
 
 /// Grades what was handed in. Of it, only the files count that students write; all others are the course's own.
 #[derive(Parser)]
@@ -93,6 +94,9 @@ enum Command {
         /// What is graded first.
         #[arg(long, value_name = "PART", default_value = "course")]
         part: String,
+        /// How much students are given.
+        #[arg(long, value_enum, default_value_t = Level::Guided)]
+        level: Level,
         /// The course, with its solutions.
         #[arg(long, value_name = "FOLDER", default_value = ".")]
         course: PathBuf,
@@ -193,7 +197,9 @@ fn run(command: Command) -> Result<u8> {
             let examiner = Examiner::new(&root, &report.target, Seeds::Open(report.base), !no_jail)?;
             blame::why(&root, &examiner, &submission, &report, test.as_deref())
         }
-        Command::InitCourse { out, part, course } => course::init(&folder(&course)?, &part, &out).map(|()| 0),
+        Command::InitCourse { out, part, level, course } => {
+            course::init(&folder(&course)?, &part, level, &out).map(|()| 0)
+        }
         Command::Jail => jail::check().map(|()| 0),
         Command::Key { file } => Key::make(&file).map(|()| 0),
     }

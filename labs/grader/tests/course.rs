@@ -8,7 +8,9 @@ use std::path::Path;
 use std::process::Command;
 
 use grader::course;
+use grader::rules::Rules;
 use labs::manifest::Course;
+use labs::staff::Level;
 use labs::syntax::Crates;
 
 #[test]
@@ -16,7 +18,7 @@ fn a_course_begins_with_all_that_its_platforms_need() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
     let place = tempfile::tempdir().unwrap();
     let out = place.path().join("course");
-    course::init(&root, "2aa", &out).unwrap();
+    course::init(&root, "2aa", Level::Guided, &out).unwrap();
     for tree in ["students", "grader"] {
         nothing_is_solved(&out.join(tree));
     }
@@ -35,11 +37,26 @@ fn a_course_begins_with_all_that_its_platforms_need() {
         let checked = Command::new("sh").arg("-n").arg(out.join("grader").join(script)).status().unwrap();
         assert!(checked.success(), "{script} is no shell script");
     }
-    assert!(course::init(&root, "2aa", &out).is_err(), "a course that has begun is not begun again");
     assert!(
-        course::init(&out.join("students"), "2aa", &place.path().join("other")).is_err(),
+        course::init(&root, "2aa", Level::Guided, &out).is_err(),
+        "a course that has begun is not begun again"
+    );
+    assert!(
+        course::init(&out.join("students"), "2aa", Level::Guided, &place.path().join("other")).is_err(),
         "solutions are needed"
     );
+}
+
+#[test]
+fn what_grades_the_open_level_takes_the_files_that_are_the_students_there() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
+    for (level, is_theirs) in [(Level::Guided, false), (Level::Open, true)] {
+        let place = tempfile::tempdir().unwrap();
+        course::init(&root, "2aa", level, place.path()).unwrap();
+        let grader = place.path().join("grader");
+        let rules = Rules::new(&grader, &Course::load(&grader).unwrap()).unwrap();
+        assert_eq!(rules.is_students(Path::new("raft/src/role.rs")), is_theirs, "{level:?}");
+    }
 }
 
 /// Every function that students write says that it is open, or does nothing.

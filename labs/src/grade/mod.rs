@@ -1,7 +1,7 @@
 //! Grading: builds the suites around the student's code, runs every test in processes of its own, collects verdicts.
 
 pub mod build;
-mod confirm;
+pub mod confirm;
 mod fixcheck;
 pub mod run;
 pub mod untouched;
@@ -69,8 +69,8 @@ pub struct Options {
     pub builder: Vec<String>,
     /// How long the tests of a part may take together; none: the sum of what each may.
     pub part_time: Option<Duration>,
-    /// Programs without any of the code under test, by suite: they judge passing runs again, by what that code has answered.
-    pub judges: BTreeMap<String, Program>,
+    /// Who looks again at runs that have passed, by suite.
+    pub judges: BTreeMap<String, confirm::Judge>,
     /// CPU time of one process, if it is to get less than its test allows.
     pub limit: Option<Duration>,
     /// Holes that nobody has touched.

@@ -1,6 +1,6 @@
 //! Does the manifest fit the source, and does a stamped tree differ from it only where it should?
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -15,6 +15,7 @@ pub fn check(root: &Path) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let mut complaints = zoo::complaints(root, &stamper)?;
     complaints.extend(mutants::complaints(root, &stamper)?);
+    complaints.extend(ownerless(root, &stamper)?);
     for part in &stamper.course().parts {
         complaints.extend(round_trip(root, &stamper, &Open::From(part.id.clone()))?);
     }
@@ -34,6 +35,24 @@ pub fn check(root: &Path) -> Result<u8> {
         complaints.len()
     );
     Ok(u8::from(!complaints.is_empty()))
+}
+
+/// Complaints about source files that have no hole and are not put back either: a submission could change what the tests rely on.
+fn ownerless(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
+    let mut owned = BTreeSet::new();
+    for part in &stamper.course().parts {
+        owned.extend(part.restore.iter().map(PathBuf::from));
+        for hole in &part.holes {
+            owned.insert(stamper.crates().locate(&hole.path)?.file);
+        }
+    }
+    let out = root.join("target/stamped/check");
+    stamper.stamp(&Open::AllBut(Vec::new()), &out, true)?;
+    let files = tree::files(&out, &[])?.into_keys();
+    let ownerless = files.filter(|file| is_student(stamper, file) && !owned.contains(file));
+    Ok(ownerless
+        .map(|file| format!("{} has no hole: add it to `restore` of a part", file.display()))
+        .collect())
 }
 
 /// Stamps, fills the holes with the reference's bodies, and compares with the reference.

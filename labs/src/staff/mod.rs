@@ -85,6 +85,16 @@ pub enum Level {
     Open,
 }
 
+impl Level {
+    /// What makes trees of this level of the course at `root`.
+    pub fn stamper(self, root: &Path) -> Result<Stamper> {
+        match self {
+            Level::Guided => Stamper::new(root),
+            Level::Open => Stamper::new(root)?.open_level(),
+        }
+    }
+}
+
 /// Tests of the course.
 #[derive(Subcommand)]
 pub enum Selftest {
@@ -142,10 +152,7 @@ pub enum Selftest {
 pub fn run(root: &Path, command: Staff) -> Result<u8> {
     match command {
         Staff::Stamp { from, solved, again, level, sealed, out } => {
-            let stamper = match level {
-                Level::Guided => Stamper::new(root)?,
-                Level::Open => Stamper::new(root)?.open_level()?,
-            };
+            let stamper = level.stamper(root)?;
             let stamper = if sealed { stamper.sealed() } else { stamper };
             let open = match (from, solved) {
                 (Some(from), _) => Open::From(from),

@@ -10,11 +10,12 @@
 //!              ├── plan, rng                       what decides a run
 //!              ├── queue, slab, links              virtual time, and messages on their way
 //!              └── patience, budget                nothing stands still for ever, and nothing goes on for ever
-//!   evidence      what code under test has answered, for a judge that has none of it
+//!   evidence      what code under test has answered, for a judge that has none of it;  answer: how that is written
 //!   rule          what is promised, in words;  panics: the code under test may
 //!   bench         how fast the simulations are
 //! ```
 
+pub mod answer;
 pub mod audit;
 pub mod bench;
 pub mod budget;

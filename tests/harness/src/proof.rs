@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use verdict::{Layers, Plan};
 
-use crate::exact;
 use crate::judge::{self, Verdict};
 use crate::simulation::Simulation;
 use crate::suite::{Body, SOAK, Suites, Test};
+use crate::{evidence, exact, panics};
 
 /// The list of tests is sound.
 pub fn of_the_list(suites: &Suites) {
@@ -81,6 +81,27 @@ fn of_a_run(simulation: &dyn Simulation, seed: u64) {
     let other = simulation.play(&Plan { noise: plan.noise + 1, ..plan }, Layers::ALL, false);
     assert_ne!(other.hash, outcome.hash, "{name} seed {seed}: other noise gives the same run");
     assert!(trace.events.len() > 50, "{name} seed {seed}: a trace of {} events", trace.events.len());
+}
+
+/// A judge comes to the same run of every graded simulation by its evidence alone; and that evidence passes no other run.
+pub fn of_evidence(suites: &Suites, seed: u64) {
+    for test in suites.all().filter(|test| test.points > 0) {
+        let Body::Simulation(simulation, _) = test.body else { continue };
+        let (name, plan) = (simulation.name(), simulation.draw_plan(seed));
+        evidence::write();
+        let played = simulation.play(&plan, Layers::ALL, false);
+        let written = evidence::written();
+        println!("{name}: {} bytes of evidence", written.len());
+        let judged = |plan: &Plan, answers: &[u8]| {
+            evidence::read(answers.to_vec());
+            let judged = panics::catch(|| simulation.play(plan, Layers::ALL, false)).ok()?;
+            judged.result.is_ok().then_some(judged.hash)
+        };
+        assert_eq!(judged(&plan, &written), Some(played.hash), "{name}");
+        assert_eq!(judged(&plan, &written[..written.len() / 2]), None, "{name}: half of it will do");
+        let other = Plan { noise: plan.noise + 1, ..plan };
+        assert_eq!(judged(&other, &written), None, "{name}: that of another run will do");
+    }
 }
 
 /// The code at hand passes this seed of a simulation, which has once shown a bug.

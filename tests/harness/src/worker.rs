@@ -198,7 +198,9 @@ impl Worker {
         seed: Option<u64>,
         total: &mut Cost,
     ) -> bool {
-        let audit = run.audit || seed.is_none_or(|seed| seed.is_multiple_of(AUDIT_ONE_IN));
+        let is_due = run.audit || seed.is_none_or(|seed| seed.is_multiple_of(AUDIT_ONE_IN));
+        // A run that leaves evidence is a second one already.
+        let audit = is_due && !run.evidence;
         let name = simulation.name();
         let outcome = match panics::catch(|| judge::run(simulation, plan, run.layers, audit, run.trace)) {
             Ok(outcome) => outcome,

@@ -67,7 +67,10 @@ const BASE_CHAIN: u64 = 0x5163_c4b8_0e4f_13d7;
 impl Group {
     /// The history of a region that starts with `base`, without data.
     pub fn new(base: Index, base_term: Term, region: Region) -> Group {
-        Group { base, base_term, regions: vec![(base, region)], shown: base, ..Group::default() }
+        let mut group = Group { base, base_term, shown: base, ..Group::default() };
+        group.note_epoch(&region);
+        group.regions.push((base, region));
+        group
     }
 
     /// The history of a region that was split off from another with this data.

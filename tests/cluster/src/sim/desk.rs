@@ -9,6 +9,7 @@ use bytes::Bytes;
 use kv::client::{Call, Link, Lost};
 use kv::service::KvService;
 use kv::storage;
+use prost::Message as _;
 use proto::kvrpcpb::Context;
 
 use super::request::{self, Reply};
@@ -30,8 +31,8 @@ pub enum Want {
     SafePoint(u64),
 }
 
-/// Has a store serve a request; then tells why not, if it was not served.
-pub type Serve = Box<dyn FnOnce(&KvService, Context, Box<dyn FnOnce(Option<Reply>) + Send>) + Send>;
+/// Has a store serve a request; then tells the answer, encoded, or why there is none.
+pub type Serve = Box<dyn FnOnce(&KvService, Context, Box<dyn FnOnce(Result<Bytes, Reply>) + Send>) + Send>;
 
 /// What it gets.
 #[derive(Debug)]
@@ -40,8 +41,8 @@ pub enum Got {
     Timestamp(u64),
     /// The end of a region.
     RegionEnd(Bytes),
-    /// An answer, which lies where the program has left room for it.
-    Answer,
+    /// An answer, encoded.
+    Answer(Bytes),
     /// None.
     Lost(Lost),
     /// It has rested.
@@ -105,29 +106,22 @@ impl Link for SharedDesk {
     }
 
     async fn send<C: Call>(&mut self, key: &[u8], mut call: C) -> Result<C::Answer, Lost> {
-        let slot: Arc<Mutex<Option<C::Answer>>> = Arc::default();
-        let place = slot.clone();
         let serve: Serve = Box::new(move |service, context, told| {
             call.set_context(context);
             let callback = move |answer: storage::Result<C::Answer>| {
-                let refusal = match answer {
-                    Ok(mut answer) => {
-                        let refusal = C::take_region_error(&mut answer);
-                        *place.lock().expect("nobody panics with it") = Some(answer);
-                        refusal.map(|error| request::refusal(&error))
-                    }
-                    Err(storage::Error::Region(error)) => Some(request::refusal(&error)),
-                    Err(error) => Some(Reply::Open(error.to_string())),
-                };
-                told(refusal);
+                told(match answer {
+                    Ok(mut answer) => match C::take_region_error(&mut answer) {
+                        Some(error) => Err(request::refusal(&error)),
+                        None => Ok(answer.encode_to_vec().into()),
+                    },
+                    Err(storage::Error::Region(error)) => Err(request::refusal(&error)),
+                    Err(error) => Err(Reply::Open(error.to_string())),
+                });
             };
             call.serve(service, Box::new(callback));
         });
         match self.ask(Want::Answer(Bytes::copy_from_slice(key), serve)).await {
-            Got::Answer => {
-                let answer = slot.lock().expect("nobody panics with it").take();
-                answer.ok_or_else(|| lost("the answer is gone"))
-            }
+            Got::Answer(answer) => C::Answer::decode(answer).map_err(|_| lost("the answer cannot be read")),
             Got::Lost(lost) => Err(lost),
             _ => Err(lost("no answer")),
         }

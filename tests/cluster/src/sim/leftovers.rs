@@ -13,8 +13,8 @@ impl World<'_> {
     /// Entries up to the deleted index are gone, wherever the power was cut in between.
     pub fn check_leftovers(&self) -> Result<(), Stop> {
         for store in &self.stores {
-            let Some(running) = &store.running else { continue };
-            let image = running.raft.image();
+            let Some(machine) = &store.machine else { continue };
+            let image = machine.raft.image();
             let mut left: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
             for (region, index) in image.pairs(Cf::Raft).filter_map(|(key, _)| keys::decode_raft_log_key(key))
             {

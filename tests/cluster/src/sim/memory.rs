@@ -9,6 +9,7 @@ use harness::rule::Violation;
 use kv::engine::Cf;
 use kv::raftstore::meta::{keys, states};
 
+use super::deed::answer;
 use super::event::Event;
 use super::laws;
 use super::world::{Stop, World};
@@ -80,13 +81,16 @@ impl World<'_> {
     }
 
     /// What a store holds now.
-    pub fn held(&self, i: usize) -> Held {
-        let store = &self.stores[i];
-        let mut held =
-            Held { in_flight: self.net.bytes_from(i), files: store.directory.bytes(), ..Held::default() };
-        let Some(running) = &store.running else { return held };
-        (held.mailboxes, held.unapplied) = running.router.waiting_bytes();
-        let (image, kv) = (running.raft.image(), running.kv.image());
+    pub fn held(&mut self, i: usize) -> Held {
+        let store = &mut self.stores[i];
+        let mut held = Held {
+            in_flight: self.net.bytes_from(i),
+            files: answer(|| store.directory.bytes()),
+            ..Held::default()
+        };
+        let Some(machine) = &mut store.machine else { return held };
+        (held.mailboxes, held.unapplied) = machine.ask(|running| running.router.waiting_bytes());
+        let (image, kv) = (machine.raft.image(), machine.kv.image());
         let marks = |region: u64| {
             let applied = states::load_apply_state(&kv, region).ok().flatten();
             let state = states::load_raft_state(&image, region).ok().flatten();

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `profile.rs`, `swarm.rs`, `script.rs` | what a test may meet, and how a seed becomes a plan |
 //! | `event.rs`, `world.rs` | what happens, and when |
-//! | `store.rs`, `seam.rs`, `work.rs` | one store at its seams: input, duties, effects, death |
+//! | `store.rs`, `machine.rs`, `seam.rs`, `work.rs` | one store at its seams: input, duties, effects, death |
+//! | `deed.rs` | what stores do, written down for a judge |
 //! | `net.rs`, `transfer.rs` | messages and snapshots on their way |
 //! | `client.rs`, `request.rs` | what clients ask for, and what they make of the answers |
 //! | `faults.rs`, `strays.rs` | what goes wrong |
@@ -27,6 +28,7 @@ pub mod bootstrap;
 mod budget;
 mod cache;
 mod client;
+mod deed;
 mod demand;
 mod desk;
 pub mod event;
@@ -38,6 +40,7 @@ mod leases;
 mod leftovers;
 mod limits;
 mod load;
+mod machine;
 pub mod many;
 mod memory;
 mod modes;

@@ -25,7 +25,7 @@ impl World<'_> {
             return Ok(());
         }
         let Some(scheduler) = &mut self.scheduler else { return Ok(()) };
-        let Ok(info) = scheduler.core.region_at(&key_at(act.key)).cloned() else { return Ok(()) };
+        let Some(info) = scheduler.region_at(&key_at(act.key)) else { return Ok(()) };
         let Some((leader, admin)) = info.leader.zip(command(scheduler, &info, act)) else { return Ok(()) };
         self.ask_leader(&info.region, leader, admin)
     }
@@ -65,10 +65,8 @@ fn command(scheduler: &mut Scheduler, info: &RegionInfo, act: RegionAct) -> Opti
         }
         RegionChange::Member { store, learner } => {
             let (change_type, peer) = match on(store) {
-                None if learner => {
-                    (ConfChangeType::AddLearnerNode, Peer::learner(scheduler.core.alloc_id(), store))
-                }
-                None => (ConfChangeType::AddNode, Peer::voter(scheduler.core.alloc_id(), store)),
+                None if learner => (ConfChangeType::AddLearnerNode, Peer::learner(scheduler.new_id(), store)),
+                None => (ConfChangeType::AddNode, Peer::voter(scheduler.new_id(), store)),
                 Some(peer) if peer.is_learner() => (ConfChangeType::AddNode, Peer::voter(peer.id, store)),
                 Some(peer) => (ConfChangeType::RemoveNode, peer),
             };

@@ -21,6 +21,7 @@ use scheduler::regions::RegionInfo;
 use scheduler::tso::AHEAD_MS;
 use verdict::RegionKnobs;
 
+use super::deed::answer;
 use super::desk::Got;
 use super::event::Event;
 use super::world::{Stop, World};
@@ -52,8 +53,8 @@ const HASTY: Options = Options {
 
 /// The scheduler.
 pub struct Scheduler {
-    /// What it knows.
-    pub core: Cluster,
+    /// What it knows. It is code under test: all that the world hears of it goes through [`answer`].
+    core: Cluster,
     /// What it has saved.
     disk: BTreeMap<Vec<u8>, Vec<u8>>,
     /// What it is started with.
@@ -256,8 +257,18 @@ impl Scheduler {
     }
 
     /// All regions that it knows, in order.
-    pub fn regions(&self) -> Vec<&RegionInfo> {
-        self.core.scan_regions(b"", b"", usize::MAX).unwrap_or_default()
+    pub fn regions(&self) -> Vec<RegionInfo> {
+        answer(|| self.core.scan_regions(b"", b"", usize::MAX).into_iter().flatten().cloned().collect())
+    }
+
+    /// The region that holds a key.
+    pub fn region_at(&self, key: &[u8]) -> Option<RegionInfo> {
+        answer(|| self.find(key, false))
+    }
+
+    /// An id that nobody has.
+    pub fn new_id(&mut self) -> u64 {
+        answer(|| self.core.alloc_id())
     }
 
     /// The region that holds a key, or the keys right below it.
@@ -268,7 +279,7 @@ impl Scheduler {
     }
 
     /// Answers a word, if it is to be answered.
-    fn answer(&mut self, word: Word, now_ms: u64) -> Option<Word> {
+    fn reply(&mut self, word: Word, now_ms: u64) -> Option<Word> {
         match word {
             Word::Heartbeat { from: to, info } => {
                 let (region, leader) = (info.region.clone(), info.leader?);
@@ -285,7 +296,7 @@ impl Scheduler {
                 None
             }
             Word::AskSplit { from: to, region, leader, keys } => {
-                let split = self.split(&region, keys, false)?;
+                let split = self.cut(&region, keys, false)?;
                 Some(Word::SplitIds { to, region, leader, split })
             }
             Word::IsMember { from: to, region_id, peer } => {
@@ -314,6 +325,10 @@ impl Scheduler {
 
     /// A split of `region` at these keys, with ids for what is new.
     pub fn split(&mut self, region: &Region, keys: Vec<Bytes>, right_derive: bool) -> Option<Split> {
+        answer(|| self.cut(region, keys, right_derive))
+    }
+
+    fn cut(&mut self, region: &Region, keys: Vec<Bytes>, right_derive: bool) -> Option<Split> {
         let ids = self.core.ask_split(region, keys.len() as u32).ok()?;
         let cut = |(key, ids): (Bytes, proto::pdpb::SplitId)| Cut {
             key,
@@ -383,9 +398,9 @@ impl World<'_> {
                 self.ask_leader(&region, leader, admin)
             }
             question => {
-                let answer = scheduler.answer(question, self.now / 1_000);
+                let reply = answer(|| scheduler.reply(question, self.now / 1_000));
                 scheduler.saved();
-                answer.into_iter().for_each(|answer| self.say(answer));
+                reply.into_iter().for_each(|reply| self.say(reply));
                 Ok(())
             }
         }

@@ -13,13 +13,15 @@ use kv::engine::{Op, WriteBatch};
 use kv::raftstore::context::{Observer, PeerStatus, Placement, StoreEvent, Transport};
 use kv::raftstore::msg::{Callback, CmdResult, Dropped, RaftCommand};
 use proto::metapb::{Peer, Region};
+use proto::raft_cmdpb::RaftCmdRequest;
 use proto::raft_serverpb::RaftMessage;
 use verdict::FailPoint;
 
+use super::deed::{Deed, note};
 use super::request::Reply;
 use super::scheduler::{Process, Word};
 use crate::check::Checker;
-use crate::check::observe::{self, Db, FileEvent, SnapshotFile};
+use crate::check::observe::{self, CommandId, Db, FileEvent, SnapshotFile};
 use crate::disk::{Gate, Passage};
 use crate::files::FileGate;
 
@@ -42,8 +44,8 @@ pub enum Effect {
     Served {
         /// Where the request is kept.
         slot: usize,
-        /// Why it was not served, if it was not.
-        refusal: Option<Reply>,
+        /// The answer, encoded, or why there is none.
+        answer: Result<Bytes, Reply>,
     },
     /// It told of something.
     Told(StoreEvent),
@@ -251,6 +253,7 @@ impl Seam {
 
     /// The store answers a client's request.
     pub fn answer(&self, attempt: usize, reply: Reply) {
+        note(|| Deed::Answer(attempt, reply.clone()));
         let mut shared = self.lock();
         if shared.pass(self.store, self.life) {
             shared.leave(self.store, Effect::Answer { attempt, reply });
@@ -258,10 +261,11 @@ impl Seam {
     }
 
     /// The store answers a request of a transaction.
-    pub fn serve(&self, slot: usize, refusal: Option<Reply>) {
+    pub fn serve(&self, slot: usize, answer: Result<Bytes, Reply>) {
+        note(|| Deed::Serve(slot, answer.clone()));
         let mut shared = self.lock();
         if shared.pass(self.store, self.life) {
-            shared.leave(self.store, Effect::Served { slot, refusal });
+            shared.leave(self.store, Effect::Served { slot, answer });
         }
     }
 
@@ -289,6 +293,8 @@ pub struct DiskSeam {
 
 impl Gate for DiskSeam {
     fn has_room(&self, batch: &WriteBatch) -> bool {
+        // Every write begins with this question.
+        note(|| Deed::Write(self.db, batch.clone()));
         let Seam { store, life, .. } = self.seam;
         self.seam.lock().take_room(store, life, || batch_bytes(batch))
     }
@@ -305,6 +311,7 @@ impl Gate for DiskSeam {
     }
 
     fn before_sync(&self, unsynced: usize) -> Passage {
+        note(|| Deed::Sync(self.db));
         let Seam { store, life, .. } = self.seam;
         let mut shared = self.seam.lock();
         let passage = shared.pass_disk(store, life);
@@ -330,6 +337,7 @@ impl Gate for DiskSeam {
 
 impl Transport for Seam {
     fn send(&self, message: RaftMessage) {
+        note(|| Deed::Send(message.clone()));
         let mut shared = self.lock();
         if shared.pass(self.store, self.life) {
             shared.checker.on_send(self.id(), &message);
@@ -340,6 +348,7 @@ impl Transport for Seam {
 
 impl Observer for Seam {
     fn on_event(&self, event: StoreEvent) {
+        note(|| Deed::Tell(event.clone()));
         let mut shared = self.lock();
         if !shared.hears(self.store, self.life) {
             return;
@@ -355,6 +364,7 @@ impl Observer for Seam {
     }
 
     fn on_peer(&self, status: PeerStatus) {
+        note(|| Deed::Show(status.clone()));
         let mut shared = self.lock();
         if !shared.hears(self.store, self.life) {
             return;
@@ -364,17 +374,20 @@ impl Observer for Seam {
     }
 
     fn on_fail_point(&self, name: &'static str) {
+        note(|| Deed::ComeBy(name));
         self.lock().come_by(self.store, self.life, name);
     }
 }
 
 impl Placement for Seam {
     fn ask_split(&self, region: Arc<Region>, leader: Peer, keys: Vec<Bytes>) {
+        note(|| Deed::AskSplit(region.clone(), leader, keys.clone()));
         let region = Region::clone(&region);
         self.ask(Word::AskSplit { from: self.process(), region, leader, keys });
     }
 
     fn validate_peer(&self, region: Arc<Region>, peer: Peer) {
+        note(|| Deed::Validate(region.clone(), peer));
         self.ask(Word::IsMember { from: self.process(), region_id: region.id, peer });
     }
 }
@@ -393,32 +406,41 @@ impl Seam {
 
     /// A command on its way into the store: stamped, so that it is known again in the log, and its answer watched.
     pub fn watch(&self, command: RaftCommand) -> RaftCommand {
-        let mut shared = self.lock();
-        shared.come_by(self.store, self.life, FailPoint::RaftkvAsyncWrite.name());
-        if !shared.hears(self.store, self.life) {
-            drop(shared);
-            return command;
-        }
+        self.on_fail_point(FailPoint::RaftkvAsyncWrite.name());
+        let Some(id) = self.on_command(command.command.to_request()) else { return command };
         let RaftCommand { mut command, guard_term, callback } = command;
-        shared.commands += 1;
-        let id = shared.commands;
         command.header.uuid = observe::stamp(id);
-        shared.checker.on_command(self.id(), id, &command.to_request());
-        drop(shared);
         let seam = self.clone();
-        let callback = Callback::new(move |result| seam.on_answer(id, result, callback));
+        let callback = Callback::new(move |result| {
+            seam.on_result(id, result.as_ref().map_err(|dropped| *dropped));
+            if let Ok(result) = result {
+                callback.invoke(result);
+            }
+        });
         RaftCommand { command, guard_term, callback }
     }
 
-    fn on_answer(&self, id: u64, result: Result<CmdResult, Dropped>, callback: Callback) {
+    /// The store takes a command. Returns what it is to be stamped with, unless the store is dead.
+    pub fn on_command(&self, mut request: RaftCmdRequest) -> Option<CommandId> {
+        note(|| Deed::Command(request.clone()));
+        let mut shared = self.lock();
+        if !shared.hears(self.store, self.life) {
+            return None;
+        }
+        shared.commands += 1;
+        let id = shared.commands;
+        request.header.get_or_insert_default().uuid = observe::stamp(id);
+        shared.checker.on_command(self.id(), id, &request);
+        Some(id)
+    }
+
+    /// The store answers a command, or drops it.
+    pub fn on_result(&self, id: CommandId, result: Result<&CmdResult, Dropped>) {
+        note(|| Deed::Result(id, result.ok().cloned()));
         let mut shared = self.lock();
         shared.come_by(self.store, self.life, FailPoint::RaftkvAsyncWriteFinish.name());
         if shared.pass(self.store, self.life) {
-            shared.checker.on_answer(self.id(), id, result.as_ref().map_err(|dropped| *dropped));
-        }
-        drop(shared);
-        if let Ok(result) = result {
-            callback.invoke(result);
+            shared.checker.on_answer(self.id(), id, result);
         }
     }
 }
@@ -429,10 +451,12 @@ impl FileGate for Seam {
     }
 
     fn has_room(&self, bytes: u64) -> bool {
+        note(|| Deed::Grow(bytes));
         self.lock().take_room(self.store, self.life, || bytes)
     }
 
     fn before_change(&self) -> Passage {
+        note(|| Deed::Change);
         // A file that cannot be written costs a snapshot, not the store.
         match self.lock().pass_disk(self.store, self.life) {
             Passage::Shut => Passage::Shut,
@@ -441,6 +465,7 @@ impl FileGate for Seam {
     }
 
     fn on_file(&self, file: SnapshotFile, event: FileEvent) {
+        note(|| Deed::File(file, event));
         let mut shared = self.lock();
         if shared.hears(self.store, self.life) {
             shared.checker.on_snapshot_file(self.id(), file, event);

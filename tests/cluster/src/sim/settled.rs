@@ -79,10 +79,10 @@ impl World<'_> {
     pub fn check_replicas(&self) -> Result<(), Stop> {
         let mut seen: BTreeMap<(u64, u64), usize> = BTreeMap::new();
         for i in 0..self.stores.len() {
-            let Some(running) = &self.stores[i].running else { continue };
+            let Some(machine) = &self.stores[i].machine else { continue };
             for peer in self.peers(i).iter().filter(|peer| !peer.applying_snapshot) {
                 // Peers hear of what they have applied after it is written.
-                let state = states::load_apply_state(&running.kv.image(), peer.region.id).ok().flatten();
+                let state = states::load_apply_state(&machine.kv.image(), peer.region.id).ok().flatten();
                 let applied = state.unwrap_or_default().applied_index;
                 if let Some(other) = seen.insert((peer.region.id, applied), i) {
                     self.check_equal(&peer.region, applied, other, i)?;
@@ -93,7 +93,7 @@ impl World<'_> {
     }
 
     fn check_equal(&self, region: &Region, applied: Index, one: usize, other: usize) -> Result<(), Stop> {
-        let image = |i: usize| self.stores[i].running.as_ref().map(|running| running.kv.image());
+        let image = |i: usize| self.stores[i].machine.as_ref().map(|machine| machine.kv.image());
         let (Some(left), Some(right)) = (image(one), image(other)) else { return Ok(()) };
         for cf in Cf::DATA {
             let [mut left, mut right] = [&left, &right].map(|image| {

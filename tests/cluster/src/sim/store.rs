@@ -1,5 +1,6 @@
 //! One simulated store: the real raftstore, storage layer and request handlers on a manual driver, with simulated disks.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use harness::plan::TICK_US;
@@ -13,14 +14,15 @@ use kv::raftstore::msg::RaftCommand;
 use kv::raftstore::system::{Job, ManualStore, OpenRound, RaftRouter, StoreBuilder};
 use kv::raftstore::{INIT_EPOCH_CONF_VER, INIT_EPOCH_VERSION, Result};
 use kv::service::KvService;
+use kv::snap::{SnapReceiver, SnapSender};
 use kv::storage::raft::RaftStorage;
 use proto::metapb::{Peer, Region, RegionEpoch};
 use verdict::Knobs;
 
 use super::event::{Duty, Event};
 use super::limits;
-use super::seam::{DiskSeam, Seam};
-use crate::check::observe::Db;
+use super::machine::Machine;
+use super::seam::Seam;
 use crate::disk::{Disk, Gate, OpenGate, SimEngine};
 use crate::files::{Directory, SimFiles};
 
@@ -32,8 +34,8 @@ const CLUSTER: u64 = 42;
 pub struct Store {
     /// Its id.
     pub id: u64,
-    /// The process; none while it is down.
-    pub running: Option<Box<Running>>,
+    /// None while it is down.
+    pub machine: Option<Machine>,
     /// What is left of its databases; none while it runs.
     pub disks: Option<Disks>,
     /// Its snapshot files.
@@ -93,10 +95,10 @@ pub struct Running {
     pub service: KvService,
     /// Its clock.
     pub clock: Arc<ManualClock>,
-    /// raftdb.
-    pub raft: Arc<SimEngine>,
-    /// kvdb.
-    pub kv: Arc<SimEngine>,
+    /// Snapshots that it sends, by the number of their transfer.
+    pub sending: BTreeMap<usize, SnapSender>,
+    /// Those that it receives.
+    pub receiving: BTreeMap<usize, SnapReceiver>,
 }
 
 /// The first region of a cluster with so many stores. A peer's id is never that of its store.
@@ -151,7 +153,7 @@ impl Store {
     pub fn new(id: u64, disks: Disks, tick_us: u64) -> Store {
         Store {
             id,
-            running: None,
+            machine: None,
             disks: Some(disks),
             directory: Directory::default(),
             life: 0,
@@ -176,7 +178,7 @@ impl Store {
 
     /// Whether its process runs, paused or not.
     pub fn is_up(&self) -> bool {
-        self.running.is_some()
+        self.machine.is_some()
     }
 }
 
@@ -212,18 +214,12 @@ impl Running {
     /// The store's, with which it refuses to start.
     pub fn start(
         store: u64,
-        disks: &Disks,
+        engines: Engines,
         directory: &Directory,
         seam: &Seam,
         (config, mode): (RaftStoreConfig, Mode),
         clock: Arc<ManualClock>,
     ) -> Result<Box<Running>> {
-        let open = |disk: &Disk, db| {
-            let gate = DiskSeam { seam: seam.clone(), db };
-            Arc::new(SimEngine::open(disk.clone(), Arc::new(gate)))
-        };
-        let (raft, kv) = (open(&disks.raft, Db::Raft), open(&disks.kv, Db::Kv));
-        let engines = Engines { raft: raft.clone(), kv: kv.clone() };
         let placement: Arc<dyn Placement> =
             if mode.has_scheduler { Arc::new(seam.clone()) } else { Arc::new(NoPlacement) };
         let store = StoreBuilder {
@@ -242,17 +238,17 @@ impl Running {
             if mode.reads_beside { Box::new(store.local_reader()) } else { Box::new(router.clone()) };
         let commands = WatchedCommands { seam: seam.clone(), commands };
         let service = KvService::new(Arc::new(RaftStorage::new(Arc::new(commands))));
-        Ok(Box::new(Running { store, router, service, clock, raft, kv }))
+        Ok(Box::new(Running {
+            store,
+            router,
+            service,
+            clock,
+            sending: BTreeMap::new(),
+            receiving: BTreeMap::new(),
+        }))
     }
 
-    /// Does some of a duty, if there is anything to do: with many state machines ready, `choose` may leave some out.
-    pub fn work(&mut self, duty: Duty, choose: impl FnOnce(Vec<Address>) -> Vec<Address>) {
-        if let Some(round) = self.begin(duty, choose) {
-            self.store.finish(round);
-        }
-    }
-
-    /// The same up to the middle of a round, if it is one.
+    /// Does some of a duty, if there is anything to do; of a round, the first half. With many state machines ready, `choose` may leave some out.
     pub fn begin(
         &mut self,
         duty: Duty,
@@ -266,14 +262,6 @@ impl Running {
             Duty::RaftLogGc => return self.store.begin(&Job::RaftLogGc),
         };
         if ready.is_empty() { None } else { self.store.begin(&job(choose(ready))) }
-    }
-
-    /// Its process ends here: what its disks hold.
-    pub fn stop(self: Box<Self>) -> Disks {
-        let disks = Disks { raft: self.raft.disk(), kv: self.kv.disk() };
-        drop(self.service);
-        drop(self.store);
-        disks
     }
 }
 

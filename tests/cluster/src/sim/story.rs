@@ -15,7 +15,8 @@ use raft_tests::check::role_name;
 use verdict::{Event, EventKind, Fault, StoreFault};
 
 use super::event::Duty;
-use super::store::{REGION, Running, peer_of};
+use super::machine::Machine;
+use super::store::{REGION, peer_of};
 use super::world::World;
 use crate::check::history::Outcome;
 use crate::check::observe::Db;
@@ -162,9 +163,9 @@ impl World<'_> {
             Role::Leader => 'L',
         });
         let status = status.unwrap_or_default();
-        let running = store.and_then(|store| store.running.as_deref());
-        let durable = running.map_or(0, |running| durable_index(running, shown));
-        let log = running.map_or(Vec::new(), |running| last_entries(running, shown, &status));
+        let machine = store.and_then(|store| store.machine.as_ref());
+        let durable = machine.map_or(0, |machine| durable_index(machine, shown));
+        let log = machine.map_or(Vec::new(), |machine| last_entries(machine, shown, &status));
         let Status { term, vote, commit, last, .. } = status;
         Event {
             at_us: self.now,
@@ -184,14 +185,14 @@ impl World<'_> {
 }
 
 /// Last entry of the log that a power loss would leave.
-fn durable_index(running: &Running, region: u64) -> u64 {
-    let state = states::load_raft_state(&running.raft.safe_image(), region).ok().flatten();
+fn durable_index(machine: &Machine, region: u64) -> u64 {
+    let state = states::load_raft_state(&machine.raft.safe_image(), region).ok().flatten();
     state.map_or(0, |state| state.last_index)
 }
 
 /// Index and term of the last entries that a store has written.
-fn last_entries(running: &Running, region: u64, status: &Status) -> Vec<(u64, u64)> {
-    let image = running.raft.image();
+fn last_entries(machine: &Machine, region: u64, status: &Status) -> Vec<(u64, u64)> {
+    let image = machine.raft.image();
     let last = states::load_raft_state(&image, region).ok().flatten().map_or(0, |state| state.last_index);
     let first = status.first_index.max((last + 1).saturating_sub(LOG_SHOWN));
     let term = |index| Some(states::load_entry(&image, region, index).ok()??.term);

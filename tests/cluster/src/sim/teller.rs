@@ -5,6 +5,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context as Waking, Poll, Waker};
 
+use bytes::Bytes;
 use harness::rng::Stream;
 use harness::slab::Slab;
 use kv::client::Lost;
@@ -66,7 +67,7 @@ struct Letter {
     store: usize,
     address: Address,
     serve: Option<Serve>,
-    refusal: Option<Reply>,
+    answer: Result<Bytes, Reply>,
 }
 
 impl Tellers {
@@ -121,8 +122,8 @@ impl World<'_> {
             Bell::SafePoint { store } => self.hear_safe_point(store),
             Bell::Arrive { slot } => self.on_letter(slot),
             Bell::Answer { slot } => {
-                let Letter { wish, address, refusal, .. } = self.tellers.letters.take(slot);
-                let got = self.read_answer(at, wish, &address, refusal);
+                let Letter { wish, address, answer, .. } = self.tellers.letters.take(slot);
+                let got = self.read_answer(at, wish, &address, answer);
                 self.give(at, wish, got)
             }
             Bell::Rested { wish } => self.give(at, wish, Got::Rested),
@@ -223,7 +224,7 @@ impl World<'_> {
     }
 
     /// Sends a request to the region that holds `key`, or asks first which one that is.
-    fn post(&mut self, at: usize, wish: u64, key: bytes::Bytes, serve: Serve) {
+    fn post(&mut self, at: usize, wish: u64, key: Bytes, serve: Serve) {
         let way = 1 + self.teller_draw(at, WAY_US);
         let teller = &mut self.tellers.all[at];
         let Some(Known { region, leader }) = teller.regions.find(&key, false).cloned() else {
@@ -240,7 +241,7 @@ impl World<'_> {
             store,
             address: Address { region, peer },
             serve: Some(serve),
-            refusal: None,
+            answer: Err(Reply::Broken),
         };
         let slot = self.tellers.letters.hold(letter);
         self.ring(at, way, Bell::Arrive { slot });
@@ -278,38 +279,38 @@ impl World<'_> {
         let (store, Address { region, peer }) = (letter.store, letter.address.clone());
         let Some(serve) = letter.serve.take() else { return Ok(()) };
         if !self.stores[store].is_up() {
-            self.on_served(slot, 0, Some(Reply::Refused(Refusal::Other("nobody listens"))));
+            self.on_served(slot, 0, Err(Reply::Refused(Refusal::Other("nobody listens"))));
             return Ok(());
         }
         let context =
             Context { region_id: region.id, region_epoch: region.region_epoch, peer: Some(peer), term: 0 };
         let seam = self.seam(store);
         self.at(store, "a request of a transaction", |running| {
-            serve(&running.service, context, Box::new(move |refusal| seam.serve(slot, refusal)));
+            serve(&running.service, context, Box::new(move |answer| seam.serve(slot, answer)));
         })
     }
 
     /// A store has answered; the answer is on its way.
-    pub fn on_served(&mut self, slot: usize, stall_us: u64, refusal: Option<Reply>) {
+    pub fn on_served(&mut self, slot: usize, stall_us: u64, answer: Result<Bytes, Reply>) {
         let letter = self.tellers.letters.get_mut(slot);
-        letter.refusal = refusal;
+        letter.answer = answer;
         let at = letter.teller;
         let way = 1 + self.teller_draw(at, WAY_US);
         self.ring(at, stall_us + way, Bell::Answer { slot });
     }
 
     /// What an answer means to a client, which learns from a refusal whom to ask next.
-    fn read_answer(&mut self, at: usize, wish: u64, address: &Address, refusal: Option<Reply>) -> Got {
+    fn read_answer(&mut self, at: usize, wish: u64, address: &Address, answer: Result<Bytes, Reply>) -> Got {
         let teller = &mut self.tellers.all[at];
-        let (may_have_effect, why) = match refusal {
-            None => return Got::Answer,
-            Some(Reply::Refused(refusal)) => {
+        let (may_have_effect, why) = match answer {
+            Ok(answer) => return Got::Answer(answer),
+            Err(Reply::Refused(refusal)) => {
                 if teller.wish == wish {
                     route::learn(&mut teller.regions, address, &refusal, at.is_multiple_of(2));
                 }
                 (false, format!("{refusal:?}"))
             }
-            Some(other) => (true, format!("{other:?}")),
+            Err(other) => (true, format!("{other:?}")),
         };
         Got::Lost(Lost { may_have_effect, is_refused: false, why })
     }

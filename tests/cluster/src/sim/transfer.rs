@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use harness::links::Report;
 use harness::rng::Stream;
-use kv::snap::{SnapKey, SnapReceiver, SnapSender};
+use kv::snap::SnapKey;
 use proto::eraftpb::Snapshot;
 
 use super::event::Event;
@@ -19,10 +19,7 @@ const PIECE_US: u64 = 1_000;
 /// A snapshot on its way.
 pub struct Transfer {
     flying: Flying,
-    /// Keeps the file at the sender.
-    _sender: SnapSender,
     pieces: VecDeque<Bytes>,
-    receiver: SnapReceiver,
     /// Life of the receiver.
     life: u64,
     sent: u64,
@@ -41,48 +38,54 @@ impl World<'_> {
         let Flying { from, to, life, .. } = flying;
         let snapshot = flying.message.message.as_ref().and_then(|message| message.snapshot.clone());
         let alive = self.stores[from].life == life && self.stores[from].is_up();
-        let Some(snapshot) = snapshot.filter(|_| alive) else {
-            self.fail_transfer(&flying);
-            return Ok(());
-        };
-        let Some((sender, pieces)) = self.open_sender(from, &snapshot)? else {
-            self.fail_transfer(&flying);
-            return Ok(());
-        };
-        let mut receiver = None;
-        self.at(to, "a snapshot", |running| {
-            receiver = running.store.snap_manager().begin_receiving(&snapshot).ok();
-        })?;
-        let Some(receiver) = receiver.filter(|_| self.stores[to].is_up()) else {
-            self.fail_transfer(&flying);
-            return Ok(());
-        };
-        let life = self.stores[to].life;
-        let transfer = Transfer { flying, _sender: sender, pieces, receiver, life, sent: 0 };
         let number = self.transfers.len();
+        let pieces = match snapshot.filter(|_| alive) {
+            Some(snapshot) => self.open_ends(number, (from, to), &snapshot)?,
+            None => None,
+        };
+        let Some(pieces) = pieces else {
+            self.fail_transfer(number, &flying);
+            return Ok(());
+        };
+        let transfer = Transfer { flying, pieces: pieces.into(), life: self.stores[to].life, sent: 0 };
         self.transfers.push(Some(transfer));
         self.stores[to].snapshots.push(self.now);
         self.queue.push(self.now + 1, Event::Piece { transfer: number });
         Ok(())
     }
 
-    fn open_sender(
+    /// Returns the pieces of the file, if both stores go along.
+    fn open_ends(
         &mut self,
-        from: usize,
+        number: usize,
+        (from, to): (usize, usize),
         snapshot: &Snapshot,
-    ) -> Result<Option<(SnapSender, VecDeque<Bytes>)>, Stop> {
+    ) -> Result<Option<Vec<Bytes>>, Stop> {
         let Ok(key) = SnapKey::of(snapshot) else { return Ok(None) };
         let chunk = self.plan.knobs.store.chunk_bytes.max(1) as usize;
-        let mut opened = None;
-        self.at(from, "sending a snapshot", |running| {
-            let Ok(mut sender) = running.store.snap_manager().open_for_sending(&key) else { return };
-            let mut pieces = VecDeque::new();
-            while let Ok(Some(piece)) = sender.next_chunk(chunk) {
-                pieces.push_back(piece);
-            }
-            opened = Some((sender, pieces));
+        let pieces = self.ask(from, "sending a snapshot", |running| {
+            let mut sender = running.store.snap_manager().open_for_sending(&key).ok()?;
+            let pieces: Vec<Bytes> = std::iter::from_fn(|| sender.next_chunk(chunk).ok()?).collect();
+            running.sending.insert(number, sender);
+            Some(pieces)
         })?;
-        Ok(opened.filter(|_| self.stores[from].is_up()))
+        let Some(pieces) = pieces.flatten() else { return Ok(None) };
+        let is_taken = self.ask(to, "a snapshot", |running| {
+            let receiver = running.store.snap_manager().begin_receiving(snapshot);
+            receiver.map(|receiver| running.receiving.insert(number, receiver)).is_ok()
+        })?;
+        Ok((is_taken == Some(true)).then_some(pieces))
+    }
+
+    /// Both stores let go of what they still hold of a transfer.
+    fn close_ends(&mut self, number: usize, flying: &Flying) {
+        for i in [flying.from, flying.to] {
+            if let Some(machine) = &mut self.stores[i].machine {
+                machine.ask(|running| {
+                    drop((running.sending.remove(&number), running.receiving.remove(&number)))
+                });
+            }
+        }
     }
 
     /// The next piece of a snapshot arrives, or the message that it belongs to.
@@ -103,15 +106,16 @@ impl World<'_> {
             || self.net.links.is_cut(from as u64, to as u64)
             || self.noise.chance(Stream::Fate, 1_000 + id, draw, loss)
         {
-            return self.drop_transfer(transfer);
+            return self.drop_transfer(number, &transfer.flying);
         }
         let Some(piece) = transfer.pieces.pop_front() else {
-            return self.end_transfer(transfer);
+            return self.end_transfer(number, transfer.flying);
         };
-        let mut failed = false;
-        self.at(to, "a piece of a snapshot", |_| failed = transfer.receiver.append(&piece).is_err())?;
-        if failed || !self.stores[to].is_up() {
-            return self.drop_transfer(transfer);
+        let is_taken = self.ask(to, "a piece of a snapshot", |running| {
+            running.receiving.get_mut(&number).is_some_and(|receiver| receiver.append(&piece).is_ok())
+        })?;
+        if is_taken != Some(true) {
+            return self.drop_transfer(number, &transfer.flying);
         }
         let most = if self.plan.knobs.store.beyond.piece_us > 0 && !self.acts.healed() {
             self.plan.knobs.store.beyond.piece_us
@@ -124,30 +128,28 @@ impl World<'_> {
         Ok(())
     }
 
-    fn end_transfer(&mut self, transfer: Transfer) -> Result<(), Stop> {
-        let Transfer { flying, receiver, .. } = transfer;
-        let to = flying.to;
-        let mut arrived = false;
-        self.at(to, "the end of a snapshot", |_| arrived = receiver.finish().is_ok())?;
-        if !self.stores[to].is_up() || !arrived {
-            self.fail_transfer(&flying);
+    fn end_transfer(&mut self, number: usize, flying: Flying) -> Result<(), Stop> {
+        let has_arrived = self.ask(flying.to, "the end of a snapshot", |running| {
+            running.receiving.remove(&number).is_some_and(|receiver| receiver.finish().is_ok())
+        })?;
+        if has_arrived != Some(true) {
+            self.fail_transfer(number, &flying);
             return Ok(());
         }
+        self.close_ends(number, &flying);
         self.report(&flying, Report::SnapshotArrived);
         self.deliver(flying)
     }
 
     /// A snapshot gets lost on its way: its receiver throws away what it has.
-    fn drop_transfer(&mut self, transfer: Transfer) -> Result<(), Stop> {
-        let Transfer { flying, receiver, .. } = transfer;
-        let to = flying.to;
-        let mut receiver = Some(receiver);
-        self.at(to, "the loss of a snapshot", |_| drop(receiver.take()))?;
-        self.fail_transfer(&flying);
+    fn drop_transfer(&mut self, number: usize, flying: &Flying) -> Result<(), Stop> {
+        self.at(flying.to, "the loss of a snapshot", |running| drop(running.receiving.remove(&number)))?;
+        self.fail_transfer(number, flying);
         Ok(())
     }
 
-    fn fail_transfer(&mut self, flying: &Flying) {
+    fn fail_transfer(&mut self, number: usize, flying: &Flying) {
+        self.close_ends(number, flying);
         let to = flying.to as u64 + 1;
         self.told(flying.to, What::Lose { number: flying.number, to });
         self.lost(flying);
@@ -158,7 +160,7 @@ impl World<'_> {
         for number in 0..self.transfers.len() {
             let ends = |transfer: &mut Transfer| transfer.flying.to == i || transfer.flying.from == i;
             if let Some(transfer) = self.transfers[number].take_if(ends) {
-                self.fail_transfer(&transfer.flying);
+                self.fail_transfer(number, &transfer.flying);
             }
         }
     }

@@ -16,8 +16,10 @@ use proto::raft_serverpb::RaftMessage;
 use raft::{Role, SnapshotStatus};
 use verdict::Operation;
 
+use super::deed::Evidence;
 use super::event::{Duty, End, Event};
 use super::laws;
+use super::machine::Machine;
 use super::net::{self, Flying};
 use super::request;
 use super::seam::Effect;
@@ -61,17 +63,15 @@ impl World<'_> {
         clock.set(self.local_time(i));
         self.doing.node = id;
         "start".clone_into(&mut self.doing.call);
-        match Running::start(id, &disks, &directory, &seam, (config, mode), clock) {
-            Ok(running) => {
-                // It asks for that before it serves.
-                running.service.set_safe_point(self.tellers.safe_point.now);
-                self.stores[i].running = Some(running);
-            }
-            Err(error) => {
-                let seen = format!("n{id} did not start: {error}");
-                return Err(Violation { rule: &laws::STARTS, node: id, seen }.into());
-            }
-        }
+        let started = Machine::start(disks, seam.clone(), |engines| {
+            let running = Running::start(id, engines, &directory, &seam, (config, mode), clock)?;
+            // It asks for that before it serves.
+            running.service.set_safe_point(self.tellers.safe_point.now);
+            Ok(running)
+        });
+        let refused =
+            |why| Violation { rule: &laws::STARTS, node: id, seen: format!("n{id} did not start: {why}") };
+        self.stores[i].machine = Some(started.map_err(refused)?);
         self.told(i, What::Start);
         self.after(i)?;
         self.fold_event(i, 1, life);
@@ -80,29 +80,39 @@ impl World<'_> {
 
     /// Lets a store do something, and sees what it did to its surroundings.
     pub fn at(&mut self, i: usize, call: &'static str, act: impl FnOnce(&mut Running)) -> Result<(), Stop> {
-        let Some(mut running) = self.stores[i].running.take() else { return Ok(()) };
+        self.ask(i, call, act).map(drop)
+    }
+
+    /// The same where the store answers. `None` if it is down, or has gone down meanwhile.
+    pub fn ask<T: Evidence>(
+        &mut self,
+        i: usize,
+        call: &'static str,
+        act: impl FnOnce(&mut Running) -> T,
+    ) -> Result<Option<T>, Stop> {
+        let Some(mut machine) = self.stores[i].machine.take() else { return Ok(None) };
         self.doing.node = self.stores[i].id;
-        self.doing.call.clear();
-        self.doing.call.push_str(call);
-        running.clock.set(self.local_time(i));
+        call.clone_into(&mut self.doing.call);
         let may_die = {
             let mut shared = self.shared();
             shared.checker.on_time(self.now);
             shared.begin_event(i)
         };
-        if may_die {
-            let result = panics::catch(|| act(&mut running));
-            self.stores[i].running = Some(running);
-            if let Err(panic) = result
-                && !self.shared().stores[i].zombie
-            {
-                return Err(Stop::Panicked(Box::new(panic)));
-            }
-        } else {
-            act(&mut running);
-            self.stores[i].running = Some(running);
-        }
-        self.after(i)
+        let now = self.local_time(i);
+        let ask = || {
+            machine.ask(|running| {
+                running.clock.set(now);
+                act(running)
+            })
+        };
+        let answer = if may_die { panics::catch(ask) } else { Ok(ask()) };
+        self.stores[i].machine = Some(machine);
+        let answer = match answer {
+            Err(panic) if !self.shared().stores[i].zombie => return Err(Stop::Panicked(Box::new(panic))),
+            answer => answer.ok(),
+        };
+        self.after(i)?;
+        Ok(answer.filter(|_| self.stores[i].is_up()))
     }
 
     /// Time on a store's own clock: it runs as fast as its ticks.
@@ -147,7 +157,7 @@ impl World<'_> {
         match effect {
             Effect::Send(message) => self.send(i, stall_us, *message)?,
             Effect::Answer { attempt, reply } => self.reply(attempt, stall_us, reply),
-            Effect::Served { slot, refusal } => self.on_served(slot, stall_us, refusal),
+            Effect::Served { slot, answer } => self.on_served(slot, stall_us, answer),
             Effect::Told(event) => self.on_told(i, &event),
             Effect::Ask(word) => self.say(*word),
             Effect::Synced(db) => self.told(i, What::Sync(db)),
@@ -169,8 +179,8 @@ impl World<'_> {
 
     /// Puts what a store has to do into the queue.
     fn schedule(&mut self, i: usize) {
-        let Some(running) = &mut self.stores[i].running else { return };
-        let waiting = running.store.has_jobs();
+        let Some(machine) = &mut self.stores[i].machine else { return };
+        let waiting = machine.ask(|running| running.store.has_jobs());
         for duty in Duty::ALL {
             let due = &mut self.stores[i].due[duty as usize];
             if !waiting[duty as usize] || std::mem::replace(due, true) {
@@ -224,12 +234,15 @@ impl World<'_> {
             Duty::RaftLogGc => "tasks of the raftlog-gc worker",
         };
         let held_us = self.between_halves(i, duty);
-        let mut open = None;
-        self.at(i, call, |running| {
-            let choose = |ready| some_of(ready, noise, id, draw);
-            if held_us > 0 { open = running.begin(duty, choose) } else { running.work(duty, choose) }
+        let open = self.ask(i, call, |running| {
+            let round = running.begin(duty, |ready| some_of(ready, noise, id, draw))?;
+            if held_us > 0 {
+                return Some(round);
+            }
+            running.store.finish(round);
+            None
         })?;
-        if let Some(round) = open.filter(|_| self.stores[i].is_up()) {
+        if let Some(round) = open.flatten() {
             self.queue.push(self.now + held_us, Event::Finish { store: i, life, round });
         }
         self.told_work(i, duty, before);
@@ -393,7 +406,7 @@ impl World<'_> {
 
     /// The process of a store ends, with its power or without, and starts again `down_ms` later.
     pub fn die(&mut self, i: usize, power: bool, down_ms: u64) {
-        let Some(running) = self.stores[i].running.take() else { return };
+        let Some(machine) = self.stores[i].machine.take() else { return };
         let (id, life) = (self.stores[i].id, self.stores[i].life);
         {
             let mut shared = self.shared();
@@ -403,7 +416,7 @@ impl World<'_> {
             shared.checker.on_stop(id);
         }
         let failed = self.shared().stores[i].failed;
-        let mut disks = running.stop();
+        let mut disks = machine.stop();
         let mut lost = [0, 0];
         if power || failed {
             let keep = |entity, unsynced: usize| {

@@ -107,4 +107,9 @@ mod tests {
     fn the_reference_passes_a_run_of_every_simulation() {
         proof::of_runs(&SUITES, 0);
     }
+
+    #[test]
+    fn runs_are_judged_by_what_stores_have_done() {
+        proof::of_evidence(&SUITES, 1);
+    }
 }

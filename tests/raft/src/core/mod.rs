@@ -91,11 +91,11 @@ impl Core {
     /// As `RawNode::new`.
     pub fn start(face: Face, config: &Config, disk: Disk) -> raft::Result<Core> {
         if evidence::mode() == Mode::Read {
-            answer(|| Ok(()))?;
+            answer::<raft::Result<()>>(|| Ok(()))?;
             return Ok(Core::Told(Box::new(disk)));
         }
         let mut started = None;
-        answer(|| {
+        answer::<raft::Result<()>>(|| {
             started = Some(match face {
                 Face::Bare => Core::Bare(Box::new(Bare::new(config, disk)?)),
                 Face::Raw => Core::Raw(Box::new(RawNode::new(config, disk)?)),

@@ -91,8 +91,9 @@ pub fn on_kv_write(world: &mut World, store: StoreId, batch: &WriteBatch) -> Ver
         let case = Case { store, region_id, old: &old, new: &new, writes_data: touched.contains(&region_id) };
         life::on_write(world, &case)?;
         snapshot::on_write(world, &case)?;
-        apply::on_write(world, &case)?;
+        // Before the region is compared with its log: an epoch that was not raised is the plainer complaint.
         region::on_write(world, &case)?;
+        apply::on_write(world, &case)?;
     }
     Ok(())
 }

@@ -85,17 +85,17 @@ fn a_split_is_the_same_everywhere() {
     wrong[0].end_key = "n".into();
     wrong[1].start_key = "n".into();
     apply_split(&mut scene, 3, &wrong, |_| ());
-    scene.broken("S17", 3);
+    scene.broken("S6", 3);
 }
 
 #[test]
 fn a_split_raises_the_version_by_what_is_new() {
-    for version in [1, 3] {
+    for (version, rule) in [(1, "S6"), (3, "S17")] {
         let mut scene = about_to_split();
         let mut wrong = halves(&scene);
         wrong.iter_mut().for_each(|region| region.region_epoch.as_mut().unwrap().version = version);
         apply_split(&mut scene, 1, &wrong, |_| ());
-        scene.broken("S17", 1);
+        scene.broken(rule, 1);
     }
 }
 

@@ -1,0 +1,211 @@
+//! How answers are written down as [`evidence`](crate::evidence), and read again.
+//!
+//! Not by serde: the types are those of the code under test, which knows nothing of being graded, and has no say in what is written.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+/// Something that code under test answers. `S` is a type of the package of suites that says how: with that, it may say so for the types of
+/// other crates, by [`answers!`](crate::answers).
+pub trait Answer<S>: Sized {
+    /// Adds it to `out`.
+    fn write(&self, out: &mut Vec<u8>);
+    /// Takes it off the front of `from`; `None` if it does not stand there.
+    fn read(from: &mut &[u8]) -> Option<Self>;
+}
+
+impl<S> Answer<S> for () {
+    fn write(&self, _: &mut Vec<u8>) {}
+
+    fn read(_: &mut &[u8]) -> Option<()> {
+        Some(())
+    }
+}
+
+macro_rules! numbers {
+    ($($number:ty)*) => {$(
+        impl<S> Answer<S> for $number {
+            fn write(&self, out: &mut Vec<u8>) {
+                prost::encoding::encode_varint(*self as u64, out);
+            }
+
+            fn read(from: &mut &[u8]) -> Option<$number> {
+                prost::encoding::decode_varint(from).ok()?.try_into().ok()
+            }
+        }
+    )*};
+}
+
+numbers!(u32 u64 usize);
+
+impl<S> Answer<S> for bool {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.push(u8::from(*self));
+    }
+
+    fn read(from: &mut &[u8]) -> Option<bool> {
+        Some(*from.split_off_first()? != 0)
+    }
+}
+
+fn write_slice(bytes: &[u8], out: &mut Vec<u8>) {
+    Answer::<()>::write(&bytes.len(), out);
+    out.extend_from_slice(bytes);
+}
+
+fn read_slice<'a>(from: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length: usize = Answer::<()>::read(from)?;
+    from.split_off(..length)
+}
+
+impl<S> Answer<S> for Bytes {
+    fn write(&self, out: &mut Vec<u8>) {
+        write_slice(self, out);
+    }
+
+    fn read(from: &mut &[u8]) -> Option<Bytes> {
+        read_slice(from).map(Bytes::copy_from_slice)
+    }
+}
+
+impl<S> Answer<S> for String {
+    fn write(&self, out: &mut Vec<u8>) {
+        write_slice(self.as_bytes(), out);
+    }
+
+    fn read(from: &mut &[u8]) -> Option<String> {
+        String::from_utf8(read_slice(from)?.to_vec()).ok()
+    }
+}
+
+impl<S> Answer<S> for &'static str {
+    fn write(&self, out: &mut Vec<u8>) {
+        write_slice(self.as_bytes(), out);
+    }
+
+    fn read(from: &mut &[u8]) -> Option<&'static str> {
+        // For ever: a worker does one job.
+        Some(String::leak(Answer::<S>::read(from)?))
+    }
+}
+
+impl<S, T: Answer<S>> Answer<S> for Option<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        Answer::<S>::write(&self.is_some(), out);
+        self.iter().for_each(|value| value.write(out));
+    }
+
+    fn read(from: &mut &[u8]) -> Option<Option<T>> {
+        Some(if Answer::<S>::read(from)? { Some(T::read(from)?) } else { None })
+    }
+}
+
+impl<S, T: Answer<S>, E: Answer<S>> Answer<S> for Result<T, E> {
+    fn write(&self, out: &mut Vec<u8>) {
+        Answer::<S>::write(&self.is_ok(), out);
+        match self {
+            Ok(value) => value.write(out),
+            Err(error) => error.write(out),
+        }
+    }
+
+    fn read(from: &mut &[u8]) -> Option<Result<T, E>> {
+        Some(if Answer::<S>::read(from)? { Ok(T::read(from)?) } else { Err(E::read(from)?) })
+    }
+}
+
+impl<S, T: Answer<S>> Answer<S> for Vec<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        Answer::<S>::write(&self.len(), out);
+        self.iter().for_each(|value| value.write(out));
+    }
+
+    fn read(from: &mut &[u8]) -> Option<Vec<T>> {
+        // Not allocated beforehand: the number may be anything.
+        (0_u64..Answer::<S>::read(from)?).map(|_| T::read(from)).collect()
+    }
+}
+
+impl<S, T: Answer<S>, const N: usize> Answer<S> for [T; N] {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.iter().for_each(|value| value.write(out));
+    }
+
+    fn read(from: &mut &[u8]) -> Option<[T; N]> {
+        (0..N).map(|_| T::read(from)).collect::<Option<Vec<T>>>()?.try_into().ok()
+    }
+}
+
+impl<S, A: Answer<S>, B: Answer<S>> Answer<S> for (A, B) {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.0.write(out);
+        self.1.write(out);
+    }
+
+    fn read(from: &mut &[u8]) -> Option<(A, B)> {
+        Some((A::read(from)?, B::read(from)?))
+    }
+}
+
+impl<S, T: Answer<S>> Answer<S> for Arc<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        T::write(self, out);
+    }
+
+    fn read(from: &mut &[u8]) -> Option<Arc<T>> {
+        T::read(from).map(Arc::new)
+    }
+}
+
+/// Makes types an [`Answer`] of a package of suites: protobuf `messages` by their names, `structs` by their fields, and `enums` by their
+/// variants, each with a number. A list that leaves out a field or a variant does not compile.
+#[macro_export]
+macro_rules! answers {
+    ($suite:ty, messages: $($of:ident)*) => {$(
+        impl $crate::answer::Answer<$suite> for $of {
+            fn write(&self, out: &mut Vec<u8>) {
+                prost::Message::encode_length_delimited(self, out).expect("a vector has room");
+            }
+
+            fn read(from: &mut &[u8]) -> Option<$of> {
+                prost::Message::decode_length_delimited(from).ok()
+            }
+        }
+    )*};
+    ($suite:ty, structs: $($of:ident { $($field:ident)* })*) => {$(
+        impl $crate::answer::Answer<$suite> for $of {
+            fn write(&self, out: &mut Vec<u8>) {
+                $($crate::answer::Answer::<$suite>::write(&self.$field, out);)*
+            }
+
+            fn read(from: &mut &[u8]) -> Option<$of> {
+                Some($of { $($field: $crate::answer::Answer::<$suite>::read(from)?,)* })
+            }
+        }
+    )*};
+    ($suite:ty, enums: $($of:ident { $($number:literal $variant:ident $(($($part:ident)*))? $({ $($field:ident)* })?)* })*) => {$(
+        impl $crate::answer::Answer<$suite> for $of {
+            fn write(&self, out: &mut Vec<u8>) {
+                match self {$(
+                    $of::$variant $(($($part),*))? $({ $($field),* })? => {
+                        out.push($number);
+                        $($($crate::answer::Answer::<$suite>::write($part, out);)*)?
+                        $($($crate::answer::Answer::<$suite>::write($field, out);)*)?
+                    }
+                )*}
+            }
+
+            fn read(from: &mut &[u8]) -> Option<$of> {
+                match from.split_off_first()? {
+                    $($number => {
+                        $($(let $part = $crate::answer::Answer::<$suite>::read(from)?;)*)?
+                        $($(let $field = $crate::answer::Answer::<$suite>::read(from)?;)*)?
+                        Some($of::$variant $(($($part),*))? $({ $($field),* })?)
+                    })*
+                    _ => None,
+                }
+            }
+        }
+    )*};
+}
