@@ -254,9 +254,12 @@ impl Open {
         }
         let _one_of_us = self.passing_on.lock().unwrap_or_else(PoisonError::into_inner);
         while is_full() {
-            if keyspace.sealed_memtable_count() < WAITING_MAX {
+            let unmerged = keyspace.tree.l0_run_count();
+            // One at a time takes less memory, and holds a writer up for half as long; but it makes twice as many files.
+            let waiting_max = if unmerged < UNMERGED_MAX / 2 { 1 } else { WAITING_MAX };
+            if keyspace.sealed_memtable_count() < waiting_max {
                 self.poison_if_failed(keyspace.rotate_memtable())?;
-            } else if keyspace.tree.l0_run_count() < UNMERGED_MAX {
+            } else if unmerged < UNMERGED_MAX {
                 self.poison_if_failed(self.flush(keyspace))?;
             } else {
                 #[expect(

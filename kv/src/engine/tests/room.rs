@@ -40,7 +40,7 @@ fn write_while_the_disk_stands_still(engine: &FjallEngine, meanwhile: impl FnOnc
     thread::scope(|scope| {
         let writer = scope.spawn(|| write_much(engine));
         let waits =
-            || keyspace.sealed_memtable_count() >= 2 && keyspace.tree.active_memtable().size() >= MEMTABLE;
+            || keyspace.sealed_memtable_count() >= 1 && keyspace.tree.active_memtable().size() >= MEMTABLE;
         while !writer.is_finished() && !waits() {
             #[expect(clippy::disallowed_methods, reason = "the writer is in fjall, and tells nobody where")]
             thread::sleep(Duration::from_millis(1));
