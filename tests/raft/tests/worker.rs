@@ -92,11 +92,12 @@ fn an_exact_test_passes() {
 
 /// What a worker without the code under test makes of a run, by the answers that were given in it.
 fn judged(run: &Run, spoil: impl FnOnce(&mut Vec<u8>)) -> (Vec<Record>, Vec<Record>) {
-    let mut first = answers(&Job::Run(Run { evidence: true, ..run.clone() }));
+    let run = Run { evidence: true, ..run.clone() };
+    let mut first = answers(&Job::Run(run.clone()));
     let Some(Record::Evidence(mut evidence)) = first.pop() else { panic!("no evidence: {first:?}") };
     spoil(&mut evidence.0);
     println!("{}: {evidence:?}", run.test);
-    (first, answers(&Job::Judge { run: run.clone(), evidence }))
+    (first, answers(&Job::Judge { run, evidence }))
 }
 
 #[test]
