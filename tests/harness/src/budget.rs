@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// Messages per virtual second and peer. A leader that sends its log entry by entry, with hundreds of appends on their way,
-/// sends all of them again for each that is overtaken: legal, and twenty thousand. A storm feeds itself, and knows no end.
+/// Messages per virtual second and peer. A storm feeds itself, and knows no end.
 const MESSAGES_PER_SECOND: u64 = 100_000;
 /// Events of one run.
 const EVENTS: u64 = 3_000_000;
@@ -23,9 +22,27 @@ pub struct Messages {
     count: u64,
     /// By kind, sender and receiver.
     kinds: BTreeMap<(&'static str, u64, u64), u64>,
+    /// By peer: the most that it has acknowledged, and the appends that it has refused since.
+    answers: BTreeMap<u64, (u64, u64)>,
 }
 
 impl Messages {
+    /// `peer` answers an append: it `holds` the log so far, or refuses.
+    ///
+    /// A leader that sends its log entry by entry, with hundreds of appends on their way, sends all of them again for each that is
+    /// overtaken. That is wasteful, and legal: once the peer has got further, neither those appends nor their refusals count.
+    pub fn on_answer(&mut self, peer: u64, holds: Option<u64>) {
+        let (most, refused) = self.answers.entry(peer).or_default();
+        match holds {
+            Some(index) if index > *most => {
+                *most = index;
+                self.count = self.count.saturating_sub(2 * std::mem::take(refused));
+            }
+            Some(_) => {}
+            None => *refused += 1,
+        }
+    }
+
     /// A message of `kind` is sent in a group of `peers`; what is told of the storm, if it is one.
     pub fn spend(
         &mut self,
@@ -70,6 +87,19 @@ mod tests {
         let told = messages.spend(999_999, 1, ("Pong", 2, 1)).expect("one too many");
         assert!(told.contains("last 50000: Pong n2 → n1 3333"), "{told}");
         assert_eq!(messages.spend(1_000_000, 1, ("Pong", 2, 1)), None);
+    }
+
+    /// Seed 15717 of `2ac::ready_of_three` once accused the variant `one-entry-per-append`.
+    #[test]
+    fn refusals_are_a_storm_only_if_they_lead_nowhere() {
+        for gets_further in [false, true] {
+            let mut messages = Messages::default();
+            let is_storm = (0..2 * MESSAGES_PER_SECOND).any(|nth| {
+                messages.on_answer(2, (nth % 256 == 0).then_some(if gets_further { nth } else { 1 }));
+                messages.spend(7, 1, ("Append", 1, 2)).or(messages.spend(7, 1, ("Answer", 2, 1))).is_some()
+            });
+            assert_eq!(is_storm, !gets_further);
+        }
     }
 
     #[test]

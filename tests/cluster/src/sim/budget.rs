@@ -2,6 +2,7 @@
 
 use harness::budget::over_events;
 use harness::rule::Violation;
+use proto::eraftpb::MessageType;
 use proto::raft_serverpb::RaftMessage;
 
 use super::laws;
@@ -26,6 +27,11 @@ impl World<'_> {
 
     /// A message is sent.
     pub fn spend_message(&mut self, i: usize, message: &RaftMessage) -> Result<(), Stop> {
+        if let Some(answer) = &message.message
+            && answer.msg_type() == MessageType::MsgAppendResponse
+        {
+            self.messages.on_answer(answer.from, (!answer.reject).then_some(answer.index));
+        }
         let kind = message.message.as_ref().map_or("?", |message| message.msg_type().as_str_name());
         let (node, to) = (i as u64 + 1, message.to_peer.as_ref().map_or(0, |peer| peer.store_id));
         match self.messages.spend(self.now, self.stores.len(), (kind, node, to)) {

@@ -2,7 +2,7 @@
 
 use harness::budget::{Messages, over_events};
 use harness::rule::Violation;
-use proto::eraftpb::Message;
+use proto::eraftpb::{Message, MessageType};
 use raft::Ready;
 
 use super::laws;
@@ -34,6 +34,9 @@ impl World<'_> {
 
     /// A message is sent.
     pub fn spend_message(&mut self, message: &Message) -> Result<(), Stop> {
+        if message.msg_type() == MessageType::MsgAppendResponse {
+            self.budget.messages.on_answer(message.from, (!message.reject).then_some(message.index));
+        }
         let sent = (message.msg_type().as_str_name(), message.from, message.to);
         match self.budget.messages.spend(self.now, self.nodes.len(), sent) {
             None => Ok(()),
