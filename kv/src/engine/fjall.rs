@@ -37,8 +37,7 @@ pub struct FjallOptions {
 
 impl Default for FjallOptions {
     fn default() -> FjallOptions {
-        // Whoever deletes a large range fills the cache and all memtables at once. Blocks are not compressed, so the system's cache of files is
-        // nearly as good as ours. Smaller memtables are no help: writers would wait for merges, and leaders be deposed.
+        // Whoever deletes a large range fills the cache and all memtables at once.
         FjallOptions { worker_threads: 1, cache_bytes: 16 << 20, memtable_bytes: 16 << 20, open_files: 400 }
     }
 }
@@ -255,7 +254,7 @@ impl Open {
         let _one_of_us = self.passing_on.lock().unwrap_or_else(PoisonError::into_inner);
         while is_full() {
             let unmerged = keyspace.tree.l0_run_count();
-            // One at a time takes less memory, and holds a writer up for half as long; but it makes twice as many files.
+            // One at a time takes less memory, and is less to wait for; but it makes twice as many files.
             let waiting_max = if unmerged < UNMERGED_MAX / 2 { 1 } else { WAITING_MAX };
             if keyspace.sealed_memtable_count() < waiting_max {
                 self.poison_if_failed(keyspace.rotate_memtable())?;

@@ -14,9 +14,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use labs::report::text::say;
-use labs::staff::Level;
-use labs::stamp::Open;
 use labs::stamp::tree::{self, Files};
+use labs::stamp::{Level, Open};
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 

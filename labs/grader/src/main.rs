@@ -10,7 +10,7 @@ use grader::formats::Output;
 use grader::formats::result::Report;
 use grader::key::{Key, Seeds};
 use grader::{audit, blame, course, jail, many, one};
-use labs::staff::Level;
+use labs::stamp::Level;
 
 /// Grades what was handed in. Of it, only the files count that students write; all others are the course's own.
 #[derive(Parser)]

@@ -10,7 +10,7 @@ use std::process::Command;
 use grader::course;
 use grader::rules::Rules;
 use labs::manifest::Course;
-use labs::staff::Level;
+use labs::stamp::Level;
 use labs::syntax::Crates;
 
 #[test]
@@ -23,6 +23,10 @@ fn a_course_begins_with_all_that_its_platforms_need() {
         nothing_is_solved(&out.join(tree));
     }
     assert!(!out.join("students/labs/grader").exists() && out.join("grader/labs/grader/src").is_dir());
+    for (file, content) in labs::stamp::tree::files(&out.join("grader/labs/grader/src"), &[]).unwrap() {
+        let needs_staff = String::from_utf8_lossy(&content.bytes).contains("staff::");
+        assert!(!needs_staff, "{} does not compile where `labs::staff` is left out", file.display());
+    }
     let workflow = fs::read_to_string(out.join("students/.github/workflows/grade.yml")).unwrap();
     assert!(workflow.contains("PART: ${{ vars.PART || '2aa' }}"), "{workflow}");
 

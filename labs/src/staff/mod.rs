@@ -12,9 +12,9 @@ pub mod zoo;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
-use clap::{Subcommand, ValueEnum};
+use clap::Subcommand;
 
-use crate::stamp::{Open, Stamper};
+use crate::stamp::{Level, Open, Stamper};
 use selftest::Checkpoints;
 
 /// What the makers of the course do.
@@ -74,25 +74,6 @@ pub enum Staff {
     Mutants(mutants::Wanted),
     /// Build the program that holds all planted bugs, variants and open holes; list them with their numbers.
     Zoo,
-}
-
-/// How much of the open parts is left in a student tree.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Level {
-    /// All but the bodies that students write.
-    Guided,
-    /// Only what others use.
-    Open,
-}
-
-impl Level {
-    /// What makes trees of this level of the course at `root`.
-    pub fn stamper(self, root: &Path) -> Result<Stamper> {
-        match self {
-            Level::Guided => Stamper::new(root),
-            Level::Open => Stamper::new(root)?.open_level(),
-        }
-    }
 }
 
 /// Tests of the course.

@@ -23,7 +23,7 @@ use crate::holes;
 use crate::manifest::{Course, Hole, Part};
 use crate::syntax::Crates;
 use edit::Edit;
-use level::Level;
+use level::OpenLevel;
 
 /// Marks a stamped tree, and says what is open in it.
 pub const MARK: &str = "labs/stamped.toml";
@@ -46,6 +46,25 @@ pub struct Settings {
     pub leave_out: Vec<String>,
 }
 
+/// How much of the open parts is left in a student tree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Level {
+    /// All but the bodies that students write.
+    Guided,
+    /// Only what others use.
+    Open,
+}
+
+impl Level {
+    /// What makes trees of this level of the course at `root`.
+    pub fn stamper(self, root: &Path) -> Result<Stamper> {
+        match self {
+            Level::Guided => Stamper::new(root),
+            Level::Open => Stamper::new(root)?.open_level(),
+        }
+    }
+}
+
 /// Stamps trees out of one reference.
 pub struct Stamper {
     root: PathBuf,
@@ -53,7 +72,7 @@ pub struct Stamper {
     crates: Crates,
     settings: Settings,
     /// Trees of the open level; else of the guided one.
-    level: Option<Level>,
+    level: Option<OpenLevel>,
     /// Whether what is solved can be read.
     is_sealed: bool,
     /// Tells the packages of stamped trees from others; else their first open part and their level do.
@@ -94,7 +113,7 @@ impl Stamper {
 
     /// The same, for trees of the open level.
     pub fn open_level(mut self) -> Result<Stamper> {
-        let level = Level::load(&self.root)?;
+        let level = OpenLevel::load(&self.root)?;
         self.settings.leave_out.extend(level.leave_out.iter().cloned());
         self.level = Some(level);
         Ok(self)

@@ -58,7 +58,7 @@ pub const OVERLAY: &str = "labs/levels/open";
 /// What `labs/levels/open.toml` says.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Level {
+pub struct OpenLevel {
     write: String,
     write_all: String,
     /// Files and folders that students of this level do not get.
@@ -109,9 +109,9 @@ struct Stub {
 /// Functions that are the student's, in the order of the sources, with the part that each belongs to.
 type Written = Vec<(String, Hole)>;
 
-impl Level {
+impl OpenLevel {
     /// Reads the level's description below `root`.
-    pub fn load(root: &Path) -> Result<Level> {
+    pub fn load(root: &Path) -> Result<OpenLevel> {
         let text = std::fs::read_to_string(root.join(FILE)).with_context(|| format!("cannot read {FILE}"))?;
         toml::from_str(&text).with_context(|| format!("in {FILE}"))
     }
