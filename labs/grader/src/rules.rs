@@ -95,7 +95,8 @@ impl Rules {
     }
 }
 
-/// Whether two manifests say the same, but for the versions of the course's packages, in which stamped trees differ, and for lints.
+/// Whether two manifests say the same, but for lints, and for what stamped trees differ in: the versions of the course's packages, and whether
+/// the grader is one of them.
 fn is_same_build(known: &Content, found: &Content) -> bool {
     let read = |content: &Content| {
         let text = std::str::from_utf8(&content.bytes).ok()?;
@@ -104,6 +105,9 @@ fn is_same_build(known: &Content, found: &Content) -> bool {
         if let Some(workspace) = workspace {
             workspace.remove("lints");
             workspace.remove("package");
+            if let Some(members) = workspace.get_mut("members").and_then(toml::Value::as_array_mut) {
+                members.retain(|member| member.as_str() != Some("labs/grader"));
+            }
         }
         Some(table)
     };

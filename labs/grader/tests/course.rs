@@ -60,6 +60,11 @@ fn what_grades_the_open_level_takes_the_files_that_are_the_students_there() {
         let grader = place.path().join("grader");
         let rules = Rules::new(&grader, &Course::load(&grader).unwrap()).unwrap();
         assert_eq!(rules.is_students(Path::new("raft/src/role.rs")), is_theirs, "{level:?}");
+        let [mut handed_in, clean] =
+            [place.path().join("students"), grader].map(|tree| labs::stamp::tree::files(&tree, &[]).unwrap());
+        handed_in.retain(|file, _| rules.is_wanted(file));
+        let (_, objections) = rules.sort(&handed_in, &clean);
+        assert!(objections.is_empty(), "what students get is refused: {objections:?}");
     }
 }
 
