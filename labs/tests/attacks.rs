@@ -6,7 +6,6 @@ mod common;
 
 use std::time::{Duration, Instant};
 
-use labs::grade::confirm::Judge;
 use labs::grade::{Options, Silent, Status, TestResult, program, run_part};
 
 use common::{course, hostile};
@@ -144,9 +143,7 @@ fn a_run_that_differs_from_process_to_process_is_not_deterministic() {
 
 #[test]
 fn a_verdict_that_its_answers_do_not_bear_is_worth_nothing_and_spoils_the_others() {
-    let judges = || {
-        [(course().parts[0].suite.clone(), Judge { program: program(hostile()), judges_exact: true })].into()
-    };
+    let judges = || [(course().parts[0].suite.clone(), program(hostile()))].into();
     assert_eq!(run("passes", |options| options.judges = judges()).status, Status::Passed);
     let unjudged = run("unjudged", |options| options.judges = judges());
     assert_eq!((unjudged.status, unjudged.failure.is_none()), (Status::Crashed, true), "nobody is accused");

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use labs::grade::build::{CompileError, CompileErrors};
-use labs::grade::confirm::Judge;
+use labs::grade::build::{self, CompileError, CompileErrors};
 use labs::grade::{self, Graded, Options, Watch};
 use labs::manifest::Course;
 use labs::report::json;
 use labs::report::text::width;
+use labs::stamp::seal;
 use tempfile::TempDir;
 
 use crate::key::Seeds;
@@ -20,8 +20,6 @@ use crate::{Objection, jail};
 /// In results, what is refused stands where errors of the compiler do, in a crate of this name.
 pub const SUBMISSION: &str = "submission";
 
-/// Suites whose exact tests ask the code under test in one place, so that they can be judged by what it answers.
-const JUDGED_EXACTLY: [&str; 1] = ["raft"];
 /// How long the tests of a part may take together: some ten times as long as they do.
 const PART_TIME: Duration = Duration::from_secs(600);
 
@@ -62,11 +60,9 @@ impl Examiner {
         }
         let (_, parts) = course.target(target)?;
         let suites: BTreeSet<&str> = parts.iter().map(|part| part.suite.as_str()).collect();
+        suites.iter().try_for_each(|suite| build::fetch(root, suite))?;
         let judges = workshop.judges(&suites.into_iter().collect::<Vec<_>>())?;
-        let judges = judges.into_iter().map(|(suite, worker)| {
-            let judges_exact = JUDGED_EXACTLY.contains(&suite.as_str());
-            (suite, Judge { program: grade::program(worker), judges_exact })
-        });
+        let judges = judges.into_iter().map(|(suite, worker)| (suite, grade::program(worker)));
         let options = Options {
             starter,
             builder,
@@ -109,6 +105,11 @@ impl Examiner {
             Ok(tree) => tree,
             Err(objections) => return self.refuse(objections),
         };
+        let (sealed, (_, parts)) = (seal::parts(&tree, &self.course)?, self.course.target(&self.target)?);
+        if parts.iter().all(|part| sealed.contains(&part.id)) {
+            let sealed = parts.iter().map(|part| (part.id.clone(), part.points)).collect();
+            return Ok(Graded { sealed, ..self.blank()? });
+        }
         // A run that failed for somebody else is none of this one's.
         let failures = &self.options.failures;
         if failures.exists() {
@@ -121,6 +122,10 @@ impl Examiner {
         }
         let unread = self.workshop.unread(submission)?;
         let graded = grade::grade(&tree, &self.course, &self.target, &self.options, watch)?;
+        if graded.broken.as_ref().is_some_and(|errors| !errors.has_place()) {
+            let Options { judges, builder, .. } = &self.options;
+            judges.keys().try_for_each(|suite| self.workshop.check_builder(suite, builder))?;
+        }
         if graded.broken.is_none() && !unread.is_empty() { self.refuse(unread) } else { Ok(graded) }
     }
 

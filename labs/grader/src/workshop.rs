@@ -5,6 +5,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use labs::grade::COMPILING_MAX;
 use labs::grade::build::{self, Build};
 use labs::manifest::Course;
 use labs::report::text::say;
@@ -152,6 +153,19 @@ impl Workshop {
             judges.insert((*suite).to_owned(), judge);
         }
         Ok(judges)
+    }
+
+    /// Makes sure that `builder` compiles the course's own tree: only then is it a submission's doing that it has not compiled that.
+    ///
+    /// # Errors
+    /// It does not.
+    pub fn check_builder(&self, suite: &str, builder: &[String]) -> Result<()> {
+        tree::write(&self.clean, &self.tree(), true)?;
+        ensure!(
+            matches!(build::build_within(&self.tree(), suite, builder, COMPILING_MAX)?, Build::Done { .. }),
+            "not even the course's own tree compiles in the jail: see what cargo says above, and whether the disk is full"
+        );
+        Ok(())
     }
 
     /// Removes judges of this suite that belong to earlier trees.

@@ -50,6 +50,13 @@ pub struct CompileErrors {
     pub errors: Vec<CompileError>,
 }
 
+impl CompileErrors {
+    /// Whether any of them points into the source.
+    pub fn has_place(&self) -> bool {
+        self.errors.iter().any(|error| !error.at.is_empty())
+    }
+}
+
 /// One error of the compiler.
 #[derive(Clone, Debug, Serialize)]
 pub struct CompileError {
@@ -163,6 +170,16 @@ pub fn build_copy(of: &Path, root: &Path, suite: &str, name: &str) -> Result<Bui
     )
 }
 
+/// Fetches the packages that a suite is built from, for a compiler that reaches no network.
+pub fn fetch(root: &Path, suite: &str) -> Result<()> {
+    // `cargo fetch` would take those of the whole workspace.
+    let mut cargo = Command::new("cargo");
+    cargo.args(["tree", "--quiet", "--edges", "no-dev", "-p", &format!("{suite}-tests")]).current_dir(root);
+    let status = cargo.stdout(Stdio::null()).status().context("cannot run cargo")?;
+    ensure!(status.success(), "what the tests are built from cannot be fetched, as cargo says above");
+    Ok(())
+}
+
 /// Where a suite's manifest stands.
 pub fn suite_manifest(suite: &str) -> PathBuf {
     format!("tests/{suite}/Cargo.toml").into()
@@ -219,8 +236,7 @@ fn build_as(root: &Path, suite: &str, order: Order<'_>) -> Result<Build> {
     }
     let errors = errors(&lines, errors_max);
     // What has no place in the source is not the student's: a linker that was killed, a disk that is full.
-    let has_place = errors.errors.iter().any(|error| !error.at.is_empty());
-    if !has_place
+    if !errors.has_place()
         && starter.is_empty()
         && let Some(first) = errors.errors.first()
     {

@@ -16,15 +16,6 @@ const JUDGED: u64 = 3;
 /// What is broken by a verdict that does not follow from the run.
 const RULE: &str = "evidence";
 
-/// A worker without any of the code under test: it judges a run by what that code has answered.
-#[derive(Clone, Debug)]
-pub struct Judge {
-    /// The worker.
-    pub program: Program,
-    /// Whether exact tests leave evidence, as simulations and searches do.
-    pub judges_exact: bool,
-}
-
 impl Runner<'_> {
     /// Looks again at a test that has passed: it fails if it does not bear that.
     pub(super) fn confirm(&self, info: &TestInfo, result: &mut TestResult) -> Result<()> {
@@ -40,8 +31,7 @@ impl Runner<'_> {
 
     fn judge_of(&self, info: &TestInfo) -> Option<&Program> {
         let part = info.name.split("::").next().unwrap_or_default();
-        let judge = self.options.judges.get(&self.course.part(part).ok()?.suite)?;
-        (judge.judges_exact || info.kind != TestKind::Unit).then_some(&judge.program)
+        self.options.judges.get(&self.course.part(part).ok()?.suite)
     }
 
     /// Looks again at seeds that have passed: false if one does not bear that, and then the test has failed by it.
@@ -104,7 +94,7 @@ pub(super) fn distrust(results: &mut [TestResult]) {
     else {
         return;
     };
-    for result in results.iter_mut().filter(|result| result.status == Status::Passed) {
+    for result in results.iter_mut().filter(|result| result.points > 0) {
         (result.status, result.points, result.failure) = (Status::Failed, 0, Some(found.clone()));
     }
 }

@@ -69,8 +69,8 @@ pub struct Options {
     pub builder: Vec<String>,
     /// How long the tests of a part may take together; none: the sum of what each may.
     pub part_time: Option<Duration>,
-    /// Who looks again at runs that have passed, by suite.
-    pub judges: BTreeMap<String, confirm::Judge>,
+    /// Workers without any of the code under test, by suite: they judge what has passed again, by what that code has answered.
+    pub judges: BTreeMap<String, Program>,
     /// CPU time of one process, if it is to get less than its test allows.
     pub limit: Option<Duration>,
     /// Holes that nobody has touched.
@@ -357,7 +357,7 @@ pub struct Silent;
 impl Watch for Silent {}
 
 /// How long a compiler with limits may take for one suite: some ten times as long as it does.
-const COMPILING_MAX: Duration = Duration::from_secs(900);
+pub const COMPILING_MAX: Duration = Duration::from_secs(900);
 
 /// Grades a target of the tree at `root`: builds it, then runs it.
 pub fn grade(

@@ -153,9 +153,9 @@ pub trait Gate: Send + Sync {
 #[derive(Clone, Default)]
 pub struct Disk {
     /// Safe from a power loss.
-    synced: Image,
+    pub(crate) synced: Image,
     /// Written since, oldest first.
-    tail: Vec<WriteBatch>,
+    pub(crate) tail: Vec<WriteBatch>,
 }
 
 impl Disk {

@@ -7,6 +7,7 @@
 //!          ├── unit     exact tests: one scene, one promise
 //!          ├── sim      a cluster in virtual time, under faults drawn from a seed
 //!          ├── check    what is legal at each seam of a store; histories of clients and their judges
+//!          ├── witness  what code under test answers and does, written down for a judge
 //!          └── disk, files   tell what is durable from what was merely written
 //! ```
 
@@ -16,3 +17,4 @@ pub mod files;
 pub mod sim;
 pub mod suite;
 pub mod unit;
+pub mod witness;

@@ -2,6 +2,7 @@
 //!
 //! Not by serde: the types are those of the code under test, which knows nothing of being graded, and has no say in what is written.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -37,7 +38,7 @@ macro_rules! numbers {
     )*};
 }
 
-numbers!(u32 u64 usize);
+numbers!(u8 u32 u64 usize);
 
 impl<S> Answer<S> for bool {
     fn write(&self, out: &mut Vec<u8>) {
@@ -155,6 +156,30 @@ impl<S, T: Answer<S>> Answer<S> for Arc<T> {
 
     fn read(from: &mut &[u8]) -> Option<Arc<T>> {
         T::read(from).map(Arc::new)
+    }
+}
+
+impl<S, T: Answer<S>> Answer<S> for Box<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        T::write(self, out);
+    }
+
+    fn read(from: &mut &[u8]) -> Option<Box<T>> {
+        T::read(from).map(Box::new)
+    }
+}
+
+impl<S, K: Answer<S> + Ord, V: Answer<S>> Answer<S> for BTreeMap<K, V> {
+    fn write(&self, out: &mut Vec<u8>) {
+        Answer::<S>::write(&self.len(), out);
+        for (key, value) in self {
+            key.write(out);
+            value.write(out);
+        }
+    }
+
+    fn read(from: &mut &[u8]) -> Option<BTreeMap<K, V>> {
+        Vec::<(K, V)>::read(from).map(BTreeMap::from_iter)
     }
 }
 

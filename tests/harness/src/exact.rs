@@ -1,6 +1,8 @@
 //! Exact tests: one promise each, told as a short scene.
 
+use std::any::Any;
 use std::cell::RefCell;
+use std::panic::{catch_unwind, resume_unwind};
 
 use verdict::{Cost, Failure, FailureKind, Finding, Strength};
 
@@ -48,6 +50,13 @@ impl Promise {
     }
 }
 
+impl Fail {
+    /// Ends the test from where no [`Check`] can be returned. A panic there would pass for a bug of the checks.
+    pub fn raise(self) -> ! {
+        resume_unwind(Box::new(self))
+    }
+}
+
 /// Ends the test with a broken promise unless the condition holds: `ensure!(promise, condition, "what was seen")`.
 #[macro_export]
 macro_rules! ensure {
@@ -75,7 +84,13 @@ pub fn measure(cost: Cost) {
 pub fn run(full_name: &str, about: &str, body: fn() -> Check) -> Result<Cost, Box<Failure>> {
     MEASURED.set(Cost { runs: 1, ..Cost::default() });
     story::forget();
-    body().map(|()| MEASURED.take()).map_err(|fail| Box::new(failure(full_name, about, fail)))
+    let raised = |payload: Box<dyn Any + Send>| {
+        payload.downcast().map_or_else(|panic| resume_unwind(panic), |fail| Err(*fail))
+    };
+    catch_unwind(body)
+        .unwrap_or_else(raised)
+        .map(|()| MEASURED.take())
+        .map_err(|fail| Box::new(failure(full_name, about, fail)))
 }
 
 fn failure(full_name: &str, about: &str, fail: Fail) -> Failure {
@@ -93,4 +108,17 @@ fn failure(full_name: &str, about: &str, fail: Fail) -> Failure {
         node: 0,
     };
     Failure { events, story, ..Failure::new(FailureKind::Broken, finding) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Promise, run};
+    use crate::panics::catch;
+
+    #[test]
+    fn what_is_raised_is_a_broken_promise_and_a_panic_is_none() {
+        let failure = run("a::b", "", || Promise::new("", "", "").broken("this".to_owned()).raise());
+        assert_eq!(failure.unwrap_err().findings[0].seen, "this");
+        assert_eq!(catch(|| run("a::b", "", || panic!("that"))).unwrap_err().message, "that");
+    }
 }

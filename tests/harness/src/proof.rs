@@ -51,15 +51,27 @@ pub fn of_the_list(suites: &Suites) {
     assert!(suites.all().all(|test| suites.find(test.name).is_none()), "a full name has two parts");
 }
 
-/// The code at hand passes every exact test.
+/// The code at hand passes every exact test. A judge says the same by the evidence alone, and needs all of that.
 pub fn of_exact_tests(suites: &Suites) {
     for test in suites.all() {
         let (Body::Exact(body) | Body::Real(body)) = test.body else { continue };
-        if let Err(failure) = exact::run(&test.full_name(), test.about, body) {
+        let name = test.full_name();
+        evidence::write();
+        if let Err(failure) = exact::run(&name, test.about, body) {
             let finding = &failure.findings[0];
             let story = failure.story.join("\n  ");
             panic!("{}\n  promised: {}\n  seen: {}\n  {story}", finding.rule, finding.promised, finding.seen);
         }
+        let written = evidence::written();
+        println!("{name}: {} bytes of evidence", written.len());
+        let judged = |answers: &[u8]| {
+            evidence::read(answers.to_vec());
+            panics::catch(|| exact::run(&name, test.about, body))
+        };
+        let whole = judged(&written);
+        assert!(matches!(whole, Ok(Ok(_))), "{name} does not pass by its evidence: {whole:#?}");
+        assert_eq!(evidence::length(), written.len(), "{name}: a judge goes another way");
+        assert!(!matches!(judged(&[]), Ok(Ok(_))), "{name} passes without any answer");
     }
 }
 

@@ -9,12 +9,17 @@ grade:
   timeout: 90 minutes
   cache:
     key: grader
-    paths: [grader/target]
+    paths: [.grader]
+    when: always
   script:
-    - git init -q grader && git -C grader fetch -q --depth 1 "$GRADER" HEAD && git -C grader checkout -q --force FETCH_HEAD
+    # Beside the submission, and not in it: cargo obeys what it finds in the folders above. But only what is in it is cached.
+    - grader="$CI_PROJECT_DIR.grader" && rm -rf "$grader" && git clone -q --depth 1 "$GRADER" "$grader"
+    - mkdir -p .grader && mv .grader "$grader/target"
     - >
-      grader/grade.sh "$PART" "$CI_PROJECT_DIR" --json "$CI_PROJECT_DIR/result.json"
+      "$grader/grade.sh" "$PART" "$CI_PROJECT_DIR" --json "$CI_PROJECT_DIR/result.json"
       --format "junit=$CI_PROJECT_DIR/junit.xml"
+  after_script:
+    - mv "$CI_PROJECT_DIR.grader/target" .grader
   artifacts:
     when: always
     paths: [result.json]

@@ -9,7 +9,6 @@
 mod swap;
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use labs::grade::build::{self, Build};
@@ -24,8 +23,6 @@ use swap::Swap;
 
 /// Our functions may not fit to what a student has changed around them. So often those are left out that do not compile.
 const BUILDS: usize = 8;
-/// How long each may take.
-const BUILD_TIME: Duration = Duration::from_secs(900);
 
 /// Says, by the solutions at `root`, which functions of a submission have to be ours for `test` to pass; if none is named, for the first that has failed. Status 0: some
 /// are named; 1: it fails with all of ours, too.
@@ -96,7 +93,7 @@ fn build_both(
     let mut swap = Swap::new(root, tree, course, part)?;
     for _ in 0..BUILDS {
         swap.write(tree)?;
-        match build::build_within(tree, &part.suite, builder, BUILD_TIME)? {
+        match build::build_within(tree, &part.suite, builder, grade::COMPILING_MAX)? {
             Build::Done { worker, .. } => return Ok((swap, worker)),
             Build::Broken(errors) => {
                 let places = errors.errors.iter().map(|error| error.at.as_str());

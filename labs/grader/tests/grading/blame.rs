@@ -11,8 +11,20 @@ use labs::syntax::Crates;
 
 use crate::{can_grade, grader, hand_in, number, root, solve, write};
 
-/// The suite whose parts are tried.
-const SUITE: &str = "raft";
+/// Parts that stand on those before them in their row. Those of the Raft core are graded ten times as fast.
+const CORE: &[&str] = &["2aa", "2ab", "2ac", "2c-raft", "3a"];
+const STORE: [&[&str]; 3] = [&["2b", "2c-store", "3b"], &["4a", "4b", "4c"], &["2ab", "2b"]];
+
+/// The row of the `nth` bug that is noticed: one in eight is met in the store.
+fn row(nth: usize) -> &'static [&'static str] {
+    if nth % 8 == 7 { STORE[nth / 8 % STORE.len()] } else { CORE }
+}
+
+/// A part of the row that comes after that of a bug: another one for each bug.
+fn later(row: &[&'static str], bug: &Animal) -> Option<&'static str> {
+    let later = &row[row.iter().position(|part| *part == bug.part)? + 1..];
+    later.iter().cycle().nth(bug.number.into()).copied()
+}
 
 #[test]
 fn a_bug_of_an_earlier_part_is_found_where_it_is() {
@@ -24,36 +36,28 @@ fn a_bug_of_an_earlier_part_is_found_where_it_is() {
     solve(&solved);
     let (stamper, crates) = (Stamper::new(&root()).unwrap(), Crates::find(&solved).unwrap());
     let course = stamper.course();
-    let later = |animal: &Animal| {
-        let own = course.part(&animal.part).unwrap();
-        let of_suite = course.parts.iter().filter(|part| part.suite == SUITE && own.suite == SUITE);
-        let later = of_suite.filter(|part| part.order > own.order);
-        let later: Vec<&str> = later.map(|part| part.id.as_str()).collect();
-        // Another one for each bug.
-        (!later.is_empty()).then(|| later[usize::from(animal.number) % later.len()].to_owned())
-    };
     let animals = zoo::animals(&root(), &stamper).unwrap();
     let bugs = animals.iter().filter(|animal| animal.kind == Kind::Bug).filter_map(|bug| {
         let bodies = zoo::bodies(&stamper, bug).unwrap();
         // In functions that students write: others are not theirs to be blamed for.
         let is_theirs = bodies.keys().all(|path| course.hole(path).is_some());
-        is_theirs.then_some((bug, bodies, later(bug)?))
+        is_theirs.then_some((bug, bodies))
     });
     let mut bugs: Vec<_> = bugs.collect();
     // Of all parts by turns, whatever the order of the lists.
     bugs.sort_by_key(|(bug, ..)| *blake3::hash(bug.id.as_bytes()).as_bytes());
     let (wanted, mut seen, mut wrong) = (number("BLAMED", 1), 0, Vec::new());
-    for (bug, bodies, part) in bugs {
-        if seen == wanted {
-            break;
-        }
+    while seen < wanted {
+        let next = bugs.iter().enumerate().find_map(|(n, (bug, _))| Some((n, later(row(seen), bug)?)));
+        let (n, part) = next.expect("there are so many bugs");
+        let (bug, bodies) = bugs.remove(n);
         let submission = place.path().join(&bug.id);
         hand_in(&solved, &submission);
         for (file, text) in hand_written(&solved, &crates, &bodies).unwrap() {
             write(&submission.join(file), &text);
         }
         let graded = grader("grade")
-            .arg(&part)
+            .arg(part)
             .arg(&submission)
             .arg("--course")
             .arg(root())
@@ -67,7 +71,8 @@ fn a_bug_of_an_earlier_part_is_found_where_it_is() {
         seen += 1;
         let why = grader("why").arg(&result).arg(&submission).arg("--course").arg(root()).output().unwrap();
         let told = String::from_utf8_lossy(&why.stdout).into_owned();
-        if bodies.keys().any(|path| told.contains(&format!("{path} "))) {
+        let named: Vec<&str> = told.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
+        if !named.is_empty() && named.iter().all(|path| bodies.contains_key(*path)) {
             println!("{}: found in {part}", bug.id);
         } else {
             println!("{}: not found in {part}: {told}{}", bug.id, String::from_utf8_lossy(&why.stderr));
@@ -76,5 +81,5 @@ fn a_bug_of_an_earlier_part_is_found_where_it_is() {
         fs::remove_dir_all(&submission).unwrap();
     }
     println!("{} of {seen} were found", seen - wrong.len());
-    assert!(seen == wanted && 10 * wrong.len() <= seen, "of {seen}, not found: {wrong:?}");
+    assert!(10 * wrong.len() <= seen, "of {seen}, not found: {wrong:?}");
 }

@@ -6,12 +6,13 @@ use kv::engine::{Engine, Engines};
 use kv::raftstore::context::{Observer, Placement, Transport};
 use kv::raftstore::msg::Dropped;
 
-use super::deed::{self, Deed, Evidence};
+use super::deed::Deed;
 use super::seam::{DiskSeam, Seam};
 use super::store::{Disks, Running};
 use crate::check::observe::Db;
 use crate::disk::{Disk, SimEngine};
 use crate::files::FileGate;
+use crate::witness::{self, Evidence};
 
 /// Two open disks, and the process that uses them.
 pub struct Machine {
@@ -40,7 +41,7 @@ impl Machine {
         let engines = Engines { raft: raft.clone(), kv: kv.clone() };
         let mut running = None;
         let start = || start(engines).map(|started| running = Some(started)).map_err(|why| why.to_string());
-        deed::witness(start, &|deed| repeat(deed, &seam, [&raft, &kv]))?;
+        witness::watch(start, &|deed| repeat(deed, &seam, [&raft, &kv]))?;
         Ok(Machine { raft, kv, seam, running })
     }
 
@@ -48,7 +49,7 @@ impl Machine {
     pub fn ask<T: Evidence>(&mut self, act: impl FnOnce(&mut Running) -> T) -> T {
         let Machine { raft, kv, seam, running } = self;
         let act = || act(running.as_mut().expect("a judge asks nobody"));
-        deed::witness(act, &|deed| repeat(deed, seam, [raft, kv]))
+        witness::watch(act, &|deed| repeat(deed, seam, [raft, kv]))
     }
 
     /// The process ends here: what the disks hold.

@@ -9,10 +9,10 @@ use harness::rule::Violation;
 use kv::engine::Cf;
 use kv::raftstore::meta::{keys, states};
 
-use super::deed::answer;
 use super::event::Event;
 use super::laws;
 use super::world::{Stop, World};
+use crate::witness::answer;
 
 /// How often stores are weighed.
 const WEIGH_US: u64 = 20_000;

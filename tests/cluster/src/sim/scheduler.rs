@@ -21,10 +21,10 @@ use scheduler::regions::RegionInfo;
 use scheduler::tso::AHEAD_MS;
 use verdict::RegionKnobs;
 
-use super::deed::answer;
 use super::desk::Got;
 use super::event::Event;
 use super::world::{Stop, World};
+use crate::witness::answer;
 
 /// Ids from here on are given to regions and peers: no number means two things in a story.
 const FIRST_ID: u64 = 1_000;

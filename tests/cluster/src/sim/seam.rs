@@ -17,13 +17,14 @@ use proto::raft_cmdpb::RaftCmdRequest;
 use proto::raft_serverpb::RaftMessage;
 use verdict::FailPoint;
 
-use super::deed::{Deed, note};
+use super::deed::Deed;
 use super::request::Reply;
 use super::scheduler::{Process, Word};
 use crate::check::Checker;
 use crate::check::observe::{self, CommandId, Db, FileEvent, SnapshotFile};
 use crate::disk::{Gate, Passage};
 use crate::files::FileGate;
+use crate::witness::note;
 
 /// Longest time that a slow sync takes.
 const SLOW_MOST_US: u64 = 30_000;

@@ -16,7 +16,6 @@ use proto::raft_serverpb::RaftMessage;
 use raft::{Role, SnapshotStatus};
 use verdict::Operation;
 
-use super::deed::Evidence;
 use super::event::{Duty, End, Event};
 use super::laws;
 use super::machine::Machine;
@@ -26,6 +25,7 @@ use super::seam::Effect;
 use super::store::{Mode, Running, config};
 use super::story::What;
 use super::world::{Stop, World};
+use crate::witness::Evidence;
 
 /// Longest time that a slow state machine takes.
 const SLOW_MOST_US: u64 = 30_000;

@@ -1,7 +1,7 @@
 //! Exact tests: one promise each, told as a short scene between one piece of the store and its surroundings.
 //!
 //! They accept every legal implementation, and assert on values that this package or `proto` owns. What a scene does, it notes
-//! in [`story`], so that a failure can be told.
+//! in [`story`], so that a failure can be told. It reaches the code under test by [`call`](crate::witness::call)s.
 //!
 //! ```text
 //! const EMPTY: Promise = Promise::new("handout 1", "A missing key is not an error.", "Clients would retry for ever.");

@@ -12,6 +12,7 @@ use proto::kvrpcpb::{
 
 use super::fixture::real::Cluster;
 use super::{Check, Promise, ensure};
+use crate::witness::{Tested, call};
 
 const TRUE: Promise = Promise::new(
     "2b-store.md#the-real-thing",
@@ -27,7 +28,7 @@ const SHORT: Promise = Promise::new(
 
 /// A client, and what it has been told.
 struct Client {
-    cluster: Cluster,
+    cluster: Tested<Cluster>,
     written: BTreeMap<String, String>,
 }
 
@@ -41,16 +42,22 @@ macro_rules! served {
 }
 
 impl Client {
+    fn start(config: RaftStoreConfig) -> Check<Client> {
+        Ok(Client { cluster: call(|| Cluster::start(config).map(Tested::new))?, written: BTreeMap::new() })
+    }
+
     fn puts(&mut self, key: &str, value: &str) -> Check {
         let (key_of, value_of) = (Bytes::from(key.to_owned()), Bytes::from(value.to_owned()));
-        self.cluster.serves(&format!("put {key}={value}"), |service, context, answer| {
-            let request = RawPutRequest {
-                context: Some(context),
-                key: key_of.clone(),
-                value: value_of.clone(),
-                ..RawPutRequest::default()
-            };
-            service.raw_put(request, served!(answer, |_: RawPutResponse| ()));
+        self.cluster.call_mut(|cluster| {
+            cluster.serves(&format!("put {key}={value}"), |service, context, answer| {
+                let request = RawPutRequest {
+                    context: Some(context),
+                    key: key_of.clone(),
+                    value: value_of.clone(),
+                    ..RawPutRequest::default()
+                };
+                service.raw_put(request, served!(answer, |_: RawPutResponse| ()));
+            })
         })?;
         self.written.insert(key.to_owned(), value.to_owned());
         Ok(())
@@ -58,10 +65,12 @@ impl Client {
 
     fn deletes(&mut self, key: &str) -> Check {
         let key_of = Bytes::from(key.to_owned());
-        self.cluster.serves(&format!("delete {key}"), |service, context, answer| {
-            let (context, key) = (Some(context), key_of.clone());
-            let request = RawDeleteRequest { context, key, ..RawDeleteRequest::default() };
-            service.raw_delete(request, served!(answer, |_: RawDeleteResponse| ()));
+        self.cluster.call_mut(|cluster| {
+            cluster.serves(&format!("delete {key}"), |service, context, answer| {
+                let (context, key) = (Some(context), key_of.clone());
+                let request = RawDeleteRequest { context, key, ..RawDeleteRequest::default() };
+                service.raw_delete(request, served!(answer, |_: RawDeleteResponse| ()));
+            })
         })?;
         self.written.remove(key);
         Ok(())
@@ -70,13 +79,15 @@ impl Client {
     /// One key, which must be what was written last.
     fn gets(&mut self, key: &str) -> Check {
         let key_of = Bytes::from(key.to_owned());
-        let found = self.cluster.serves(&format!("get {key}"), |service, context, answer| {
-            let (context, key) = (Some(context), key_of.clone());
-            let request = RawGetRequest { context, key, ..RawGetRequest::default() };
-            service.raw_get(
-                request,
-                served!(answer, |got: RawGetResponse| (!got.not_found).then_some(got.value)),
-            );
+        let found = self.cluster.call_mut(|cluster| {
+            cluster.serves(&format!("get {key}"), |service, context, answer| {
+                let (context, key) = (Some(context), key_of.clone());
+                let request = RawGetRequest { context, key, ..RawGetRequest::default() };
+                service.raw_get(
+                    request,
+                    served!(answer, |got: RawGetResponse| (!got.not_found).then_some(got.value)),
+                );
+            })
         })?;
         let found = found.map(|value| String::from_utf8_lossy(&value).into_owned());
         let expected = self.written.get(key);
@@ -86,10 +97,12 @@ impl Client {
 
     /// All keys.
     fn scans(&mut self) -> Check {
-        let found = self.cluster.serves("scan everything", |service, context, answer| {
-            let request =
-                RawScanRequest { context: Some(context), limit: 1_000, ..RawScanRequest::default() };
-            service.raw_scan(request, served!(answer, |got: RawScanResponse| got.kvs));
+        let found = self.cluster.call_mut(|cluster| {
+            cluster.serves("scan everything", |service, context, answer| {
+                let request =
+                    RawScanRequest { context: Some(context), limit: 1_000, ..RawScanRequest::default() };
+                service.raw_scan(request, served!(answer, |got: RawScanResponse| got.kvs));
+            })
         })?;
         let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
         let found: BTreeMap<String, String> =
@@ -112,19 +125,18 @@ impl Client {
 
 /// Each store is away once, the leader first; in the end all of them are, at once.
 pub fn stores_serve_as_they_are_run() -> Check {
-    let cluster = Cluster::start(RaftStoreConfig::default())?;
-    let mut client = Client { cluster, written: BTreeMap::new() };
+    let mut client = Client::start(RaftStoreConfig::default())?;
     client.works(0)?;
-    let first = client.cluster.believed();
+    let first = client.cluster.call(|cluster| cluster.believed());
     for round in 1..=3 {
         // Two of three serve: so whoever was away before must have come back for good.
         let away = (first + u64::from(round)) % 3 + 1;
-        client.cluster.stops(away);
+        client.cluster.call_mut(|cluster| cluster.stops(away));
         client.works(round)?;
-        client.cluster.starts(away)?;
+        client.cluster.call_mut(|cluster| cluster.starts(away))?;
     }
-    (1..=3).for_each(|id| client.cluster.stops(id));
-    (1..=3).try_for_each(|id| client.cluster.starts(id))?;
+    (1..=3).for_each(|id| client.cluster.call_mut(|cluster| cluster.stops(id)));
+    (1..=3).try_for_each(|id| client.cluster.call_mut(|cluster| cluster.starts(id)))?;
     client.scans()?;
     client.works(4)
 }
@@ -138,23 +150,23 @@ pub fn store_comes_back_by_a_snapshot() -> Check {
         raft_log_gc_count_limit: 10,
         ..RaftStoreConfig::default()
     };
-    let mut client = Client { cluster: Cluster::start(config)?, written: BTreeMap::new() };
+    let mut client = Client::start(config)?;
     client.works(0)?;
-    let leader = client.cluster.believed();
+    let leader = client.cluster.call(|cluster| cluster.believed());
     let (away, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    client.cluster.stops(away);
+    client.cluster.call_mut(|cluster| cluster.stops(away));
     for n in 0..30 {
         client.puts(&format!("while-away-{n}"), "1")?;
     }
     // Time for those who are there to shorten their logs.
-    client.cluster.rests(20)?;
-    client.cluster.starts(away)?;
+    client.cluster.call_mut(|cluster| cluster.rests(20))?;
+    client.cluster.call_mut(|cluster| cluster.starts(away))?;
     client.works(1)?;
-    client.cluster.stops(other);
+    client.cluster.call_mut(|cluster| cluster.stops(other));
     client.works(2)?;
     ensure!(
         SHORT,
-        client.cluster.has_installed(away),
+        client.cluster.call(|cluster| cluster.has_installed(away)),
         "store {away} missed 30 writes, logs keep about 10, and it came back without a snapshot"
     );
     client.scans()

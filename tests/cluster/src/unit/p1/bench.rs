@@ -12,8 +12,10 @@ use kv::engine::{Cf, Engine, Iter, Read, Result as EngineResult, Snapshot, Write
 use kv::storage::{Modify, Reader, Result as StorageResult, StandaloneStorage, Storage};
 use proto::kvrpcpb::Context;
 
+use super::reader::{self, Witnessed};
 use crate::disk::{Disk, Gate, Image, OpenGate, Passage, SimEngine};
 use crate::unit::{Check, Promise, ensure, story};
+use crate::witness::{Evidence, call};
 
 /// All data, by column family and key.
 pub type Table = BTreeMap<(Cf, Vec<u8>), Vec<u8>>;
@@ -133,7 +135,7 @@ impl Bench {
         let other = move || {
             let answer = move |answer: StorageResult<()>| {
                 // Nobody listens any more if the test has failed.
-                let _ = tell.send((answer, left_by_power_cuts(&engine)));
+                let _ = tell.send((answer, engine.disk()));
             };
             storage.async_write(&Context::default(), 0, second, Box::new(answer));
         };
@@ -146,33 +148,35 @@ impl Bench {
         self.write_well(first)?;
         // Still there if nothing was synced: then nobody would answer.
         drop(lock(&self.meanwhile).take());
-        let answer = told.recv_timeout(10 * PATIENCE);
-        let is_fine = matches!(answer, Ok((Ok(()), _)));
+        let answer = call(|| told.recv_timeout(10 * PATIENCE).ok());
+        let is_fine = matches!(answer, Some((Ok(()), _)));
         let said = answer.as_ref().map(|(answer, _)| answer);
         ensure!(ANSWERED, is_fine, "two threads wrote at the same time; the second heard {said:?}");
-        Ok(answer.map(|(_, left)| left).unwrap_or_default())
+        Ok(answer.map(|(_, disk)| left_by_power_cuts(&disk)).unwrap_or_default())
     }
 
     /// Asks the storage for a reader.
     pub fn reader(&self) -> Check<Box<dyn Reader>> {
         story::note("open a reader".to_owned());
-        let answer = once(|answer| self.storage.async_snapshot(&Context::default(), Box::new(answer)))?;
-        answer.map_err(|error| ANSWERED.broken(format!("asked for a reader, the storage answers {error:?}")))
+        let answer = once(|answer| reader::open(&self.storage, answer))?;
+        answer
+            .map(Witnessed::boxed)
+            .map_err(|error| ANSWERED.broken(format!("asked for a reader, the storage answers {error:?}")))
     }
 
     /// What the engine holds.
     pub fn table(&self) -> Table {
-        table(&self.engine.image())
+        table(&call(|| self.engine.image()))
     }
 
     /// What a power cut leaves, for each number of unsynced batches that can survive it.
     pub fn after_power_cuts(&self) -> Vec<Table> {
-        left_by_power_cuts(&self.engine)
+        left_by_power_cuts(&self.disk())
     }
 
     /// The disk as it is now.
     pub fn disk(&self) -> Disk {
-        self.engine.disk()
+        call(|| self.engine.disk())
     }
 
     /// Lets the next write or sync of the engine fail.
@@ -184,7 +188,7 @@ impl Bench {
     /// What a reader that looked after each batch saw, from the first batch on.
     pub fn seen_after_batches(&self, before: &Table) -> Vec<Table> {
         let mut seen = before.clone();
-        let batches = lock(&self.gate.batches);
+        let batches = call(|| lock(&self.gate.batches).clone());
         let states = batches.iter().map(|batch| {
             batch.ops().iter().for_each(|op| match op {
                 kv::engine::Op::Put { cf, key, value } => {
@@ -201,13 +205,13 @@ impl Bench {
 
     /// Pairs that came out of the engine's iterators so far.
     pub fn pairs_read(&self) -> usize {
-        self.open.pairs.load(Ordering::SeqCst)
+        call(|| self.open.pairs.load(Ordering::SeqCst))
     }
 
     /// Checks that no snapshot and no iterator is open.
     pub fn check_closed(&self, after: &str) -> Check {
-        let snapshots = self.open.snapshots.load(Ordering::SeqCst);
-        let iterators = self.open.iterators.load(Ordering::SeqCst);
+        let snapshots = call(|| self.open.snapshots.load(Ordering::SeqCst));
+        let iterators = call(|| self.open.iterators.load(Ordering::SeqCst));
         ensure!(
             CLOSED,
             (snapshots, iterators) == (0, 0),
@@ -224,11 +228,13 @@ impl Default for Bench {
 }
 
 /// Calls something that answers by callback, and gives back the answer.
-pub fn once<T: Send + 'static>(call: impl FnOnce(Box<dyn FnOnce(T) + Send>)) -> Check<T> {
+pub fn once<T: Evidence + Send + 'static>(ask: impl FnOnce(Box<dyn FnOnce(T) + Send>)) -> Check<T> {
     let answers = Arc::new(Mutex::new(Vec::new()));
     let kept = answers.clone();
-    call(Box::new(move |answer| lock(&kept).push(answer)));
-    let mut answers = lock(&answers);
+    let mut answers: Vec<T> = call(|| {
+        ask(Box::new(move |answer| lock(&kept).push(answer)));
+        std::mem::take(&mut *lock(&answers))
+    });
     ensure!(ANSWERED, answers.len() == 1, "a call was answered {} times", answers.len());
     Ok(answers.pop().expect("one answer"))
 }
@@ -308,8 +314,7 @@ fn describe_modifies(modifies: &[Modify]) -> String {
     format!("[{}]", listed(modifies.iter().map(one), ", "))
 }
 
-fn left_by_power_cuts(engine: &SimEngine) -> Vec<Table> {
-    let disk = engine.disk();
+fn left_by_power_cuts(disk: &Disk) -> Vec<Table> {
     let left = |keep| {
         let mut disk = disk.clone();
         disk.lose_power(keep);

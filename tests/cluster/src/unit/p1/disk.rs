@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use harness::rng::Dice;
-use kv::engine::{Cf, Engine, Error as EngineError, FjallEngine};
+use kv::engine::{Cf, Error as EngineError, FjallEngine};
 use kv::service::KvService;
 use kv::storage::{Modify, Reader, StandaloneStorage, Storage};
 use proto::kvrpcpb::{Context, KvPair, RawDeleteRequest, RawGetRequest, RawPutRequest, RawScanRequest};
 
 use super::bench::{Bench, Table, describe_table, once, put, show};
+use super::reader::{self, Witnessed};
 use crate::unit::{Check, Promise, ensure, story};
+use crate::witness::{Tested, call};
 
 const REOPENED: Promise = Promise::new(
     "handout 1, storage",
@@ -26,9 +28,11 @@ fn open(path: &std::path::Path) -> Check<FjallEngine> {
     }
 }
 
-fn read(storage: &StandaloneStorage) -> Check<Box<dyn Reader>> {
-    let reader = once(|answer| storage.async_snapshot(&Context::default(), Box::new(answer)))?;
-    reader.map_err(|error| REOPENED.broken(format!("asked for a reader, the storage answers {error}")))
+fn read(storage: &Tested<StandaloneStorage>) -> Check<Box<dyn Reader>> {
+    let reader = once(|answer| reader::open(storage.inner(), answer))?;
+    reader
+        .map(Witnessed::boxed)
+        .map_err(|error| REOPENED.broken(format!("asked for a reader, the storage answers {error}")))
 }
 
 /// Write, stop, start again; three times in the same directory.
@@ -37,8 +41,8 @@ pub fn survives_a_restart() -> Check {
     let path = directory.path().join("kv");
     for round in 0..3_usize {
         story::note(format!("start number {round}"));
-        let engine: Arc<dyn Engine> = Arc::new(open(&path)?);
-        let storage = StandaloneStorage::new(engine);
+        let storage =
+            call(|| open(&path).map(|engine| Tested::new(StandaloneStorage::new(Arc::new(engine)))))?;
         let reader = read(&storage)?;
         let held = reader.scan_cf(Cf::Default, b"", b"").map(|pairs| pairs.filter_map(Result::ok).count());
         ensure!(
@@ -48,7 +52,7 @@ pub fn survives_a_restart() -> Check {
         );
         let changes = [0, 1].map(|n| put(Cf::Default, &format!("{round}-{n}"), "1"));
         let written = once(|answer| {
-            storage.async_write(&Context::default(), 0, changes.to_vec(), Box::new(answer));
+            storage.inner().async_write(&Context::default(), 0, changes.to_vec(), Box::new(answer));
         })?;
         ensure!(REOPENED, written.is_ok(), "a write on a healthy disk is answered {written:?}");
         story::note("the reader and the storage are dropped".to_owned());

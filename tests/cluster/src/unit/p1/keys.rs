@@ -9,6 +9,7 @@ use proto::kvrpcpb::{RawDeleteRequest, RawGetRequest, RawGetResponse, RawPutRequ
 use super::bench::{Table, describe_table, show, table_of};
 use super::shelf::{Shelf, Trouble, elsewhere};
 use crate::unit::{Check, Promise, ensure, story};
+use crate::witness::call;
 
 const FAMILIES: Promise = Promise::new(
     "handout 1, get",
@@ -32,21 +33,23 @@ fn get(shelf: &Shelf, cf: &str, key: &[u8]) -> Check<RawGetResponse> {
     let request =
         RawGetRequest { key: Bytes::copy_from_slice(key), cf: cf.to_owned(), ..RawGetRequest::default() };
     story::note(format!("raw_get of {} in {cf:?}", show(key)));
-    raw::raw_get(shelf, &request).map_err(|error| FAMILIES.broken(format!("raw_get fails: {error:?}")))
+    call(|| raw::raw_get(shelf, &request))
+        .map_err(|error| FAMILIES.broken(format!("raw_get fails: {error:?}")))
 }
 
 fn put(cf: &str, key: &[u8], value: &[u8]) -> Check<Vec<Modify>> {
     let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
     story::note(format!("raw_put of {}={} in {cf:?}", show(&key), show(&value)));
     let request = RawPutRequest { key, value, cf: cf.to_owned(), ..RawPutRequest::default() };
-    raw::raw_put(&request).map_err(|error| FAMILIES.broken(format!("raw_put fails: {error:?}")))
+    call(|| raw::raw_put(&request)).map_err(|error| FAMILIES.broken(format!("raw_put fails: {error:?}")))
 }
 
 fn delete(cf: &str, key: &[u8]) -> Check<Vec<Modify>> {
     let key = Bytes::copy_from_slice(key);
     story::note(format!("raw_delete of {} in {cf:?}", show(&key)));
     let request = RawDeleteRequest { key, cf: cf.to_owned(), ..RawDeleteRequest::default() };
-    raw::raw_delete(&request).map_err(|error| FAMILIES.broken(format!("raw_delete fails: {error:?}")))
+    call(|| raw::raw_delete(&request))
+        .map_err(|error| FAMILIES.broken(format!("raw_delete fails: {error:?}")))
 }
 
 fn check_after(promise: &Promise, shelf: &Shelf, modifies: &[Modify], expected: &Table) -> Check {
@@ -131,17 +134,17 @@ const PASSED_ON: Promise = Promise::new(
 pub fn errors_of_the_reader_are_passed_on() -> Check {
     let shelf = shelf().in_trouble(Trouble::Region);
     let request = RawGetRequest { key: Bytes::from_static(b"k"), ..RawGetRequest::default() };
-    let answer = raw::raw_get(&shelf, &request).err();
+    let answer = call(|| raw::raw_get(&shelf, &request)).err();
     ensure!(PASSED_ON, answer == Some(elsewhere()), "raw_get answers {answer:?}");
     for (reverse, key_only) in [(false, false), (true, false), (false, true), (true, true)] {
         let request = RawScanRequest { limit: 5, reverse, key_only, ..RawScanRequest::default() };
         let how = format!("reverse {reverse}, key_only {key_only}");
-        let answer = raw::raw_scan(&shelf, &request).err();
+        let answer = call(|| raw::raw_scan(&shelf, &request)).err();
         ensure!(PASSED_ON, answer == Some(elsewhere()), "raw_scan ({how}) answers {answer:?}");
         for bad in 0..3 {
             let held = [(Cf::Default, "a", "1"), (Cf::Default, "b", "2"), (Cf::Default, "c", "3")];
             let shelf = Shelf::holding(&held).in_trouble(Trouble::Corrupt(bad));
-            let answer = raw::raw_scan(&shelf, &request);
+            let answer = call(|| raw::raw_scan(&shelf, &request));
             let told = matches!(answer, Err(Error::Engine(_)));
             ensure!(
                 PASSED_ON,

@@ -9,6 +9,7 @@ use proto::kvrpcpb::{RawDeleteRequest, RawGetRequest, RawPutRequest, RawScanRequ
 use super::bench::show;
 use super::shelf::Shelf;
 use crate::unit::{Check, Promise, ensure, story};
+use crate::witness::call;
 
 fn shelf() -> Shelf {
     Shelf::holding(&[(Cf::Default, "a", "1"), (Cf::Default, "b", "2"), (Cf::Raft, "secret", "state")])
@@ -34,13 +35,13 @@ pub fn wrong_families_are_refused() -> Check {
     for name in ["raft", "Default", "defaults", "LOCK", "0"] {
         let cf = || name.to_owned();
         let get = RawGetRequest { key: key(), cf: cf(), ..RawGetRequest::default() };
-        check_refused(&FAMILY, &format!("raw_get in {name:?}"), raw::raw_get(&shelf, &get))?;
+        check_refused(&FAMILY, &format!("raw_get in {name:?}"), call(|| raw::raw_get(&shelf, &get)))?;
         let put = RawPutRequest { key: key(), cf: cf(), ..RawPutRequest::default() };
-        check_refused(&FAMILY, &format!("raw_put in {name:?}"), raw::raw_put(&put))?;
+        check_refused(&FAMILY, &format!("raw_put in {name:?}"), call(|| raw::raw_put(&put)))?;
         let delete = RawDeleteRequest { key: key(), cf: cf(), ..RawDeleteRequest::default() };
-        check_refused(&FAMILY, &format!("raw_delete in {name:?}"), raw::raw_delete(&delete))?;
+        check_refused(&FAMILY, &format!("raw_delete in {name:?}"), call(|| raw::raw_delete(&delete)))?;
         let scan = RawScanRequest { limit: 1, cf: cf(), ..RawScanRequest::default() };
-        check_refused(&FAMILY, &format!("raw_scan in {name:?}"), raw::raw_scan(&shelf, &scan))?;
+        check_refused(&FAMILY, &format!("raw_scan in {name:?}"), call(|| raw::raw_scan(&shelf, &scan)))?;
     }
     Ok(())
 }
@@ -58,26 +59,30 @@ pub fn wrong_keys_are_refused() -> Check {
     for key in [Bytes::new(), too_long.clone()] {
         let named = |handler: &str| format!("{handler} of {}", show(&key));
         let get = RawGetRequest { key: key.clone(), ..RawGetRequest::default() };
-        check_refused(&KEY, &named("raw_get"), raw::raw_get(&shelf, &get))?;
+        check_refused(&KEY, &named("raw_get"), call(|| raw::raw_get(&shelf, &get)))?;
         let put = RawPutRequest { key: key.clone(), ..RawPutRequest::default() };
-        check_refused(&KEY, &named("raw_put"), raw::raw_put(&put))?;
+        check_refused(&KEY, &named("raw_put"), call(|| raw::raw_put(&put)))?;
         let delete = RawDeleteRequest { key: key.clone(), ..RawDeleteRequest::default() };
-        check_refused(&KEY, &named("raw_delete"), raw::raw_delete(&delete))?;
+        check_refused(&KEY, &named("raw_delete"), call(|| raw::raw_delete(&delete)))?;
     }
     let longest = too_long.slice(1..);
     for reverse in [false, true] {
         let plain = || RawScanRequest { limit: 1, reverse, ..RawScanRequest::default() };
         let from = RawScanRequest { start_key: too_long.clone(), ..plain() };
         let how = if reverse { "backwards" } else { "forwards" };
-        let answer = raw::raw_scan(&shelf, &from);
+        let answer = call(|| raw::raw_scan(&shelf, &from));
         check_refused(&KEY, &format!("raw_scan {how} from an over-long key"), answer)?;
         let to = RawScanRequest { end_key: too_long.clone(), ..plain() };
-        check_refused(&KEY, &format!("raw_scan {how} up to an over-long key"), raw::raw_scan(&shelf, &to))?;
+        check_refused(
+            &KEY,
+            &format!("raw_scan {how} up to an over-long key"),
+            call(|| raw::raw_scan(&shelf, &to)),
+        )?;
         let most = RawScanRequest { start_key: longest.clone(), end_key: longest.clone(), ..plain() };
-        let answer = raw::raw_scan(&shelf, &most);
+        let answer = call(|| raw::raw_scan(&shelf, &most));
         ensure!(KEY, answer.is_ok(), "raw_scan {how} between the longest keys is answered {answer:?}");
     }
-    let open = raw::raw_scan(&shelf, &RawScanRequest { limit: 10, ..RawScanRequest::default() });
+    let open = call(|| raw::raw_scan(&shelf, &RawScanRequest { limit: 10, ..RawScanRequest::default() }));
     let both = open.as_ref().is_ok_and(|answer| answer.kvs.len() == 2);
     ensure!(KEY, both, "a scan without bounds of two keys is answered {open:?}");
     Ok(())
@@ -95,7 +100,12 @@ pub fn wrong_limits_are_refused() -> Check {
     for (reverse, key_only) in [(false, false), (true, false), (false, true), (true, true)] {
         let how = format!("reverse {reverse}, key_only {key_only}");
         let scan = |limit| {
-            raw::raw_scan(&shelf, &RawScanRequest { limit, reverse, key_only, ..RawScanRequest::default() })
+            call(|| {
+                raw::raw_scan(
+                    &shelf,
+                    &RawScanRequest { limit, reverse, key_only, ..RawScanRequest::default() },
+                )
+            })
         };
         let before = shelf.taken();
         for limit in [0, 10_241, u32::MAX] {
@@ -120,9 +130,9 @@ const TTL: Promise = Promise::new(
 pub fn time_to_live_is_refused() -> Check {
     let put = |ttl| RawPutRequest { key: Bytes::from_static(b"k"), ttl, ..RawPutRequest::default() };
     for ttl in [1, 3_600, u64::MAX] {
-        check_refused(&TTL, &format!("raw_put with ttl {ttl}"), raw::raw_put(&put(ttl)))?;
+        check_refused(&TTL, &format!("raw_put with ttl {ttl}"), call(|| raw::raw_put(&put(ttl))))?;
     }
-    let plain = raw::raw_put(&put(0));
+    let plain = call(|| raw::raw_put(&put(0)));
     ensure!(TTL, plain.is_ok(), "raw_put with ttl 0, which means none, is answered {plain:?}");
     Ok(())
 }

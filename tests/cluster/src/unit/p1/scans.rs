@@ -8,6 +8,7 @@ use proto::kvrpcpb::{RawScanRequest, RawScanResponse};
 use super::bench::{Table, show};
 use super::shelf::Shelf;
 use crate::unit::{Check, Promise, ensure, story};
+use crate::witness::call;
 
 /// `a` to `f` in the default family, and something between them in the others.
 fn shelf() -> Shelf {
@@ -27,7 +28,8 @@ fn scan(promise: &Promise, shelf: &Shelf, request: &RawScanRequest) -> Check<Raw
     let direction = if request.reverse { "backwards" } else { "forwards" };
     let (start, end) = (show(&request.start_key), show(&request.end_key));
     story::note(format!("raw_scan {direction} from {start} to {end}, limit {}", request.limit));
-    raw::raw_scan(shelf, request).map_err(|error| promise.broken(format!("the scan fails: {error:?}")))
+    call(|| raw::raw_scan(shelf, request))
+        .map_err(|error| promise.broken(format!("the scan fails: {error:?}")))
 }
 
 /// Checks that a scan brings these keys, with their values.

@@ -10,6 +10,7 @@ use proto::errorpb;
 
 use super::bench::{Table, changed, describe_table, table_of};
 use crate::unit::story;
+use crate::witness::call;
 
 /// Some data, and what becomes of those who read it.
 pub struct Shelf {
@@ -55,7 +56,7 @@ impl Shelf {
 
     /// Pairs that came out of its iterators so far.
     pub fn taken(&self) -> usize {
-        self.taken.load(Ordering::SeqCst)
+        call(|| self.taken.load(Ordering::SeqCst))
     }
 
     /// What the data would be after these changes.

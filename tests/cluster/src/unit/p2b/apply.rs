@@ -17,6 +17,7 @@ use crate::unit::fixture::words::{
     INIT, ME, TWO, apply_state, command, data, delete_range_cf, entry, ids, log, pairs, put, put_entry,
 };
 use crate::unit::{Check, Promise, ensure};
+use crate::witness::call;
 
 const TOGETHER: Promise = Promise::new(
     "2b-store.md#apply",
@@ -327,28 +328,14 @@ pub fn pending_commands_by_the_table() -> Check {
         (&[(7, 6), (8, 6), (8, 8), (9, 8)], (8, 8), Some(2), &[0, 1]),
     ];
     for (waiting, (index, term), found, stale) in cases {
-        let calls: Arc<Mutex<Vec<usize>>> = Arc::default();
-        let mut pending = PendingProposals::default();
-        for (n, &(index, term)) in waiting.iter().enumerate() {
-            let calls = calls.clone();
-            let called = move |_| calls.lock().map(|mut calls| calls.push(n)).unwrap_or_default();
-            pending.push(Proposal { index, term, callback: Callback::new(called) });
-        }
-        let called = || calls.lock().map(|mut calls| std::mem::take(&mut *calls)).unwrap_or_default();
-        let resolved = pending.resolve(index, term);
-        let early = called();
+        let [early, told_found, mut told_stale, left] = call(|| resolves(waiting, index, term));
         ensure!(
             PENDING,
             early.is_empty(),
             "waiting {waiting:?}, entry {index}@{term}; resolve() dropped {early:?}"
         );
-        drop(resolved.found);
-        let told_found = called();
-        drop(resolved.stale);
-        let mut told_stale = called();
         told_stale.sort_unstable();
-        drop(pending);
-        let left = called().len();
+        let left = left.len();
         let name = format!("waiting (index, term) {waiting:?}, applied {index}@{term}");
         ensure!(PENDING, told_found == Vec::from_iter(found), "{name}: found {told_found:?}, not {found:?}");
         ensure!(PENDING, told_stale == stale, "{name}: stale {told_stale:?}, not {stale:?}");
@@ -356,6 +343,26 @@ pub fn pending_commands_by_the_table() -> Check {
         ensure!(PENDING, left == expected, "{name}: {left} wait on, not {expected}");
     }
     Ok(())
+}
+
+/// Which of those who wait are dropped by `resolve`, found, stale, and left.
+fn resolves(waiting: &[(u64, u64)], index: u64, term: u64) -> [Vec<usize>; 4] {
+    let calls: Arc<Mutex<Vec<usize>>> = Arc::default();
+    let mut pending = PendingProposals::default();
+    for (n, &(index, term)) in waiting.iter().enumerate() {
+        let calls = calls.clone();
+        let called = move |_| calls.lock().map(|mut calls| calls.push(n)).unwrap_or_default();
+        pending.push(Proposal { index, term, callback: Callback::new(called) });
+    }
+    let called = || calls.lock().map(|mut calls| std::mem::take(&mut *calls)).unwrap_or_default();
+    let resolved = pending.resolve(index, term);
+    let early = called();
+    drop(resolved.found);
+    let found = called();
+    drop(resolved.stale);
+    let stale = called();
+    drop(pending);
+    [early, found, stale, called()]
 }
 
 const AFTER: Promise = Promise::new(

@@ -93,7 +93,13 @@ fn reads_by_itself(store: &Store, request: Request) -> Ask {
     let ask = Ask::default();
     let command = Command::parse(command(&[request])).expect("scenes ask for nothing else");
     let callback = ask.callback(store.disks.clone());
-    store.manual().local_reader().send_command(RaftCommand { command, guard_term: 0, callback });
+    store.call(|store| {
+        store.local_reader().send_command(RaftCommand {
+            command,
+            guard_term: 0,
+            callback: callback.into_inner(),
+        })
+    });
     ask
 }
 

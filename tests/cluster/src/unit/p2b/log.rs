@@ -129,7 +129,7 @@ pub fn memory_agrees_with_the_disk() -> Check {
             desk.holds(&SAME, &expected, "read back")?;
         }
         for index in 6..=10 {
-            let one = desk.storage.entries(index, index + 1, u64::MAX);
+            let one = desk.storage.call(|storage| storage.entries(index, index + 1, u64::MAX));
             let one = one.map_err(|error| SAME.broken(format!("entry {index} cannot be read: {error}")))?;
             let right = one == expected[index as usize - 6..][..1];
             ensure!(SAME, right, "entry {index} reads {}", ids(&one));
@@ -153,7 +153,7 @@ fn new_entries_are_read_from_memory() -> Check {
     let mut batch = kv::engine::WriteBatch::new();
     all.iter().for_each(|entry| batch.delete(kv::engine::Cf::Raft, keys::raft_log_key(REGION, entry.index)));
     kv::engine::Engine::write(&*desk.disks.raft, batch).expect("this power is not cut");
-    let read = desk.storage.entries(6, 9, u64::MAX);
+    let read = desk.storage.call(|storage| storage.entries(6, 9, u64::MAX));
     let told = read.as_ref().map_or_else(ToString::to_string, |entries| ids(entries));
     ensure!(
         FROM_MEMORY,

@@ -23,7 +23,7 @@ pub fn vote_is_saved() -> Check {
         desk.saves(&ready(Some(state), Vec::new()))?;
         let found = hard_state(&desk.reopens(Tail::Lost, Tail::Lost)?.disks.raft.image());
         ensure!(HARD_STATE, found == state, "{state:?} was saved; after a power cut there is {found:?}");
-        let told = desk.storage.initial_state().map(|state| state.hard_state);
+        let told = desk.storage.call(|storage| storage.initial_state().map(|state| state.hard_state));
         let told = told.map_err(|error| HARD_STATE.broken(format!("initial_state() says: {error}")))?;
         ensure!(HARD_STATE, told == state, "{state:?} was saved; initial_state() says {told:?}");
     }
@@ -133,7 +133,7 @@ pub fn writes_of_other_peers_stay() -> Check {
     round.kv.put(kv::engine::Cf::Raft, "theirs", "kv");
     let ctx = desk.collects_into(&ready(Some(hard(6, TWO, 5)), entries(6, &[6])), &mut round)?;
     desk.writes(round);
-    desk.storage.post_ready(ctx);
+    desk.finishes(ctx);
     let found =
         |image: &crate::disk::Image| image.pairs(kv::engine::Cf::Raft).any(|(key, _)| &key[..] == b"theirs");
     let (raft, kv) = (desk.disks.raft.image(), desk.disks.kv.image());

@@ -94,7 +94,7 @@ const ROLE: Promise = Promise::new(
 pub fn new_leaders_are_known() -> Check {
     let mut store = Setup::new(3).follower()?;
     let leads = |store: &Store| -> Option<u64> {
-        let known = store.manual().local_reader().writable_region(REGION, region(3).region_epoch);
+        let known = store.call(|store| store.local_reader().writable_region(REGION, region(3).region_epoch));
         match known {
             Ok(Some(_)) => Some(ME),
             Ok(None) => None,

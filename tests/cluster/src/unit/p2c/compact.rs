@@ -23,6 +23,7 @@ use crate::unit::fixture::words::{
     put_apply_state, truncated,
 };
 use crate::unit::{Check, Promise, ensure, story};
+use crate::witness::call;
 
 const WHEN: Promise = Promise::new(
     "2c-store.md#compact",
@@ -77,7 +78,7 @@ pub fn when_and_how_far_by_the_table() -> Check {
     ];
     for ((first_index, replicated_index, applied_index, last_free_index, bytes), expected) in table {
         let extent = LogExtent { first_index, replicated_index, applied_index, last_free_index, bytes };
-        let told = compact_index(&extent, &config);
+        let told = call(|| compact_index(&extent, &config));
         ensure!(
             WHEN,
             told == expected,
@@ -86,7 +87,7 @@ pub fn when_and_how_far_by_the_table() -> Check {
     }
     let extent =
         LogExtent { first_index: 6, replicated_index: 7, applied_index: 7, last_free_index: 7, bytes: 0 };
-    let told = compact_index(&extent, &RaftStoreConfig { raft_log_gc_count_limit: 1, ..config });
+    let told = call(|| compact_index(&extent, &RaftStoreConfig { raft_log_gc_count_limit: 1, ..config }));
     ensure!(WHEN, told == Some(6), "limit 1 entry; {extent:?}: {told:?}, not Some(6)");
     Ok(())
 }
@@ -335,6 +336,16 @@ fn put_truncated(batch: &mut WriteBatch, index: u64) {
     );
 }
 
+/// A worker gets tasks with these ends. Returns whether it stops the store.
+fn worker_runs(engines: Engines, ends: &[u64]) -> bool {
+    call(|| {
+        let fatal = Arc::new(Fatal::new(Arc::new(Deaf)));
+        let mut worker = RaftLogGcRunner::new(engines, Arc::new(Deaf), fatal.clone());
+        worker.run(ends.iter().map(|&end_index| RaftLogGcTask { region_id: REGION, end_index }).collect());
+        fatal.is_stopped()
+    })
+}
+
 /// The worker at work while the log is truncated further; then the power goes.
 fn log_is_truncated_meanwhile() -> Check {
     let disks = Disks::new();
@@ -348,8 +359,7 @@ fn log_is_truncated_meanwhile() -> Check {
     written.expect("this power is not cut");
     let busy = Busy { kv: disks.kv.clone(), next: Mutex::new(Some(next)) };
     let engines = Engines { kv: Arc::new(busy), ..disks.engines() };
-    let mut worker = RaftLogGcRunner::new(engines, Arc::new(Deaf), Arc::new(Fatal::new(Arc::new(Deaf))));
-    worker.run(vec![RaftLogGcTask { region_id: REGION, end_index: 16 }]);
+    worker_runs(engines, &[16]);
     let after = disks.after_power_cut(Tail::Kept, Tail::Lost);
     let first = log(&after.raft.image()).first().map_or(0, |entry| entry.index);
     let (covered, _) = truncated(&apply_state(&after.kv.image()));
@@ -376,14 +386,8 @@ fn unreadable_states_stop_the_store() -> Check {
     disks.kv.write(kv).expect("this power is not cut");
     disks.power.fail_after(Db::Kv, 0);
     disks.kv.sync().expect_err("this disk fails");
-    let fatal = Arc::new(Fatal::new(Arc::new(Deaf)));
-    let mut worker = RaftLogGcRunner::new(disks.engines(), Arc::new(Deaf), fatal.clone());
-    worker.run(vec![RaftLogGcTask { region_id: REGION, end_index: 11 }]);
-    ensure!(
-        UNREADABLE,
-        fatal.is_stopped(),
-        "kvdb cannot be read; the worker had a task, and the store goes on"
-    );
+    let is_stopped = worker_runs(disks.engines(), &[11]);
+    ensure!(UNREADABLE, is_stopped, "kvdb cannot be read; the worker had a task, and the store goes on");
     Ok(())
 }
 
@@ -411,9 +415,7 @@ pub fn worker_deletes_no_more_than_it_may() -> Check {
         kv.put_msg(Cf::Raft, keys::apply_state_key(REGION), &state);
         let written = disks.raft.write(raft).and_then(|()| disks.kv.write(kv));
         written.expect("this power is not cut");
-        let fatal = Arc::new(Fatal::new(Arc::new(Deaf)));
-        let mut worker = RaftLogGcRunner::new(disks.engines(), Arc::new(Deaf), fatal);
-        worker.run(ends.iter().map(|&end_index| RaftLogGcTask { region_id: REGION, end_index }).collect());
+        worker_runs(disks.engines(), &ends);
         let left = log(&disks.raft.image());
         let right = left.first().is_some_and(|entry| entry.index == kept_from)
             && left.last().is_some_and(|entry| entry.index == last)

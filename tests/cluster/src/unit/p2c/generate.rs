@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prost::Message as _;
 use proto::eraftpb::{Message, MessageType, Snapshot};
 use proto::raft_serverpb::{RaftApplyState, RaftSnapshotData, RaftTruncatedState};
-use raft::{SnapshotStatus, Storage as _};
+use raft::SnapshotStatus;
 use raft_tests::unit::msg;
 
 use crate::unit::fixture::desk::Desk;
@@ -22,7 +22,8 @@ fn peer() -> Check<Desk> {
     let mut desk = Desk::new()?;
     desk.saves(&ready(Some(hard(6, 0, 20)), entries(6, &[6; 15])))?;
     let truncated_state = Some(RaftTruncatedState { index: 15, term: 6 });
-    desk.storage.set_applied(RaftApplyState { applied_index: 20, truncated_state }, 6);
+    desk.storage
+        .call_mut(|storage| storage.set_applied(RaftApplyState { applied_index: 20, truncated_state }, 6));
     story::note("the log is 16 to 20, all applied; Raft asks for a snapshot".to_owned());
     Ok(desk)
 }
@@ -37,24 +38,25 @@ const ONE: Promise = Promise::new(
 /// Five questions, and then the answer.
 pub fn snapshot_is_asked_for_once() -> Check {
     let mut desk = peer()?;
-    let early = desk.storage.snapshot().is_ok();
+    let early = desk.snapshot().is_some();
     ensure!(ONE, !early, "snapshot() gave one at the first question");
-    let Some(task) = desk.storage.take_gen_snap_task() else {
+    let Some(task) = desk.started() else {
         return Err(ONE.broken("snapshot() was asked, and take_gen_snap_task() has nothing".to_owned()));
     };
-    ensure!(ONE, task.region_id == REGION, "the task is for region {}", task.region_id);
+    let region_id = task.call(|task| task.region_id);
+    ensure!(ONE, region_id == REGION, "the task is for region {region_id}");
     for n in 2..=5 {
-        let early = desk.storage.snapshot().is_ok();
+        let early = desk.snapshot().is_some();
         ensure!(ONE, !early, "nothing is made yet, and snapshot() gave one");
-        let more = desk.storage.take_gen_snap_task().is_some();
+        let more = desk.started().is_some();
         ensure!(ONE, !more, "one is being made; question {n} started another");
     }
     let snapshot = described(&region(3), 18, 6);
-    let heard = task.notifier.try_send(snapshot.clone()).is_ok();
+    let heard = task.call(|task| task.notifier.try_send(snapshot.clone()).is_ok());
     ensure!(ONE, heard, "the snapshot is made, and nobody listens any more");
-    let given = desk.storage.snapshot().ok();
+    let given = desk.snapshot();
     ensure!(ONE, given == Some(snapshot), "a snapshot at 18 was made; snapshot() gave {given:?}");
-    let kept = desk.storage.snapshot_floor();
+    let kept = desk.storage.call(|storage| storage.snapshot_floor());
     ensure!(
         ONE,
         kept.is_none(),
@@ -76,9 +78,9 @@ pub fn failed_attempt_is_repeated() -> Check {
         // It may notice at one question, and start anew at the next.
         let mut task = None;
         for _ in 0..3 {
-            let early = desk.storage.snapshot().is_ok();
+            let early = desk.snapshot().is_some();
             ensure!(AGAIN, !early, "nothing was made, and snapshot() gave one");
-            task = task.or_else(|| desk.storage.take_gen_snap_task());
+            task = task.or_else(|| desk.started());
         }
         ensure!(
             AGAIN,
@@ -101,15 +103,15 @@ const IN_TURN: Promise = Promise::new(
 pub fn snapshots_are_made_in_turn() -> Check {
     let mut desk = peer()?;
     for index in 17..=19 {
-        let early = desk.storage.snapshot().ok();
+        let early = desk.snapshot();
         ensure!(IN_TURN, early.is_none(), "nothing is made yet; snapshot() gave {early:?}");
-        let Some(task) = desk.storage.take_gen_snap_task() else {
+        let Some(task) = desk.started() else {
             return Err(IN_TURN.broken(format!("{} were given; asked again, none was started", index - 17)));
         };
         let snapshot = described(&region(3), index, 6);
-        let heard = task.notifier.try_send(snapshot.clone()).is_ok();
+        let heard = task.call(|task| task.notifier.try_send(snapshot.clone()).is_ok());
         ensure!(IN_TURN, heard, "a snapshot at {index} is made, and nobody listens any more");
-        let given = desk.storage.snapshot().ok();
+        let given = desk.snapshot();
         ensure!(
             IN_TURN,
             given == Some(snapshot),
@@ -120,9 +122,9 @@ pub fn snapshots_are_made_in_turn() -> Check {
     news.snapshot = Some(described(&region(3), 30, 7));
     desk.saves(&news)?;
     story::note("a snapshot at 30 is being installed; Raft asks for one".to_owned());
-    let given = desk.storage.snapshot().is_ok();
-    let started = desk.storage.take_gen_snap_task().is_some();
-    let waits = desk.storage.is_applying_snapshot();
+    let given = desk.snapshot().is_some();
+    let started = desk.started().is_some();
+    let waits = desk.storage.call(|storage| storage.is_applying_snapshot());
     ensure!(
         IN_TURN,
         !given && !started && waits,
@@ -150,23 +152,23 @@ pub fn old_snapshot_is_not_sent() -> Check {
     ];
     for (name, snapshot, of_use) in cases {
         let mut desk = peer()?;
-        let nothing = desk.storage.snapshot().is_err();
-        let Some(task) = desk.storage.take_gen_snap_task() else {
+        let nothing = desk.snapshot().is_none();
+        let Some(task) = desk.started() else {
             return Err(ONE.broken(format!("asked; nothing was started (and snapshot() failed: {nothing})")));
         };
         // Nobody may listen any more: that is as good as refusing it.
-        let _ = task.notifier.try_send(snapshot);
+        task.call(|task| _ = task.notifier.try_send(snapshot));
         drop(task);
-        let given = desk.storage.snapshot().is_ok();
+        let given = desk.snapshot().is_some();
         ensure!(
             OF_USE,
             given == of_use,
             "truncated at 15, a snapshot {name} was made; given to Raft: {given}"
         );
         if !of_use {
-            let mut again = desk.storage.take_gen_snap_task().is_some();
+            let mut again = desk.started().is_some();
             for _ in 0..2 {
-                again |= desk.storage.snapshot().is_err() && desk.storage.take_gen_snap_task().is_some();
+                again |= desk.snapshot().is_none() && desk.started().is_some();
             }
             ensure!(AGAIN, again, "a snapshot {name} was of no use, and another was not started");
         }
@@ -351,7 +353,7 @@ pub fn lost_snapshot_is_sent_again() -> Check {
     let mut scene = Scene::new()?;
     scene.until_snapshot()?;
     story::note("the snapshot gets lost, and the transport reports it".to_owned());
-    scene.store.manual().router().report_snapshot(REGION, THREE, SnapshotStatus::Failure);
+    scene.store.call(|store| store.router().report_snapshot(REGION, THREE, SnapshotStatus::Failure));
     let again = scene.until_snapshot();
     ensure!(REPORTED, again.is_ok(), "its loss was reported; 40 ticks passed, and it was not sent again");
     Ok(())

@@ -25,6 +25,7 @@ use crate::unit::fixture::words::{
     INIT, ME, REGION, TWO, apply_state, command, entry, put_cf, put_entry, raft_state, region,
 };
 use crate::unit::{Check, Promise, ensure, story};
+use crate::witness::call;
 
 /// A follower that has applied 6 to 9: `a` and `old` in two families.
 fn follower() -> Check<Store> {
@@ -115,21 +116,27 @@ pub fn nothing_is_left_behind() -> Check {
         copy.is_none(),
         "the data is in place; kvdb still holds the copy of the Raft state, {copy:?}"
     );
-    let files = store.files.list().unwrap_or_default();
+    let files = call(|| store.files.list().unwrap_or_default());
     ensure!(CLEAN, files.is_empty(), "the data is in place; the files {files:?} are still there");
     // The worker is told again: there is nothing left to do.
-    let job = Arc::new(task::Job::default());
-    let (snaps, router) = (store.manual().snap_manager().clone(), Arc::new(store.manual().router()));
-    let fatal = Arc::new(Fatal::new(Arc::new(Deaf)));
-    let mut worker = RegionRunner::new(store.disks.engines(), snaps, router, Arc::new(Deaf), fatal.clone());
-    worker.run(vec![RegionTask::Apply { region_id: REGION, job: job.clone() }]);
-    let ended = job.status();
+    let (ended, is_stopped) = installs(&store, store.disks.engines(), &Arc::default());
     ensure!(
         CLEAN,
-        ended == task::JobStatus::Finished && !fatal.is_stopped(),
+        ended == task::JobStatus::Finished && !is_stopped,
         "the region is Normal, and its worker was told once more to install a snapshot: {ended:?}"
     );
     region_is_known_as_it_is_now()
+}
+
+/// A worker beside the store's own is told to install its snapshot: how the job ends, and whether the worker stops the store.
+fn installs(store: &Store, engines: Engines, job: &Arc<task::Job>) -> (task::JobStatus, bool) {
+    store.call(|store| {
+        let (snaps, router) = (store.snap_manager().clone(), Arc::new(store.router()));
+        let fatal = Arc::new(Fatal::new(Arc::new(Deaf)));
+        let mut worker = RegionRunner::new(engines, snaps, router, Arc::new(Deaf), fatal.clone());
+        worker.run(vec![RegionTask::Apply { region_id: REGION, job: job.clone() }]);
+        (job.status(), fatal.is_stopped())
+    })
 }
 
 const KNOWN: Promise = Promise::new(
@@ -159,7 +166,7 @@ fn region_is_known_as_it_is_now() -> Check {
         "a snapshot of 10000 bytes came (0: nobody has looked); the peer says that it holds {bytes}"
     );
     store.wins()?;
-    let known = store.manual().local_reader().writable_region(REGION, later.region_epoch);
+    let known = store.call(|store| store.local_reader().writable_region(REGION, later.region_epoch));
     let is_known = matches!(&known, Ok(Some(known)) if **known == later);
     ensure!(KNOWN, is_known, "the snapshot's region is {later:?}; for a write the store says {known:?}");
     Ok(())
@@ -186,7 +193,7 @@ pub fn peer_waits_for_its_data() -> Check {
     store.is_sent(6, (30, 6), &[put_entry(31, 6, "late", "1")], 31);
     store.runs_but(worker)?;
     for _ in 0..3 {
-        store.manual().router().tick();
+        store.call(|store| store.router().tick());
         store.runs_but(worker)?;
     }
     let early = data_of(&store.data()).contains_key(&("default", "late".to_owned()));
@@ -396,11 +403,8 @@ fn cancelled_installation_is_done_again(snapshot: &Made) -> Check {
     let job = Arc::new(task::Job::default());
     let kvdb = Impatient { kv: store.disks.kv.clone(), job: job.clone() };
     let engines = Engines { kv: Arc::new(kvdb), ..store.disks.engines() };
-    let (snaps, router) = (store.manual().snap_manager().clone(), Arc::new(store.manual().router()));
-    let fatal = Arc::new(Fatal::new(Arc::new(Deaf)));
-    let mut worker = RegionRunner::new(engines, snaps, router, Arc::new(Deaf), fatal);
     story::note("the worker is told to stop after its first write".to_owned());
-    worker.run(vec![RegionTask::Apply { region_id: REGION, job }]);
+    installs(&store, engines, &job);
     let reborn = store.reborn(Tail::Kept, Tail::Kept)?;
     holds(&reborn, &ANYWHERE, &snapshot.data, "the installation was cancelled, and the store started again")
 }

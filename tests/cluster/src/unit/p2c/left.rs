@@ -20,6 +20,7 @@ use crate::unit::fixture::words::{
     INIT, REGION, apply_state, command, compact_log, entries, entry, hard, put, region, truncated,
 };
 use crate::unit::{Check, Promise, ensure, story};
+use crate::witness::call;
 
 /// A region's log and states on disk, as the tests of this file want them.
 struct Held {
@@ -91,7 +92,7 @@ pub fn forgotten_region_leaves_nothing() -> Check {
     };
     let before = [disks.raft.image(), disks.kv.image()];
     let mut writes = RoundWrites::default();
-    clear_meta(&disks.engines(), REGION, &mut writes)
+    let writes = call(|| clear_meta(&disks.engines(), REGION, &mut writes).map(|()| writes))
         .map_err(|error| FORGOTTEN.broken(format!("it says: {error}")))?;
     let written = disks.raft.write(writes.raft).and_then(|()| disks.kv.write(writes.kv));
     written.expect("this power is not cut");
@@ -122,10 +123,11 @@ impl Observer for Told {
 fn deletes(disks: &Disks, ends: &[(u64, u64)]) -> Vec<StoreEvent> {
     let told = Arc::new(Told::default());
     let fatal = Arc::new(Fatal::new(told.clone()));
-    let mut worker = RaftLogGcRunner::new(disks.engines(), told.clone(), fatal);
     let task = |&(region_id, end_index): &(u64, u64)| RaftLogGcTask { region_id, end_index };
-    worker.run(ends.iter().map(task).collect());
-    told.0.lock().map(|mut events| std::mem::take(&mut *events)).unwrap_or_default()
+    call(|| {
+        RaftLogGcRunner::new(disks.engines(), told.clone(), fatal).run(ends.iter().map(task).collect());
+        told.0.lock().map(|mut events| std::mem::take(&mut *events)).unwrap_or_default()
+    })
 }
 
 const STOPPED: Promise = Promise::new(

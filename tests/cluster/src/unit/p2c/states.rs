@@ -3,7 +3,6 @@
 use kv::engine::{Cf, Engine as _, WriteBatch};
 use kv::raftstore::meta::{keys, states};
 use kv::raftstore::peer_storage::RoundWrites;
-use kv::raftstore::task::RegionTask;
 use proto::metapb::Region;
 use proto::raft_serverpb::{PeerState, RaftApplyState};
 use raft::Ready;
@@ -73,7 +72,8 @@ pub fn snapshot_replaces_the_states() -> Check {
     ensure!(STATES, left.is_empty(), "of the old log there is still {}", ids(&left));
     let memory = (desk.first_index()?, desk.last_index()?, desk.term(30)?);
     ensure!(STATES, memory == (31, 30, 7), "first_index(), last_index() and term(30) are {memory:?}");
-    ensure!(STATES, **desk.storage.region() == new_region(), "region() is {:?}", desk.storage.region());
+    let known = desk.storage.call(|storage| storage.region().clone());
+    ensure!(STATES, *known == new_region(), "region() is {known:?}");
     let again = desk.reopens(Tail::Lost, Tail::Lost)?;
     let memory = (again.first_index()?, again.last_index()?, again.term(30)?);
     ensure!(
@@ -119,7 +119,8 @@ pub fn new_peer_gets_its_states() -> Check {
     desk.saves(&ready(Some(hard(8, TWO, 0)), Vec::new()))?;
     desk.saves(&news(&[]))?;
     let again = desk.reopens(Tail::Lost, Tail::Lost)?;
-    let places = (again.first_index()?, again.last_index()?, again.storage.applied_index());
+    let places =
+        (again.first_index()?, again.last_index()?, again.storage.call(|storage| storage.applied_index()));
     ensure!(NO_PEER, places == (31, 30, 30), "first_index(), last_index(), applied_index() are {places:?}");
     let (state, told) = state_of(&again.disks.kv.image());
     ensure!(
@@ -139,31 +140,28 @@ const TASK: Promise = Promise::new(
 
 /// The task, the wait, and the end of it.
 pub fn data_is_asked_for() -> Check {
-    let apply = |task: &RegionTask| match task {
-        RegionTask::Apply { region_id, job } if *region_id == REGION => Some(job.clone()),
-        _ => None,
-    };
     let mut desk = peer()?;
     let (ctx, writes) = desk.collects(&news(&[]))?;
-    let early = desk.tasks.take().iter().any(|task| apply(task).is_some());
+    let early = desk.tasks.installation().is_some();
     ensure!(TASK, !early, "the states are not down yet, and the worker is told to put the data in place");
     desk.writes(writes);
-    desk.storage.post_ready(ctx);
+    desk.finishes(ctx);
     let again = desk.reopens(Tail::Lost, Tail::Lost)?;
     for (name, mut desk) in [("after the round", desk), ("after a power cut", again)] {
-        let Some(job) = desk.tasks.take().iter().find_map(apply) else {
+        let Some(job) = desk.tasks.installation() else {
             return Err(TASK.broken(format!("{name}, the worker has not been told to put the data in place")));
         };
-        let waits = desk.storage.check_applying_snap() && desk.storage.is_applying_snapshot();
+        let waits = desk.storage.call_mut(|storage| storage.check_applying_snap())
+            && desk.storage.call(|storage| storage.is_applying_snapshot());
         ensure!(TASK, waits, "{name}, the data is not in place, and the peer does not wait for it");
-        job.start();
+        job.call(|job| job.start());
         ensure!(
             TASK,
-            desk.storage.check_applying_snap(),
+            desk.storage.call_mut(|storage| storage.check_applying_snap()),
             "{name}, the worker is at it, and the peer does not wait"
         );
-        job.end(kv::raftstore::peer_storage::JobStatus::Finished);
-        let waits = desk.storage.check_applying_snap();
+        job.call(|job| job.end(kv::raftstore::peer_storage::JobStatus::Finished));
+        let waits = desk.storage.call_mut(|storage| storage.check_applying_snap());
         ensure!(TASK, !waits, "{name}, the data is in place, and the peer still waits");
     }
     Ok(())
@@ -250,10 +248,11 @@ fn write_to(desk: &Desk, writes: RoundWrites, step: usize) {
 }
 
 fn is_whole(desk: &Desk, step: usize, name: &str) -> Check {
-    let places = (desk.first_index()?, desk.last_index()?, desk.storage.applied_index());
+    let places =
+        (desk.first_index()?, desk.last_index()?, desk.storage.call(|storage| storage.applied_index()));
     let hard_state = hard_state(&desk.disks.raft.image());
     ensure!(CUT, hard_state.term >= 6, "{name}: it knew term 6, and now term {}", hard_state.term);
-    if desk.storage.is_applying_snapshot() {
+    if desk.storage.call(|storage| storage.is_applying_snapshot()) {
         let right = (places.0, places.2) == (31, 30) && places.1 >= 30;
         ensure!(
             CUT,
@@ -299,8 +298,7 @@ pub fn snapshot_of_another_region_is_refused() -> Check {
         let mut desk = peer()?;
         let mut news = news(&[]);
         news.snapshot = Some(snapshot);
-        let mut writes = RoundWrites::default();
-        let taken = desk.storage.save_ready_state(&news, &mut writes).is_ok();
+        let taken = desk.collects(&news).is_ok();
         ensure!(WRONG, !taken, "the peer is of region {REGION}; a snapshot {name} was taken");
         desk.holds(&WRONG, &entries(6, &[6, 6, 6, 6]), "after that")?;
     }

@@ -236,7 +236,7 @@ pub fn everybody_knows_the_new_region() -> Check {
     is_with_four("the client was told", told)?;
     let safe = region_on(&store.disks.kv.safe_image(), REGION);
     is_with_four("after a power cut kvdb would hold", safe.map(|(_, region)| region))?;
-    let known = store.manual().local_reader().writable_region(REGION, None).ok().flatten();
+    let known = store.call(|store| store.local_reader().writable_region(REGION, None)).ok().flatten();
     is_with_four("the store knows", known.map(|region| Region::clone(&region)))?;
     let late = refused(&mut store, &KNOWN, change_peer(AddNode, Peer::voter(105, 5)))?;
     let late = error_of(&late).and_then(|error| error.epoch_not_match.clone());

@@ -21,6 +21,7 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::p2b::propose::refused;
 use crate::unit::{Check, Promise, ensure, story};
+use crate::witness::call;
 
 /// The region that comes into being in these scenes, from `m` on.
 const NEW: u64 = 8;
@@ -439,7 +440,7 @@ pub fn half_that_is_too_large_is_split_again() -> Check {
         store.runs()?;
     }
     store.ticks(10)?;
-    let questions = || asked.0.lock().map(|asked| asked.clone()).unwrap_or_default();
+    let questions = || call(|| asked.0.lock().map(|asked| asked.clone()).unwrap_or_default());
     ensure!(
         AGAIN,
         questions().starts_with(&[(REGION, 1), (REGION, 1)]),

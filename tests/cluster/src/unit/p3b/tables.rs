@@ -9,6 +9,7 @@ use proto::metapb::{Peer, Region, RegionEpoch};
 
 use crate::unit::fixture::words::{describe_region, text};
 use crate::unit::{Check, Promise, ensure, story};
+use crate::witness::call;
 
 const A: Peer = Peer::voter(21, 3);
 const B: Peer = Peer::voter(35, 1);
@@ -57,7 +58,7 @@ pub fn members_by_the_table() -> Check {
         story::note(format!("{what}: {change_type:?} {}@{}", peer.id, peer.store_id));
         let mut expected = region(&after);
         expected.region_epoch = Some(RegionEpoch { conf_ver: 31, version: 7 });
-        let changed = changed_region(&before, ChangePeer { change_type, peer })
+        let changed = call(|| changed_region(&before, ChangePeer { change_type, peer }))
             .map_err(|error| CHANGED.broken(format!("{what}, and it is refused: {error}")))?;
         let (changed, expected) = (in_order(changed), in_order(expected));
         ensure!(
@@ -68,7 +69,7 @@ pub fn members_by_the_table() -> Check {
             describe_region(&expected)
         );
     }
-    let left = changed_region(&region(&[A, C]), ChangePeer { change_type: RemoveNode, peer: C });
+    let left = call(|| changed_region(&region(&[A, C]), ChangePeer { change_type: RemoveNode, peer: C }));
     ensure!(CHANGED, left.is_ok_and(|left| left.peers == [A]), "a learner leaves a single voter alone");
     Ok(())
 }
@@ -97,7 +98,7 @@ pub fn impossible_changes_by_the_table() -> Check {
     let cases = table.map(|case| (vec![A, B, C], case)).into_iter().chain([(vec![A, C], last_voter)]);
     for (before, (what, change_type, peer)) in cases {
         story::note(format!("{what}: {change_type:?} {}@{}", peer.id, peer.store_id));
-        match changed_region(&region(&before), ChangePeer { change_type, peer }) {
+        match call(|| changed_region(&region(&before), ChangePeer { change_type, peer })) {
             Err(Error::Invalid(_)) => {}
             Err(other) => return Err(IMPOSSIBLE.broken(format!("{what}; the error is {other}"))),
             Ok(changed) => {
@@ -160,7 +161,7 @@ pub fn parts_by_the_table() -> Check {
             cuts.iter().map(|cut| String::from_utf8_lossy(&cut.key).into_owned()).collect();
         let what = format!("region 9, b..y, is cut at {}, right_derive {right_derive}", keys.join(" and "));
         story::note(what.clone());
-        let parts = split_region(&region(&[A, B, C]), &Split { cuts, right_derive })
+        let parts = call(|| split_region(&region(&[A, B, C]), &Split { cuts, right_derive }))
             .map_err(|error| PARTS.broken(format!("{what}, and it is refused: {error}")))?;
         ensure!(PARTS, parts.len() == expected.len(), "{what}: it has {} parts", parts.len());
         for (part, expected) in parts.into_iter().map(in_order).zip(expected.into_iter().map(in_order)) {
@@ -181,7 +182,7 @@ const NO_SPLIT: Promise = Promise::new(
 pub fn impossible_splits_by_the_table() -> Check {
     let refused = |what: &str, cuts: Vec<Cut>| {
         story::note(what.to_owned());
-        match split_region(&region(&[A, B, C]), &Split { cuts, right_derive: false }) {
+        match call(|| split_region(&region(&[A, B, C]), &Split { cuts, right_derive: false })) {
             Err(error) => Ok(error),
             Ok(parts) => Err(NO_SPLIT.broken(format!("{what}; it is split in {}", parts.len()))),
         }

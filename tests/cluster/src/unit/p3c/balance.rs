@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use harness::rng::Dice;
 use proto::eraftpb::ConfChangeType;
-use scheduler::operator::{Instruction, Progress};
+use scheduler::operator::{Instruction, Operator, Progress};
 use scheduler::placement::Options;
 
 use super::town::{MIB, Town, Trouble, region};
 use crate::unit::{Check, Promise, ensure, story};
+use crate::witness::call;
 
 const EVEN: Promise = Promise::new(
     "3c-scheduler.md#balance",
@@ -103,7 +104,7 @@ pub fn no_second_peer_on_a_store() -> Check {
     let mut town = Town::new(3).with(&[1, 2], 20).with(&[1, 2], 20).with(&[1, 3], 1).with(&[1, 3], 1);
     for _ in 0..10 {
         let Some(found) = town.next_move() else { return Ok(()) };
-        let is_there = town.regions.get(found.0).is_some_and(|info| info.has_peer_on(found.2));
+        let is_there = town.known(found.0).is_some_and(|info| info.has_peer_on(found.2));
         ensure!(ONE_PEER, !is_there, "region {} has a peer on store {} already", found.0, found.2);
         town.carry_out(found);
     }
@@ -196,16 +197,19 @@ fn check_moves(mut town: Town, regions: u64, most: usize, homes: fn(u64) -> [u64
         town = town.with(&homes(n), 10);
     }
     let mut placement = std::mem::take(&mut town.placement);
-    let mut last_id = 5_000;
-    placement.balance(town.view(), &mut || {
-        last_id += 1;
-        last_id
+    let planned = call(|| {
+        let mut last_id = 5_000;
+        placement.balance(town.view(), &mut || {
+            last_id += 1;
+            last_id
+        });
+        for operator in placement.operators() {
+            story::note(format!("region {}: {}", operator.region_id, operator.describe()));
+        }
+        Vec::from_iter(placement.operators().flat_map(Operator::moves))
     });
     let mut moves = BTreeMap::<u64, usize>::new();
-    for operator in placement.operators() {
-        story::note(format!("region {}: {}", operator.region_id, operator.describe()));
-        operator.moves().for_each(|(id, _)| *moves.entry(id).or_default() += 1);
-    }
+    planned.into_iter().for_each(|(id, _)| *moves.entry(id).or_default() += 1);
     let what = format!("{regions} regions are on stores such as {:?}, and others have less", homes(0));
     ensure!(PLANNED, !moves.is_empty(), "{what}, and nothing moves");
     let is_fine = moves.values().all(|count| *count <= most);
@@ -229,9 +233,9 @@ pub fn the_new_peer_comes_first() -> Check {
     let Some(mut operator) = town.propose() else {
         return Err(SAFE.broken("stores 1 and 2 have everything, 3 nothing, and nothing moves".to_owned()));
     };
-    let info = town.regions.get(operator.region_id).cloned().unwrap_or_default();
-    let first = operator.advance(&info, &|_| true);
-    story::note(format!("the plan is: {}", operator.describe()));
+    let info = town.known(operator.call(|operator| operator.region_id)).unwrap_or_default();
+    let first = operator.call_mut(|operator| operator.advance(&info, &|_| true));
+    story::note(format!("the plan is: {}", operator.call(Operator::describe)));
     let adds = matches!(
         first,
         Progress::Next(Instruction::ChangePeer(ConfChangeType::AddLearnerNode | ConfChangeType::AddNode, peer))
@@ -243,9 +247,9 @@ pub fn the_new_peer_comes_first() -> Check {
     ensure!(SAFE, has_new_id, "the new peer has no id of its own: {first:?}");
     ensure!(
         SAFE,
-        operator.is_in_time(town.view()),
+        operator.call(|operator| operator.is_in_time(town.view())),
         "the plan was made just now, and its time is over: it began at {} ms",
-        operator.began_ms
+        operator.call(|operator| operator.began_ms)
     );
     Ok(())
 }
@@ -276,7 +280,7 @@ pub fn regions_in_trouble_stay() -> Check {
             "region {number} has {} MiB on the stores 1 and 2, and is not well: {change}",
             info.bytes / MIB
         ));
-        town.regions.update(info).expect("nobody has its keys");
+        town.learns(info);
     }
     let found = town.next_move();
     ensure!(SICK, found.is_none(), "no region is well, and this is to move: {found:?}");
@@ -311,7 +315,7 @@ pub fn the_balance_comes_to_rest() -> Check {
                 "{count} regions on {stores} stores, and after {moves} moves it goes on"
             );
         }
-        let bears = |id: u64| town.view().load(id).weight / MIB;
+        let bears = |id: u64| call(|| town.view().load(id).weight) / MIB;
         let all: Vec<u64> = (1..=stores).map(bears).collect();
         let (fullest, emptiest) =
             (all.iter().copied().max().unwrap_or(0), all.iter().copied().min().unwrap_or(0));

@@ -7,6 +7,7 @@ use scheduler::regions::{RegionInfo, Regions};
 
 use crate::unit::fixture::words::{describe_region, text};
 use crate::unit::{Check, Promise, ensure, story};
+use crate::witness::{Tested, call};
 
 /// What a leader tells in `term`.
 fn told(id: u64, range: (&str, &str), epoch: (u64, u64), term: u64) -> RegionInfo {
@@ -21,18 +22,33 @@ fn told(id: u64, range: (&str, &str), epoch: (u64, u64), term: u64) -> RegionInf
     RegionInfo { leader: region.peers.first().copied(), region, term, ..RegionInfo::default() }
 }
 
+const NEW: Promise = Promise::new(
+    "3c-scheduler.md#heartbeats",
+    "news are believed unless something newer is known, of their region or of its keys",
+    "the scheduler would never learn where some keys are",
+);
+
+/// News that nothing speaks against.
+pub(super) fn learn(regions: &mut Tested<Regions>, info: &RegionInfo) {
+    if let Some(why) =
+        regions.call_mut(|regions| regions.update(info.clone()).err().map(|why| why.to_string()))
+    {
+        NEW.broken(format!("{} is refused: {why}", describe_region(&info.region))).raise();
+    }
+}
+
 /// Regions that are known, each told in turn.
-fn knowing(news: &[RegionInfo]) -> Regions {
-    let mut regions = Regions::default();
+fn knowing(news: &[RegionInfo]) -> Tested<Regions> {
+    let mut regions = call(|| Tested::new(Regions::default()));
     for info in news {
         story::note(format!("known is {}, of term {}", describe_region(&info.region), info.term));
-        regions.update(info.clone()).expect("they come in the order in which they were");
+        learn(&mut regions, info);
     }
     regions
 }
 
-fn is_believed(regions: &Regions, info: &RegionInfo) -> bool {
-    let believed = regions.check_newest(info).is_ok();
+fn is_believed(regions: &Tested<Regions>, info: &RegionInfo) -> bool {
+    let believed = regions.call(|regions| regions.check_newest(info).is_ok());
     let verdict = if believed { "believed" } else { "refused" };
     story::note(format!("told is {}, of term {}: {verdict}", describe_region(&info.region), info.term));
     believed
@@ -71,9 +87,15 @@ pub fn old_epochs_are_refused() -> Check {
             epoch.1
         );
     }
-    let told = regions.check_newest(&told(1, ("a", "m"), (4, 4), 7));
-    let names_it = matches!(told, Err(Error::Stale { region_id: 1, .. }));
-    ensure!(SAME, names_it, "old news of region 1 should be refused as such, and the answer is {told:?}");
+    let (stale, told) = regions.call(|regions| match regions.check_newest(&told(1, ("a", "m"), (4, 4), 7)) {
+        told @ Err(Error::Stale { region_id, .. }) => (Some(region_id), format!("{told:?}")),
+        told => (None, format!("{told:?}")),
+    });
+    ensure!(
+        SAME,
+        stale == Some(1),
+        "old news of region 1 should be refused as such, and the answer is {told}"
+    );
     Ok(())
 }
 
@@ -146,14 +168,14 @@ pub fn news_in_any_order_end_in_the_newest() -> Check {
     let mut dice = Dice::new(0x3c, 1);
     for _ in 0..40 {
         let (news, last) = a_lineage(&mut dice);
-        let mut regions = Regions::default();
+        let mut regions = call(|| Tested::new(Regions::default()));
         let mut versions = [0; 26];
         for _ in 0..4 * news.len() {
             let info = &news[dice.below(news.len() as u64) as usize];
             story::note(format!("told is {}", describe_region(&info.region)));
-            let _ = regions.update(info.clone());
+            regions.call_mut(|regions| _ = regions.update(info.clone()));
             for (version, letter) in versions.iter_mut().zip(b'a'..=b'z') {
-                let Some(found) = regions.at(&[letter]) else { continue };
+                let Some(found) = regions.call(|regions| regions.at(&[letter]).cloned()) else { continue };
                 let now = found.region.region_epoch.unwrap_or_default().version;
                 let key = letter as char;
                 ensure!(
@@ -165,10 +187,12 @@ pub fn news_in_any_order_end_in_the_newest() -> Check {
             }
         }
         for info in &last {
-            let _ = regions.update(info.clone());
+            regions.call_mut(|regions| _ = regions.update(info.clone()));
         }
         for info in &last {
-            let found = regions.get(info.region.id).map(|found| describe_region(&found.region));
+            let found = regions
+                .call(|regions| regions.get(info.region.id).cloned())
+                .map(|found| describe_region(&found.region));
             let expected = describe_region(&info.region);
             let is = found.clone().unwrap_or_default();
             ensure!(

@@ -10,7 +10,9 @@ use scheduler::operator::Operator;
 use scheduler::placement::{Options, Placement, View};
 use scheduler::regions::{RegionInfo, Regions};
 
+use super::news::learn;
 use crate::unit::story;
+use crate::witness::{Tested, call};
 
 /// Bytes of a region are told in these.
 pub const MIB: u64 = 1 << 20;
@@ -25,8 +27,7 @@ pub struct Town {
     stores: BTreeMap<u64, Store>,
     stats: BTreeMap<u64, StoreStats>,
     liveness: Liveness,
-    /// The regions.
-    pub regions: Regions,
+    regions: Tested<Regions>,
     options: Options,
     /// What is under way.
     pub placement: Placement,
@@ -53,7 +54,7 @@ impl Town {
             stores: BTreeMap::new(),
             stats: BTreeMap::new(),
             liveness: Liveness::default(),
-            regions: Regions::default(),
+            regions: call(|| Tested::new(Regions::default())),
             options: Options::default(),
             placement: Placement::default(),
             last_id: FIRST_ID,
@@ -69,11 +70,20 @@ impl Town {
 
     /// A region of so many MiB with peers on these stores; the first one leads.
     pub fn with(mut self, peers: &[u64], mib: u64) -> Town {
-        let number = self.regions.len() as u64 + 1;
+        let number = self.regions.call(Regions::len) as u64 + 1;
         story::note(format!("region {number} has {mib} MiB, on the stores {peers:?}"));
-        let info = region(number, peers, mib);
-        self.regions.update(info).expect("nobody has its keys");
+        self.learns(region(number, peers, mib));
         self
+    }
+
+    /// The newest of a region.
+    pub fn learns(&mut self, info: RegionInfo) {
+        learn(&mut self.regions, &info);
+    }
+
+    /// What is known of a region.
+    pub fn known(&self, id: u64) -> Option<RegionInfo> {
+        self.regions.call(|regions| regions.get(id).cloned())
     }
 
     /// So many moves at a time for each store.
@@ -102,13 +112,13 @@ impl Town {
         self
     }
 
-    /// What decisions rest on.
+    /// What decisions rest on, within a [`call`].
     pub fn view(&self) -> View<'_> {
         View {
             stores: &self.stores,
             stats: &self.stats,
             liveness: &self.liveness,
-            regions: &self.regions,
+            regions: self.regions.inner(),
             replicas: 2,
             options: &self.options,
             now_ms: NOW_MS,
@@ -119,9 +129,11 @@ impl Town {
     pub fn next_move(&mut self) -> Option<(u64, u64, u64)> {
         let operator = self.propose();
         let found = operator.as_ref().map(|operator| {
+            let (region, moves) =
+                operator.call(|operator| (operator.region_id, Vec::from_iter(operator.moves())));
             let place =
-                |comes: bool| operator.moves().find(|(_, other)| *other == comes).map_or(0, |(id, _)| id);
-            (operator.region_id, place(false), place(true))
+                |comes: bool| moves.iter().find(|(_, other)| *other == comes).map_or(0, |(id, _)| *id);
+            (region, place(false), place(true))
         });
         story::note(match found {
             Some((region, from, to)) => format!("region {region} is to move from store {from} to store {to}"),
@@ -131,11 +143,14 @@ impl Town {
     }
 
     /// The same as an operator.
-    pub fn propose(&mut self) -> Option<Operator> {
-        let mut last_id = self.last_id;
-        let operator = balance::region(self.view(), &self.placement, &mut || {
-            last_id += 1;
-            last_id
+    pub fn propose(&mut self) -> Option<Tested<Operator>> {
+        let (operator, last_id) = call(|| {
+            let mut last_id = self.last_id;
+            let operator = balance::region(self.view(), &self.placement, &mut || {
+                last_id += 1;
+                last_id
+            });
+            (operator.map(Tested::new), last_id)
         });
         self.last_id = last_id;
         operator
@@ -148,14 +163,14 @@ impl Town {
 
     /// Carries a move out at once.
     pub fn carry_out(&mut self, (region, from, to): (u64, u64, u64)) {
-        let Some(mut info) = self.regions.get(region).cloned() else { return };
+        let Some(mut info) = self.known(region) else { return };
         for peer in info.region.peers.iter_mut().filter(|peer| peer.store_id == from) {
             self.last_id += 1;
             *peer = Peer::voter(self.last_id, to);
         }
         info.leader = info.region.peers.first().copied();
         info.region.region_epoch.get_or_insert_default().conf_ver += 3;
-        self.regions.update(info).expect("it is the newest");
+        self.learns(info);
     }
 }
 

@@ -9,6 +9,7 @@ use proto::kvrpcpb::KeyError;
 use crate::unit::p1::bench::{Table, changed, show};
 use crate::unit::p1::shelf::{Shelf, Trouble};
 use crate::unit::{Check, Promise, ensure, story};
+use crate::witness::{Evidence, call};
 
 /// One byte more than what fits into a record.
 pub const LONG: usize = 256;
@@ -96,29 +97,39 @@ impl Books {
     }
 
     /// Reads them.
-    pub fn read<T>(&self, read: impl FnOnce(MvccReader<'_>) -> T) -> T {
+    pub fn read<T: Evidence>(&self, read: impl FnOnce(MvccReader<'_>) -> T) -> T {
         self.read_in(Trouble::None, read).0
     }
 
     /// Reads them in trouble. Tells how many pairs came out of scans as well.
-    pub fn read_in<T>(&self, trouble: Trouble, read: impl FnOnce(MvccReader<'_>) -> T) -> (T, usize) {
+    pub fn read_in<T: Evidence>(
+        &self,
+        trouble: Trouble,
+        read: impl FnOnce(MvccReader<'_>) -> T,
+    ) -> (T, usize) {
         let shelf = Shelf::silent(self.0.clone(), trouble);
-        let answer = read(MvccReader::new(&shelf));
+        let answer = call(|| read(MvccReader::new(&shelf)));
         (answer, shelf.taken())
     }
 
     /// What they are after a command of the transaction of `start_ts`.
-    pub fn after<T>(&self, start_ts: u64, command: impl FnOnce(&mut MvccTxn<'_>) -> T) -> (T, Books) {
+    pub fn after<T: Evidence>(
+        &self,
+        start_ts: u64,
+        command: impl FnOnce(&mut MvccTxn<'_>) -> T,
+    ) -> (T, Books) {
         let shelf = Shelf::silent(self.0.clone(), Trouble::None);
-        let mut txn = MvccTxn::new(MvccReader::new(&shelf), start_ts);
-        let answer = command(&mut txn);
-        let books = Books(changed(self.0.clone(), &txn.into_modifies()));
+        let (answer, modifies) = call(|| {
+            let mut txn = MvccTxn::new(MvccReader::new(&shelf), start_ts);
+            (command(&mut txn), txn.into_modifies())
+        });
+        let books = Books(changed(self.0.clone(), &modifies));
         story::note(format!("then there is {books}"));
         (answer, books)
     }
 
     /// The same for a command that may fail: then nothing is written.
-    pub fn run<T>(
+    pub fn run<T: Evidence>(
         &self,
         start_ts: u64,
         command: impl FnOnce(&mut MvccTxn<'_>) -> kv::txn::Result<T>,

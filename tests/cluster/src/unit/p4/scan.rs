@@ -21,26 +21,37 @@ fn scan(
 ) -> Check<Found> {
     let what = format!("scan {direction:?} {start:?}..{end:?} at {ts}");
     story::note(what.clone());
-    books.read(|reader| {
-        let failed = |error: Error| promise.broken(format!("{what} fails: {}", words(&error)));
-        let scanner =
-            Scanner::new(reader, (start.as_bytes(), end.as_bytes()), direction, ts).map_err(failed)?;
-        let mut found = Found::new();
-        // Whoever never ends is stopped.
-        for pair in scanner.take(100) {
-            found.push(match pair {
-                Ok((key, value)) => (show(&key), Ok(show(&value))),
-                Err(Error::Key(error)) => {
-                    let lock = error.locked.unwrap_or_default();
-                    let told = (&*lock.primary_lock, lock.lock_ttl);
-                    ensure!(promise, told == (b"a", TTL_MS), "{what} tells of a lock: {lock:?}");
-                    (show(&lock.key), Err(lock.lock_version))
-                }
-                Err(error) => return Err(failed(error)),
-            });
+    let failed = |error: Error| promise.broken(format!("{what} fails: {}", words(&error)));
+    let pairs = books.read(|reader| {
+        let scanner = Scanner::new(reader, (start.as_bytes(), end.as_bytes()), direction, ts);
+        scanner.map(pairs_of)
+    });
+    let mut found = Found::new();
+    for pair in pairs.map_err(failed)? {
+        found.push(match pair {
+            Ok((key, value)) => (show(&key), Ok(show(&value))),
+            Err(Error::Key(error)) => {
+                let lock = error.locked.unwrap_or_default();
+                let told = (&*lock.primary_lock, lock.lock_ttl);
+                ensure!(promise, told == (b"a", TTL_MS), "{what} tells of a lock: {lock:?}");
+                (show(&lock.key), Err(lock.lock_version))
+            }
+            Err(error) => return Err(failed(error)),
+        });
+    }
+    Ok(found)
+}
+
+/// What a scanner brings, up to an error of the storage. Whoever never ends is stopped.
+fn pairs_of(scanner: Scanner<'_>) -> Vec<kv::txn::Result<(Bytes, Bytes)>> {
+    let mut pairs = Vec::new();
+    for pair in scanner.take(100) {
+        pairs.push(pair);
+        if let Some(Err(Error::Storage(_))) = pairs.last() {
+            break;
         }
-        Ok(found)
-    })
+    }
+    pairs
 }
 
 /// Checks a scan both ways.

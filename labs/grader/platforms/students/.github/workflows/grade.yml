@@ -12,6 +12,8 @@ jobs:
   grade:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
+    env:
+      PART: ${{ vars.PART || '{{part}}' }}
     steps:
       - uses: actions/checkout@v4
         with:
@@ -22,13 +24,20 @@ jobs:
           repository: ${{ vars.GRADER }}
           path: grader
           persist-credentials: false
-      - uses: actions/cache@v4
+      - uses: actions/cache/restore@v4
+        id: cache
         with:
           path: grader/target
-          key: grader-${{ hashFiles('grader/Cargo.lock') }}
+          key: grader-${{ env.PART }}-${{ hashFiles('grader/Cargo.lock') }}
+      # Saved here, and not at the end: a job that misses points saves nothing.
+      - if: steps.cache.outputs.cache-hit != 'true'
+        run: grader/warm.sh "$PART"
+      - if: steps.cache.outputs.cache-hit != 'true'
+        uses: actions/cache/save@v4
+        with:
+          path: grader/target
+          key: ${{ steps.cache.outputs.cache-primary-key }}
       - name: grade
-        env:
-          PART: ${{ vars.PART || '{{part}}' }}
         run: >
           grader/grade.sh "$PART" "$GITHUB_WORKSPACE/submission" --json "$GITHUB_WORKSPACE/result.json"
           --format "summary=$GITHUB_STEP_SUMMARY" --format annotations=-

@@ -1,0 +1,52 @@
+//! A reader of the storage under test: every read, and every step of a scan, is a [`call`].
+
+use bytes::Bytes;
+use kv::engine::{self, Cf, Iter};
+use kv::storage::{Callback, Reader, Result, StandaloneStorage, Storage};
+use proto::kvrpcpb::Context;
+
+use crate::witness::{Tested, call};
+
+/// Asks for a reader.
+pub fn open(storage: &StandaloneStorage, answer: Callback<Tested<Box<dyn Reader>>>) {
+    storage.async_snapshot(&Context::default(), Box::new(|reader| answer(reader.map(Tested::new))));
+}
+
+/// Stands for a reader, or for one of its scans.
+pub struct Witnessed<T>(Tested<T>);
+
+impl Witnessed<Box<dyn Reader>> {
+    /// As tests take it.
+    pub fn boxed(reader: Tested<Box<dyn Reader>>) -> Box<dyn Reader> {
+        Box::new(Witnessed(reader))
+    }
+}
+
+impl Reader for Witnessed<Box<dyn Reader>> {
+    fn get_cf(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
+        self.0.call(|reader| reader.get_cf(cf, key))
+    }
+
+    fn scan_cf(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<Iter<'_>> {
+        let pairs = call(|| self.0.inner().scan_cf(cf, start, end).map(Tested::new))?;
+        Ok(Box::new(Witnessed(pairs)))
+    }
+
+    fn term(&self) -> u64 {
+        self.0.call(|reader| reader.term())
+    }
+}
+
+impl Iterator for Witnessed<Iter<'_>> {
+    type Item = engine::Result<(Bytes, Bytes)>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.0.call_mut(Iterator::next)
+    }
+}
+
+impl DoubleEndedIterator for Witnessed<Iter<'_>> {
+    fn next_back(&mut self) -> Option<Self::Item> {
+        self.0.call_mut(DoubleEndedIterator::next_back)
+    }
+}
