@@ -13,6 +13,8 @@ use super::{Status, TestResult};
 
 /// Seeds of a simulation that a judge looks at: the first, and others that the test's name and the base seed choose.
 const JUDGED: u64 = 3;
+/// A second look may take so many times as long as the first: writing down what is answered must not fail anybody.
+const SLOWER: u64 = 3;
 /// What is broken by a verdict that does not follow from the run.
 const RULE: &str = "evidence";
 
@@ -39,7 +41,8 @@ impl Runner<'_> {
         let judge = self.judge_of(info);
         for &seed in seeds {
             let run = Run { evidence: judge.is_some(), ..self.job(info, seed, 1) };
-            let mut said = self.work(&self.program, info, 1, &Job::Run(run.clone()), &|| false, |_| {})?;
+            let mut said =
+                self.work(&self.program, info, SLOWER, &Job::Run(run.clone()), &|| false, |_| {})?;
             let is_same = seed != 0 || said.hash == result.hash;
             let failure = match (&said.verdict, judge) {
                 (Some(Verdict::Cancelled), _) => return Ok(true),
@@ -48,7 +51,7 @@ impl Runner<'_> {
                 (Some(Verdict::Passed(_)), Some(judge)) if is_same => {
                     let evidence = said.evidence.take().unwrap_or(Evidence(Vec::new()));
                     let judged = Job::Judge { run, evidence };
-                    let judged = self.work(judge, info, 1, &judged, &|| false, |_| {})?;
+                    let judged = self.work(judge, info, SLOWER, &judged, &|| false, |_| {})?;
                     match judged.verdict {
                         Some(Verdict::Cancelled) => return Ok(true),
                         // Want of time or memory says nothing about the answers: nobody is accused.

@@ -12,6 +12,7 @@ use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
 use verdict::channel::Channel;
 use verdict::{Cost, Evidence, Failure, FailureKind, Finding, Job, Layers, Plan, Record, Run, Strength};
 
@@ -102,11 +103,12 @@ impl Worker {
             Job::Run(run) if run.evidence => {
                 evidence::write();
                 self.run_test(&run);
-                self.send(&Record::Evidence(Evidence(evidence::written())));
+                // The same values are in it again and again, and a record is only so long.
+                self.send(&Record::Evidence(Evidence(compress_prepend_size(&evidence::written()))));
             }
             Job::Run(run) => self.run_test(&run),
             Job::Judge { run, evidence } => {
-                evidence::read(evidence.0);
+                evidence::read(decompress_size_prepended(&evidence.0).unwrap_or_default());
                 self.run_test(&run);
             }
             Job::Shrink { test, plan, rule, budget_ms, layers } => {

@@ -71,7 +71,8 @@ fn a_bug_of_an_earlier_part_is_found_where_it_is() {
         seen += 1;
         let why = grader("why").arg(&result).arg(&submission).arg("--course").arg(root()).output().unwrap();
         let told = String::from_utf8_lossy(&why.stdout).into_owned();
-        let named: Vec<&str> = told.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
+        let named: Vec<&str> =
+            told.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
         if !named.is_empty() && named.iter().all(|path| bodies.contains_key(*path)) {
             println!("{}: found in {part}", bug.id);
         } else {

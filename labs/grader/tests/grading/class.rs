@@ -48,6 +48,8 @@ enum Work {
     Solved(BTreeMap<PathBuf, String>),
     /// The tree that one gets to begin a part with.
     Checkpoint(String),
+    /// The same, with the parts before it sealed.
+    Sealed(String),
     Attack(attacks::Attack),
 }
 
@@ -92,6 +94,7 @@ fn class(solved: &Path, parts: &[&Part], count: usize) -> Vec<Student> {
         Box::new(bugs.map(|bug| (bug.id.clone(), Deserves::Less, written(bug)))),
         Box::new(broken.into_iter()),
         Box::new(variants.map(|variant| (variant.id.clone(), Deserves::Full, written(variant)))),
+        Box::new([("sealed".to_owned(), Deserves::Less, Work::Sealed("4c".to_owned()))].into_iter()),
         Box::new(checkpoints),
         Box::new(attacks),
         Box::new(mutants),
@@ -112,9 +115,11 @@ fn submit(solved: &Path, folder: &Path, work: &Work) {
             hand_in(solved, folder);
             changes.iter().for_each(|(file, text)| write(&folder.join(file), text));
         }
-        Work::Checkpoint(part) => {
+        Work::Checkpoint(part) | Work::Sealed(part) => {
+            let stamper = Stamper::new(&root()).unwrap();
+            let stamper = if matches!(work, Work::Sealed(_)) { stamper.sealed() } else { stamper };
             let tree = tempfile::tempdir_in(solved.parent().unwrap()).unwrap();
-            Stamper::new(&root()).unwrap().stamp(&Open::From(part.clone()), tree.path(), true).unwrap();
+            stamper.stamp(&Open::From(part.clone()), tree.path(), true).unwrap();
             hand_in(tree.path(), folder);
         }
         Work::Attack(attack) => attacks::hand_in(solved, folder, attack),
@@ -139,7 +144,7 @@ fn a_class_gets_the_grades_that_it_deserves_though_the_grader_is_killed() {
     solve(&solved);
     let part = std::env::var("PART").unwrap_or_else(|_| "2aa".to_owned());
     let stamper = Stamper::new(&root()).unwrap();
-    let class = class(&solved, &stamper.course().target(&part).unwrap().1, number("CLASS", 4));
+    let class = class(&solved, &stamper.course().target(&part).unwrap().1, number("CLASS", 5));
     let handed_in = place.path().join("handed-in");
     for (name, _, work) in &class {
         submit(&solved, &handed_in.join(name), work);
