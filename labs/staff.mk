@@ -111,11 +111,13 @@ bugs-caught:
 # Every hole stubbed alone, and the trees that students get: each day others, of both levels. `selftest` has them all.
 checkpoints:
 	@$(LAB) selftest holes
+	@$(LAB) selftest judges
 	@$(LAB) selftest parts --shard today/14 --seeds 4 --sealed
 	@$(LAB) selftest open --shard today/14 --seeds 2
 
 selftest:
 	@$(LAB) selftest holes
+	@$(LAB) selftest judges
 	@$(LAB) selftest parts
 	@$(LAB) selftest open
 	@$(LAB) selftest variants

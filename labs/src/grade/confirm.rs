@@ -4,6 +4,8 @@
 //! - Where there is a judge without any of the code under test ([`Options::judges`](super::Options::judges)), the run must pass there as
 //!   well, by the answers that this code has given. The process that has run it may say whatever that code has made it say.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use verdict::{Evidence, Failure, FailureKind, Finding, Job, Run, Strength, TestInfo, TestKind};
 
@@ -39,7 +41,7 @@ impl Runner<'_> {
     /// Looks again at seeds that have passed: false if one does not bear that, and then the test has failed by it.
     pub(super) fn look_again(&self, info: &TestInfo, result: &mut TestResult, seeds: &[u64]) -> Result<bool> {
         let judge = self.judge_of(info);
-        for &seed in seeds {
+        for &seed in BTreeSet::from_iter(seeds) {
             let run = Run { evidence: judge.is_some(), ..self.job(info, seed, 1) };
             let mut said =
                 self.work(&self.program, info, SLOWER, &Job::Run(run.clone()), &|| false, |_| {})?;

@@ -85,6 +85,8 @@ pub enum Selftest {
         #[arg(long, default_value = "0/1")]
         shard: String,
     },
+    /// Exact tests are judged without any code that students write.
+    Judges,
     /// Each hole, open alone, makes its part fail.
     Holes {
         /// Only holes of this part.
@@ -147,6 +149,7 @@ pub fn run(root: &Path, command: Staff) -> Result<u8> {
         Staff::Check => check::check(root),
         Staff::Selftest { what } => match what {
             Selftest::Bugs { shard } => selftest::bugs(root, &shard),
+            Selftest::Judges => selftest::judges(root),
             Selftest::Holes { part } => selftest::holes(root, part.as_deref()),
             Selftest::Variants { only, part, seeds } => {
                 selftest::variants(root, &only, part.as_deref(), seeds)

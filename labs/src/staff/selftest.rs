@@ -127,7 +127,7 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
             Only::All => vec![TestKind::Unit, TestKind::Simulation, TestKind::Search],
             Only::Random => vec![TestKind::Simulation, TestKind::Search],
         };
-        let options = Options { seeds, kinds, ..Options::bare() };
+        let options = Options { seeds, kinds, judges: zoo.judges(), ..Options::bare() };
         for part in stamper.course().parts.iter().filter(|of| part.is_none_or(|part| of.id == part)) {
             if !is_linked(root, &stamper, variant, &part.suite)? {
                 continue;
@@ -147,6 +147,23 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
     }
     println!("variants: {}/{tried} pass every part", tried - failed);
     Ok(u8::from(failed > 0))
+}
+
+/// Every exact test is judged by evidence alone: none runs code of students behind the judge's back, which would fail them all.
+pub fn judges(root: &Path) -> Result<u8> {
+    let stamper = Stamper::new(root)?;
+    let zoo = Zoo::open(root, &stamper)?;
+    let options = Options { kinds: vec![TestKind::Unit], judges: zoo.judges(), ..Options::bare() };
+    let mut is_fine = true;
+    for part in &stamper.course().parts {
+        let verdict = judge(&stamper, part, zoo.reference(part), &options)?;
+        is_fine &= verdict.full;
+        match verdict.first {
+            None => say('✔', &part.id, "is judged by evidence alone"),
+            Some(by) => say('✘', &by.info.name, &format!("its judge: {}", cause(&by))),
+        }
+    }
+    Ok(u8::from(!is_fine))
 }
 
 /// Whether the worker of a suite has a crate in it that an animal changes.

@@ -36,6 +36,9 @@ use crate::grade::worker::Program;
 use crate::manifest::Part;
 use crate::stamp::{Stamper, hole_body};
 
+/// The number of [`Zoo::judges`], which no animal has.
+const JUDGE: u16 = u16::MAX;
+
 /// Something that may be alive in the zoo.
 #[derive(Clone, Debug)]
 pub struct Animal {
@@ -157,6 +160,17 @@ impl Zoo {
         planted::alive(program(self.programs[&part.suite].clone()), animal.number)
     }
 
+    /// Workers, by suite, that end as soon as they run anything that students write: as good as an instructor's judges, and stricter.
+    pub fn judges(&self) -> BTreeMap<String, Program> {
+        let judge = |worker: &PathBuf| planted::alive(program(worker.clone()), JUDGE);
+        self.programs.iter().map(|(suite, worker)| (suite.clone(), judge(worker))).collect()
+    }
+
+    /// The worker of `part`, with nothing alive in it.
+    pub fn reference(&self, part: &Part) -> Program {
+        program(self.programs[&part.suite].clone())
+    }
+
     /// Tells these programs from any others.
     pub fn digest(&self) -> Result<String> {
         let mut hasher = blake3::Hasher::new();
@@ -244,6 +258,9 @@ pub fn generate(root: &Path, stamper: &Stamper, animals: &[Animal], folder: &Pat
     for animal in animals {
         for (path, body) in bodies(stamper, animal).with_context(|| format!("`{}`", animal.id))? {
             arms.entry(path).or_default().push((animal.number, body));
+        }
+        if animal.kind == Kind::Hole {
+            arms.entry(animal.id.clone()).or_default().push((JUDGE, "{ std::process::exit(9) }".to_owned()));
         }
     }
     let choice = |(path, arms): (String, Vec<_>)| {

@@ -15,6 +15,7 @@ use crate::unit::fixture::ask::{Answer, Ask};
 use crate::unit::fixture::store::{Setup, Store, answer_of};
 use crate::unit::fixture::words::{INIT, ME, THREE, TWO, command, get, put, snap, split};
 use crate::unit::{Check, Promise, ensure};
+use crate::witness::call;
 
 /// Peer 102 answers these messages.
 fn two_answers(store: &Store, sent: &[Message]) {
@@ -139,7 +140,7 @@ pub(super) fn lease_is_shared() -> Check {
     let read = store.is_asked(command(&[get("a")]));
     store.replicates()?;
     ensure!(BY_LEASE, read.succeeded(), "all have answered; the read heard {}", read.describe());
-    if !core_has_leases() {
+    if !call(core_has_leases) {
         return Ok(());
     }
     let read = reads_by_itself(&store, snap());
