@@ -1,6 +1,6 @@
 # Targets of the reference tree: making the course, and testing it.
 
-.PHONY: help-staff init-course grade grade-all audit attacks class why bench-scheduler bench-regions lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits proof kill9 failover placement compat
+.PHONY: help-staff init-course grade grade-all audit attacks class why guide bench-scheduler bench-regions lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits proof kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -21,8 +21,10 @@ help-staff:
 	@echo '  make attacks              submissions that want more than they deserve;'
 	@echo '                            ATTACKS=name tries some'
 	@echo '  make class                200 submissions, right, wrong and hostile ones,'
-	@echo '                            graded at once; CLASS=n PART=2aa'
+	@echo '                            graded at once and alone; CLASS=n ALONE=n PART=2aa'
 	@echo '  make why                  fifty planted bugs: is the function to blame found?'
+	@echo '  make guide                the guide for those who teach, followed on empty'
+	@echo '                            machines; needs bubblewrap, jq and zip'
 	@echo ''
 	@echo 'The course itself:'
 	@echo '  make lab FROM=2aa OUT=dir a student tree: parts before FROM are solved;'
@@ -84,12 +86,17 @@ attacks:
 # A class of students that are made here, graded by a grader that is killed in the middle; and what the jail costs.
 class:
 	$(GRADINGS)
-	CLASS=$(or $(CLASS),200) SAMPLE=$(or $(SAMPLE),5) TURNS=$(or $(TURNS),4) PART='$(or $(PART),2aa)' $(GRADING) class
+	CLASS=$(or $(CLASS),200) ALONE=$(or $(ALONE),200) TURNS=$(or $(TURNS),4) PART='$(or $(PART),2aa)' $(GRADING) class
 
 # Whether `grader why` finds planted bugs.
 why:
 	$(GRADINGS)
 	BLAMED=$(or $(BLAMED),50) $(GRADING) blame
+
+# Whether the commands in the guide, and the files for each platform, do what is said of them.
+guide:
+	$(RUN_CARGO) build -p grader --example guide
+	cargo run -q -p grader --example guide
 
 lab:
 	@$(LAB) stamp --from '$(or $(FROM),$(error make lab needs FROM=part))' $(if $(LEVEL),--level '$(LEVEL)') $(if $(SEALED),--sealed) '$(or $(OUT),$(error make lab needs OUT=dir))'

@@ -24,7 +24,8 @@
 //!   each test, as many at a time as there are processors:
 //!     saved failure of an earlier grading, if there is one: Job::Run with its plan
 //!     Job::Run                     a unit test: one process; a simulation: one process for each shard of its seeds
-//!     Job::Shrink                  a failing run: a smaller one that breaks the same rule, saved in failures/
+//!   each failing run:
+//!     Job::Shrink                  a smaller one that breaks the same rule, saved in failures/
 //!     Job::Run with trace          a picture, if wanted
 //!   scorecard, failures in words, JSON; status 0 exactly when points are full
 //! ```

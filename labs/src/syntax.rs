@@ -67,6 +67,11 @@ impl Crates {
         self.folders.get(name).map(PathBuf::as_path)
     }
 
+    /// The folders of all crates.
+    pub fn folders(&self) -> impl Iterator<Item = &Path> {
+        self.folders.values().map(PathBuf::as_path)
+    }
+
     /// Finds an item by its path.
     pub fn locate(&self, path: &str) -> Result<Place> {
         self.search(path).with_context(|| format!("`{path}`"))

@@ -113,8 +113,7 @@ fn a_failing_seed_is_saved_made_smaller_and_run_first_later() {
     let keep = |options: &mut Options| {
         options.save = true;
         options.failures = folder.path().join("failures");
-        options.shrink_each = Duration::from_secs(1);
-        options.shrink_total = Duration::from_secs(1);
+        options.shrink_events = 1;
     };
     let found = run("rare", keep);
     assert_eq!(

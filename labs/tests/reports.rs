@@ -4,7 +4,6 @@ mod common;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use labs::grade::build::{CompileError, CompileErrors};
 use labs::grade::{Graded, Options, Silent, program, run_part};
@@ -32,8 +31,7 @@ fn graded_in(course: &Course, test: &str) -> (Graded, Options) {
         test: Some(test.into()),
         failures: folder.path().join("failures"),
         save: true,
-        shrink_each: Duration::from_secs(1),
-        shrink_total: Duration::from_secs(1),
+        shrink_events: 1,
         ..Options::bare()
     };
     let (_, mut tests) = run_part(&course.parts[0], program(hostile()), course, &options, &Silent)
@@ -174,7 +172,7 @@ fn the_schema_describes_every_field_and_no_other() {
         graded.broken = (test == "does not compile").then(broken);
         graded.sealed = vec![("s".into(), 15)];
         graded.tests.iter_mut().for_each(|test| test.cost = with_rates());
-        let options = Options { seeds: Some(64), ..options };
+        let options = Options { seeds: Some(64), starter: vec!["jail".into()], ..options };
         let mut result = serde_json::from_str(&json::render(&graded, &options)).expect("it is JSON");
         let told = schema.iter_errors(&result).map(|error| format!("{}: {error}", error.instance_path()));
         assert_eq!(told.collect::<Vec<_>>(), Vec::<String>::new(), "{test}");

@@ -45,6 +45,23 @@ fn stamped_trees_are_as_expected() {
 }
 
 #[test]
+fn what_an_instructor_has_put_beside_the_course_goes_to_no_student() {
+    let [course, before, after] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let stamped = |out: &Path| {
+        Stamper::new(course.path()).unwrap().stamp(&from("1"), out, false).unwrap();
+        tree::names(out, &[]).unwrap()
+    };
+    let mut files = tree::files(&golden("in"), &[]).unwrap();
+    tree::write(&files, course.path(), false).unwrap();
+    let before = stamped(before.path());
+    for stray in ["course.key", "alice.zip", "hand-ins/bob/mini/src/shelf.rs", "grades/grades.csv"] {
+        files.insert(stray.into(), tree::Content::new("secret"));
+    }
+    tree::write(&files, course.path(), true).unwrap();
+    assert_eq!(stamped(after.path()), before);
+}
+
+#[test]
 fn a_tree_may_begin_with_several_parts() {
     let stamper = Stamper::new(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap();
     let first = |name: &str| stamper.open_parts(&from(name)).map(|parts| parts[0].id.clone());

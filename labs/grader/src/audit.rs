@@ -2,10 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use labs::grade::Silent;
 use labs::report::text::say;
-use serde_json::Value;
 
 use crate::examiner::Examiner;
 use crate::gradebook::{Gradebook, plain};
@@ -42,7 +41,7 @@ pub fn audit(examiner: &mut Examiner, submissions: &[PathBuf], out: &Path, perce
             continue;
         }
         let again = examiner.grade(submission, &Silent)?;
-        match differs(&book.result(grade)?, &examiner.json(&again))? {
+        match differs(&book.result(grade)?, &examiner.json(&again)) {
             None => say(format!("{shown}: the same again, {}/{}", again.points, again.max)),
             Some(what) => complain(&shown, &format!("a second grading differs, first in {what}")),
         }
@@ -65,24 +64,11 @@ fn sample(mut names: Vec<String>, percent: u8, chance: &str) -> Vec<String> {
     names
 }
 
-/// Where two results differ first, if they do. A failure is explained by a smaller run, which is looked for as long as there is time: so the
-/// run itself, and what is told of it, may differ, but not which rule it breaks.
-fn differs(one: &str, other: &str) -> Result<Option<String>> {
-    let read = |text: &str| -> Result<Value> {
-        let mut value: Value = serde_json::from_str(text).context("a result is not JSON")?;
-        let tests = value.get_mut("tests").and_then(Value::as_array_mut);
-        for failure in tests.into_iter().flatten().filter_map(|test| test.get_mut("failure")) {
-            *failure = failure["findings"][0]["rule"].take();
-        }
-        Ok(value)
-    };
-    let (one, other) = (format!("{:#}", read(one)?), format!("{:#}", read(other)?));
-    if one == other {
-        return Ok(None);
-    }
+/// Where two results differ first, if they do in any byte.
+pub fn differs(one: &str, other: &str) -> Option<String> {
     let line = one.lines().zip(other.lines()).find(|(one, other)| one != other);
-    let (one, other) = line.unwrap_or(("its end", "another one"));
-    Ok(Some(format!("`{}`, now `{}`", one.trim(), other.trim())))
+    let (was, is) = line.unwrap_or(("its end", "another one"));
+    (one != other).then(|| format!("`{}`, now `{}`", plain(was.trim()), plain(is.trim())))
 }
 
 #[cfg(test)]
@@ -99,15 +85,10 @@ mod tests {
     }
 
     #[test]
-    fn results_may_differ_in_how_a_failure_is_shown() {
-        let result = |points: u32, rule: &str, story: &str| {
-            let finding = serde_json::json!({ "rule": rule, "seen": story });
-            let test = serde_json::json!({ "points": points, "failure": { "findings": [finding], "story": [story] } });
-            serde_json::json!({ "tests": [test] }).to_string()
-        };
-        let one = result(0, "R1", "long");
-        assert_eq!(differs(&one, &result(0, "R1", "short")).unwrap(), None);
-        assert!(differs(&one, &result(0, "R2", "long")).unwrap().unwrap().contains("R2"));
-        assert!(differs(&one, &result(5, "R1", "long")).unwrap().unwrap().contains("points"));
+    fn results_may_differ_in_no_byte() {
+        let one = "{\n  \"story\": \"long\"\n}";
+        assert_eq!(differs(one, one), None);
+        assert!(differs(one, &one.replace("long", "short")).unwrap().contains("short"));
+        assert!(differs(one, &format!("{one}\n")).is_some());
     }
 }

@@ -35,8 +35,9 @@ pub fn init(root: &Path, part: &str, level: Level, out: &Path) -> Result<()> {
     stamper.course().target(part)?;
     stamper.stamp(&Open::From(first.clone()), &out.join("students"), false)?;
     add(&platforms.join("students"), part, &out.join("students"))?;
-    let stamper =
-        level.stamper(root)?.with("labs/grader/", &["labs/grader/platforms/", "labs/grader/tests/"]);
+    let stamper = level
+        .stamper(root)?
+        .with("labs/grader/", &["labs/grader/examples/", "labs/grader/platforms/", "labs/grader/tests/"]);
     stamper.stamp(&Open::From(first), &out.join("grader"), false)?;
     Seals::of(&stamper)?.write(&out.join("grader"))?;
     let grader = add(&platforms.join("grader"), part, &out.join("grader"))?;

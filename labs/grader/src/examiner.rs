@@ -14,7 +14,7 @@ use labs::stamp::seal;
 use tempfile::TempDir;
 
 use crate::key::Seeds;
-use crate::workshop::Workshop;
+use crate::workshop::{Digests, Workshop};
 use crate::{Objection, jail};
 
 /// In results, what is refused stands where errors of the compiler do, in a crate of this name.
@@ -68,11 +68,17 @@ impl Examiner {
             builder,
             judges: judges.collect(),
             part_time: Some(PART_TIME),
-            failures: workshop.failures(),
+            // A run that has failed for one submission is nothing to the next; and its plan stands in the result.
+            save: false,
             width: width(),
             ..Options::default()
         };
         Ok(Examiner { course, seeds, workshop, target: target.to_owned(), options, scratch })
+    }
+
+    /// What it grades, as in `2b`.
+    pub fn target(&self) -> &str {
+        &self.target
     }
 
     /// How it grades.
@@ -86,14 +92,15 @@ impl Examiner {
     }
 
     /// Turns to a submission, whose seeds count from now on. Returns its digest, which changes whenever the result could: with it, with the
-    /// course, with the seeds and with what is asked for.
+    /// course, with the seeds, with the jail and with what is asked for.
     ///
     /// # Errors
     /// A submission that cannot be read.
     pub fn turn_to(&mut self, submission: &Path) -> Result<String> {
-        let source = self.workshop.digest(submission)?;
+        let Digests { source, all } = self.workshop.digests(submission)?;
         self.options.base_seed = self.seeds.base(&source);
-        Ok(format!("{source}-{}-{}", self.target, self.options.base_seed))
+        let jail = if self.options.starter.is_empty() { "-no-jail" } else { "" };
+        Ok(format!("{all}-{}-{}{jail}", self.target, self.options.base_seed))
     }
 
     /// Grades the submission that it has turned to. One that is refused has no points, and says why where one that does not compile would.
@@ -109,12 +116,6 @@ impl Examiner {
         if parts.iter().all(|part| sealed.contains(&part.id)) {
             let sealed = parts.iter().map(|part| (part.id.clone(), part.points)).collect();
             return Ok(Graded { sealed, ..self.blank()? });
-        }
-        // A run that failed for somebody else is none of this one's.
-        let failures = &self.options.failures;
-        if failures.exists() {
-            std::fs::remove_dir_all(failures)
-                .with_context(|| format!("cannot clear {}", failures.display()))?;
         }
         // What a killed process leaves there would fill the disk for those who come later.
         for left in std::fs::read_dir(self.scratch.path())?.filter_map(Result::ok) {

@@ -102,6 +102,11 @@ fn page(
         }
         entries.push(Entry { name: plain(name), graded: Ok((grade.clone(), report)) });
     }
+    // Seals can be opened, and solutions get about.
+    for part in examiner.course.target(examiner.target())?.1 {
+        let ours = examiner.workshop.solutions().get(&part.id);
+        written.extend(ours.map(|ours| (format!("our solution of {}", part.id), similar::prints(ours))));
+    }
     let given = similar::prints(&examiner.workshop.handed_out());
     Ok(report::render(&entries, &similar::pairs(&written, &given)))
 }

@@ -97,6 +97,10 @@ impl Watch for Note<'_> {
         self.card.progress(test, done, of);
     }
 
+    fn shrinking(&self, done: usize, of: usize) {
+        self.card.shrinking(done, of);
+    }
+
     fn done(&self, result: &TestResult) {
         self.card.done(result);
         self.done.lock().unwrap_or_else(|e| e.into_inner()).push(result.clone());

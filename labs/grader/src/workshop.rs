@@ -19,12 +19,22 @@ use crate::{Objection, intake, scan};
 /// Objections that a student is told of at once.
 const OBJECTIONS_MAX: usize = 50;
 
+/// Names of a submission.
+#[derive(Debug)]
+pub struct Digests {
+    /// Of the files that students write, and nothing else: the same however they are packed, and in whichever tree they are graded.
+    pub source: String,
+    /// Of all that counts of it, and of the course's tree.
+    pub all: String,
+}
+
 /// A place where submissions are graded.
 pub struct Workshop {
     folder: PathBuf,
     clean: Files,
     rules: Rules,
     seals: Seals,
+    solutions: BTreeMap<String, Files>,
     /// Held as long as this is: another one would build its submissions in the same tree.
     _lock: File,
 }
@@ -38,26 +48,33 @@ impl Workshop {
     pub fn open(root: &Path, course: &Course) -> Result<Workshop> {
         let folder = root.join("target/grader");
         let lock = lock(&folder)?;
-        let (clean, seals) = if root.join("labs/stamp.toml").is_file() {
+        let (clean, seals, solutions) = if root.join("labs/stamp.toml").is_file() {
             // As students got it: lints are those of their tree, and of what they write nothing is solved.
             let (stamped, stamper) = (folder.join("clean"), Stamper::new(root)?.in_one_place("grader"));
             stamper.stamp(&Open::AllBut(Vec::new()), &stamped, true)?;
-            (tree::files(&stamped, &[])?, Seals::of(&stamper)?)
+            (tree::files(&stamped, &[])?, Seals::of(&stamper)?, solutions(&stamper)?)
         } else {
-            (tree::files(root, &[])?, Seals::read(root)?)
+            (tree::of_course(root, &[])?, Seals::read(root)?, BTreeMap::new())
         };
-        Ok(Workshop { folder, clean, rules: Rules::new(root, course)?, seals, _lock: lock })
+        Ok(Workshop { folder, clean, rules: Rules::new(root, course)?, seals, solutions, _lock: lock })
     }
 
-    /// Names what counts of a submission, and the course's tree that it would be graded in.
+    /// Names a submission.
     ///
     /// # Errors
     /// A submission that cannot be read.
-    pub fn digest(&self, submission: &Path) -> Result<String> {
+    pub fn digests(&self, submission: &Path) -> Result<Digests> {
         let intake::Submission { files, objections } = self.take(submission)?;
-        let files = files.into_iter().map(|(file, bytes)| (file, Content::new(bytes)));
-        let both = format!("{}{}{objections:?}", digest(&files.collect()), digest(&self.clean));
-        Ok(blake3::hash(both.as_bytes()).to_hex()[..16].to_owned())
+        let mut files: Files = files.into_iter().map(|(file, bytes)| (file, Content::new(bytes))).collect();
+        let all = format!("{}{}{objections:?}", digest(&files), digest(&self.clean));
+        let all = blake3::hash(all.as_bytes()).to_hex()[..16].to_owned();
+        files.retain(|file, _| self.rules.is_students(file));
+        Ok(Digests { source: digest(&files), all })
+    }
+
+    /// What we have written for each part, and nothing around it; none in a tree without solutions.
+    pub fn solutions(&self) -> &BTreeMap<String, Files> {
+        &self.solutions
     }
 
     /// The files in which students write, as they were handed out.
@@ -187,11 +204,25 @@ impl Workshop {
     pub fn tree(&self) -> PathBuf {
         self.folder.join("tree")
     }
+}
 
-    /// Where failing runs are saved, apart from the tree.
-    pub fn failures(&self) -> PathBuf {
-        self.folder.join("failures")
+/// The bodies that each part asks for, on the lines where they stand; all other lines are empty.
+fn solutions(stamper: &Stamper) -> Result<BTreeMap<String, Files>> {
+    let mut solutions = BTreeMap::new();
+    for part in &stamper.course().parts {
+        let mut files = Files::new();
+        let mut bodies = stamper.seals(part)?;
+        bodies.sort_by_key(|(_, body)| body.range.start);
+        for (file, body) in bodies {
+            let text = stamper.read(&file)?;
+            let kept = &mut files.entry(file).or_insert_with(|| Content::new("")).bytes;
+            let lines = |text: &[u8]| text.iter().filter(|byte| **byte == b'\n').count();
+            let between = lines(text[..body.range.start].as_bytes()) - lines(kept);
+            kept.extend("\n".repeat(between).bytes().chain(text[body.range].bytes()));
+        }
+        solutions.insert(part.id.clone(), files);
     }
+    Ok(solutions)
 }
 
 /// Waits until the folder is ours alone.

@@ -6,6 +6,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
+use grader::report::similar;
 use grader::rules::Rules;
 use grader::workshop::Workshop;
 use grader::{intake, scan};
@@ -252,9 +253,43 @@ fn what_is_no_tree_is_its_students_doing_and_what_cannot_be_opened_is_not() {
         } else {
             fs::write(&path, "sorry").unwrap()
         }
-        workshop.digest(&path).unwrap();
+        workshop.digests(&path).unwrap();
         let objections = workshop.lay_out(&path).unwrap().unwrap_err();
         assert!(objections.len() == 1 && objections[0].why.contains(told), "{objections:?}");
     }
     assert!(workshop.lay_out(&dir.path().join("gone.zip")).is_err());
+}
+
+#[test]
+fn seeds_follow_from_what_a_student_writes_and_from_nothing_else() {
+    let (root, dir) = (root(), tempfile::tempdir().unwrap());
+    let (course, tree) = (Course::load(&root).unwrap(), dir.path());
+    Stamper::new(&root).unwrap().stamp(&Open::From("2ab".into()), tree, false).unwrap();
+    let digests = |course_at: &Path| Workshop::open(course_at, &course).unwrap().digests(tree).unwrap();
+    let (ours, elsewhere) = (digests(&root), digests(tree));
+    assert_eq!(ours.source, elsewhere.source, "wherever it is graded");
+    assert_ne!(ours.all, elsewhere.all);
+    fs::write(tree.join("grades.csv"), "").unwrap();
+    assert_eq!(digests(tree).all, elsewhere.all, "results beside a course do not change it");
+    fs::remove_file(tree.join("Cargo.toml")).unwrap();
+    assert_eq!(digests(&root).source, ours.source, "whatever is handed in with it");
+    fs::write(tree.join("raft/src/notes.rs"), "").unwrap();
+    assert_ne!(digests(&root).source, ours.source);
+}
+
+#[test]
+fn who_hands_in_our_solution_of_a_part_is_found_and_who_keeps_it_sealed_is_not() {
+    let root = root();
+    let workshop = Workshop::open(&root, &Course::load(&root).unwrap()).unwrap();
+    let alike = |stamper: Stamper| {
+        let dir = tempfile::tempdir().unwrap();
+        stamper.stamp(&Open::From("2ab".into()), dir.path(), false).unwrap();
+        let ours = ["2aa", "2ab"].map(|part| (part.to_owned(), similar::prints(&workshop.solutions()[part])));
+        let theirs = ("alice".to_owned(), similar::prints(&workshop.written(dir.path()).unwrap()));
+        let all: Vec<_> = [theirs].into_iter().chain(ours).collect();
+        similar::pairs(&all, &similar::prints(&workshop.handed_out()))
+    };
+    let found = alike(Stamper::new(&root).unwrap());
+    assert!(found.len() == 1 && found[0].names == ["alice", "2aa"] && found[0].percent > 50, "{found:?}");
+    assert_eq!(alike(Stamper::new(&root).unwrap().sealed()), []);
 }

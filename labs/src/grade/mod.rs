@@ -57,10 +57,8 @@ pub struct Options {
     pub failures: PathBuf,
     /// Whether they are.
     pub save: bool,
-    /// Wall time for minimising one failing run.
-    pub shrink_each: Duration,
-    /// Wall time for minimising all of them.
-    pub shrink_total: Duration,
+    /// Simulated events that may be played to make the first failing run of a part smaller; 0: none is.
+    pub shrink_events: u64,
     /// Stop after the first test that does not pass.
     pub stop_early: bool,
     /// Program that starts the workers, with its arguments; none: the supervisor itself does.
@@ -99,8 +97,8 @@ impl Default for Options {
             jobs: std::thread::available_parallelism().map_or(2, usize::from),
             failures: "failures".into(),
             save: true,
-            shrink_each: Duration::from_secs(8),
-            shrink_total: Duration::from_secs(24),
+            // Three to eight seconds.
+            shrink_events: 2_000_000,
             stop_early: false,
             starter: Vec::new(),
             builder: Vec::new(),
@@ -118,12 +116,12 @@ impl Default for Options {
 impl Options {
     /// For tests of the grading itself: nothing is saved, nothing is minimised.
     pub fn bare() -> Options {
-        Options {
-            save: false,
-            shrink_each: Duration::ZERO,
-            shrink_total: Duration::ZERO,
-            ..Options::default()
-        }
+        Options { save: false, shrink_events: 0, ..Options::default() }
+    }
+
+    /// Whether one run is asked for, by its plan or its seed.
+    fn is_one_run(&self) -> bool {
+        self.plan.is_some() || self.seed.is_some()
     }
 
     /// Is this test asked for? An exact name leaves out all others.
@@ -224,7 +222,7 @@ pub struct TestResult {
     pub found: Option<Size>,
     /// Is `failure` a smaller run than the one that was found?
     pub smaller: bool,
-    /// Did the time run out in which a smaller run was looked for?
+    /// Was the search for a smaller run given up before its end?
     pub cut_short: bool,
     /// Did the run fail that an earlier grading saved?
     pub saved: bool,
@@ -349,6 +347,8 @@ pub trait Watch: Sync {
     fn progress(&self, _: &str, _: u64, _: u64) {}
     /// A test is done. Called in the order of the tests.
     fn done(&self, _: &TestResult) {}
+    /// All tests of a part are done, and their failing runs are made smaller: so many are, of how many.
+    fn shrinking(&self, _: usize, _: usize) {}
 }
 
 /// Watches nothing.
@@ -435,6 +435,7 @@ pub fn run_part(
     watch.begin(part, &wanted);
     let mut results = run_tests(&runner, &wanted, options, watch)?;
     confirm::distrust(&mut results);
+    runner.show(&mut results, watch)?;
     Ok((all.len(), results))
 }
 

@@ -1,13 +1,14 @@
-//! One graded test from start to verdict: saved failure, shards of seeds, minimising, picture.
+//! One graded test from start to verdict: saved failure, shards of seeds.
 
 mod share;
+mod show;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Condvar, Mutex};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use verdict::{Cost, Evidence, Failure, Job, Plan, Record, Run, TestInfo, TestKind, Trace};
 
 use super::worker::{self, Ending, Limits, Program};
@@ -29,8 +30,6 @@ pub struct Runner<'a> {
     pub progress: &'a (dyn Fn(&str, u64, u64) + Sync),
     permits: Permits,
     began: Instant,
-    /// Wall time left for minimising, over all tests.
-    shrinking: Mutex<Duration>,
 }
 
 /// What one process, or several shards together, said about a test.
@@ -39,6 +38,7 @@ pub(super) struct Said {
     pub verdict: Option<Verdict>,
     pub hash: Option<String>,
     trace: Option<Box<Trace>>,
+    is_cut_short: bool,
     in_flight: Option<u64>,
     printed: String,
     pub evidence: Option<Evidence>,
@@ -61,7 +61,6 @@ impl<'a> Runner<'a> {
         options: &'a Options,
         progress: &'a (dyn Fn(&str, u64, u64) + Sync),
     ) -> Runner<'a> {
-        let shrinking = Mutex::new(options.shrink_total);
         Runner {
             program,
             course,
@@ -69,7 +68,6 @@ impl<'a> Runner<'a> {
             progress,
             permits: Permits::new(options.jobs),
             began: Instant::now(),
-            shrinking,
         }
     }
 
@@ -99,7 +97,7 @@ impl<'a> Runner<'a> {
     /// Runs one test, whole.
     pub fn test(&self, info: &TestInfo) -> Result<TestResult> {
         let mut result = TestResult::new(info);
-        let single = self.options.plan.is_some() || self.options.seed.is_some();
+        let single = self.options.is_one_run();
         let saved = self.saved(info)?;
         let mut said = None;
         if let Some((file, plan)) = saved.filter(|_| !single) {
@@ -122,13 +120,6 @@ impl<'a> Runner<'a> {
             }
             Status::Failed if !single => self.share(info, &mut result)?,
             _ => {}
-        }
-        if result.failure.is_some() && !single && !result.saved && !self.cancelled() {
-            self.minimise(info, &mut result)?;
-        }
-        let worth_a_picture = result.failure.is_some() || (single && result.status == Status::Passed);
-        if self.options.trace && worth_a_picture && info.kind != TestKind::Unit {
-            result.trace_file = self.picture(info, &result)?;
         }
         Ok(result)
     }
@@ -244,6 +235,7 @@ impl<'a> Runner<'a> {
             Record::TraceHash { hash, .. } => said.hash = Some(hash),
             Record::Trace(trace) => said.trace = Some(trace),
             Record::Evidence(evidence) => said.evidence = Some(evidence),
+            Record::CutShort => said.is_cut_short = true,
             Record::Progress(done) => passed(done),
             Record::Seed(_) | Record::Tests(_) | Record::End => {}
         })?;
@@ -285,89 +277,14 @@ impl<'a> Runner<'a> {
         self.options.untouched.correct(result);
     }
 
-    /// Saves the failing run and looks for a smaller one that breaks the same rule.
-    fn minimise(&self, info: &TestInfo, result: &mut TestResult) -> Result<()> {
-        let Some(failure) = &mut result.failure else { return Ok(()) };
-        let Some(plan) = failure.plan.clone() else { return Ok(()) };
-        result.found = Some(super::Size::of(&plan));
-        result.plan_file = Some(self.save(info, &plan)?);
-        // A search ends with as few steps as will do.
-        if info.kind == TestKind::Search {
-            return Ok(());
-        }
-        let Some(rule) = failure.findings.first().map(|f| f.rule.clone()) else { return Ok(()) };
-        let budget = {
-            let mut left = self.shrinking.lock().unwrap_or_else(|e| e.into_inner());
-            let budget = self.options.shrink_each.min(*left);
-            *left -= budget;
-            budget
-        };
-        if budget < Duration::from_millis(500) {
-            result.cut_short = self.options.shrink_total > Duration::ZERO;
-            return Ok(());
-        }
-        let job = Job::Shrink {
-            test: info.name.clone(),
-            plan: plan.clone(),
-            rule,
-            budget_ms: budget.as_millis() as u64,
-            layers: self.options.layers,
-        };
-        let limits = Limits::lasting(budget + Duration::from_millis(info.limit_ms));
-        let (mut smaller, started) = (None, Instant::now());
-        {
-            let _permit = self.permits.take();
-            worker::run(&self.program, &job, limits, &|| self.cancelled(), |record| {
-                if let Record::Failed(failure) = record {
-                    smaller = Some(*failure);
-                }
-            })?;
-        }
-        let left = budget.saturating_sub(started.elapsed());
-        *self.shrinking.lock().unwrap_or_else(|e| e.into_inner()) += left;
-        result.cut_short = left.is_zero();
-        if let Some(smaller) = smaller
-            && let Some(small) = &smaller.plan
-        {
-            self.save(info, small)?;
-            result.smaller = *small != plan;
-            let passed_before = failure.passed_before;
-            *failure = Failure { passed_before, ..smaller };
-        }
-        Ok(())
-    }
-
-    fn picture(&self, info: &TestInfo, result: &TestResult) -> Result<Option<PathBuf>> {
-        let failing = result.failure.as_ref().and_then(|f| f.plan.clone());
-        let plan = failing.or_else(|| self.options.plan.clone());
-        let said = match (&plan, result.seed) {
-            (None, Some(seed)) => {
-                let run = Run { trace: true, ..self.job(info, seed, 1) };
-                self.process(info, run, &|| false, |_| {})?
-            }
-            _ => self.one(info, plan, true)?,
-        };
-        let Some(mut trace) = said.trace else { return Ok(None) };
-        trace.replay = result.replay(self.options);
-        let file = Path::new("target/trace").join(format!("{}.html", file_stem(&info.name)));
-        std::fs::create_dir_all("target/trace").context("cannot create target/trace")?;
-        std::fs::write(&file, crate::trace::render(&trace)).context("cannot write the trace")?;
-        Ok(Some(file))
-    }
-
-    fn save(&self, info: &TestInfo, plan: &Plan) -> Result<PathBuf> {
-        let file = self.options.failures.join(format!("{}.json", file_stem(&info.name)));
-        if self.options.save {
-            std::fs::create_dir_all(&self.options.failures)
-                .context("cannot create the folder for failures")?;
-            std::fs::write(&file, serde_json::to_vec_pretty(plan)?).context("cannot save the failing run")?;
-        }
-        Ok(file)
+    /// Where the failing run of a test is saved.
+    fn plan_file(&self, info: &TestInfo) -> PathBuf {
+        self.options.failures.join(format!("{}.json", file_stem(&info.name)))
     }
 
     /// The failing run that an earlier grading saved. One that cannot be read is of an older version: ignored.
     fn saved(&self, info: &TestInfo) -> Result<Option<(PathBuf, Plan)>> {
-        let file = self.options.failures.join(format!("{}.json", file_stem(&info.name)));
+        let file = self.plan_file(info);
         if !self.options.save || info.seeds == 0 || !file.exists() {
             return Ok(None);
         }

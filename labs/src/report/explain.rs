@@ -143,7 +143,7 @@ fn run(page: &mut Page, result: &TestResult) {
             words.push_str(&format!(" (made smaller from: {})", size(found)));
         }
         if result.cut_short {
-            words.push_str("; the time to make it smaller ran out");
+            words.push_str("; the budget for making it smaller ran out");
         }
         page.item("size", &words);
     }

@@ -21,6 +21,8 @@ struct Report<'a> {
     whole: bool,
     base: u64,
     audit: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    jailed: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     seeds: Option<u64>,
     parts: Vec<Points<'a>>,
@@ -78,6 +80,7 @@ pub fn render(graded: &Graded, options: &Options) -> String {
         whole: graded.whole,
         base: options.base_seed,
         audit: options.audit,
+        jailed: !options.starter.is_empty(),
         seeds: options.seeds,
         parts: parts(graded),
         build: if graded.broken.is_some() { "broken" } else { "done" },

@@ -129,6 +129,13 @@ impl Watch for Scorecard {
             say(line(result, state.name_width, state.width).trim_end());
         });
     }
+
+    fn shrinking(&self, done: usize, of: usize) {
+        let mut state = lock(&self.0);
+        state.clear();
+        state.running.clear();
+        state.running.extend((done < of).then(|| ("making failures smaller".into(), done as u64, of as u64)));
+    }
 }
 
 /// A test's name without its part.

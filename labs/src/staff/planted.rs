@@ -99,7 +99,7 @@ pub fn write(
     name: &str,
     folder: &Path,
 ) -> Result<()> {
-    let mut files = tree::files(root, &[])?;
+    let mut files = tree::of_course(root, &[])?;
     for (file, edits) in &edits(stamper.crates(), bodies)? {
         let content =
             files.get_mut(file).with_context(|| format!("{} is not in the tree", file.display()))?;

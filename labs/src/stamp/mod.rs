@@ -161,7 +161,7 @@ impl Stamper {
                 }
             }
         }
-        let mut files = tree::files(&self.root, &self.settings.leave_out)?;
+        let mut files = tree::of_course(&self.root, &self.settings.leave_out)?;
         for (file, edits) in &edits {
             let content = files.get_mut(file).with_context(|| format!("{} is left out", file.display()))?;
             let text = std::str::from_utf8(&content.bytes).with_context(|| format!("{}", file.display()))?;
@@ -260,7 +260,8 @@ impl Stamper {
             let place = self.crates.locate(path).with_context(|| format!("part {}", part.id))?;
             if let (Some(body), None) = (place.body, place.refusal) {
                 let text = self.read(&place.file)?;
-                let sealed = edit::block(&text, &body, &seal::close(&part.id, &text[body.clone()]));
+                let words = seal::words(&text[body.clone()]).with_context(|| format!("in `{path}`"))?;
+                let sealed = edit::block(&text, &body, &seal::close(&part.id, &words));
                 seals.push((place.file, Edit { range: body, text: sealed }));
             }
         }

@@ -16,6 +16,11 @@ const CRATE: &str = "sealed_body";
 /// Bytes on a line, with two digits each.
 const LINE: usize = 48;
 
+/// What the compiler needs of a body: its words, without comments and lines. How we explain it is in no seal.
+pub fn words(body: &str) -> Result<String> {
+    Ok(TokenStream::from_str(body).ok().context("it is not Rust")?.to_string())
+}
+
 /// What stands between the braces of a function of `part` whose body is sealed.
 pub fn close(part: &str, body: &str) -> String {
     let mut text = format!("{CRATE}::sealed!(\n    \"{part}");
@@ -86,6 +91,12 @@ pub fn parts(root: &Path, course: &Course) -> Result<BTreeSet<String>> {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn no_comment_is_sealed() {
+        let body = "{\n    // Only the own term counts.\n    term >= own && \"//\" != text\n}";
+        assert_eq!(super::words(body).unwrap(), "{ term >= own && \"//\" != text }");
+    }
+
     #[test]
     fn a_seal_is_closed_as_it_is_opened() {
         let digits: String = super::close("2aa", "{ self").chars().filter(|c| !c.is_whitespace()).collect();

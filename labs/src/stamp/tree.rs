@@ -1,11 +1,33 @@
 //! Trees of files: reading a reference tree, adding an overlay, writing the result.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
+
+use crate::syntax::Crates;
+
+/// What the top folder of a course holds besides the folders of its crates.
+const TOP: [&str; 14] = [
+    ".cargo",
+    ".ci",
+    ".gitignore",
+    "CONTRIBUTING.md",
+    "Cargo.lock",
+    "Cargo.toml",
+    "LICENSE",
+    "Makefile",
+    "README.md",
+    "clippy.toml",
+    "docs",
+    "labs",
+    "rust-toolchain.toml",
+    "rustfmt.toml",
+];
 
 /// Files by their path below the root.
 pub type Files = BTreeMap<PathBuf, Content>;
@@ -58,8 +80,8 @@ fn tracked(root: &Path) -> Result<Vec<PathBuf>> {
         .output()
         .context("cannot run git, which tells the files of the tree")?;
     ensure!(output.status.success(), "git: {}", String::from_utf8_lossy(&output.stderr).trim_end());
-    let listed = String::from_utf8(output.stdout).context("a file name that is not UTF-8")?;
-    Ok(listed.split('\0').filter(|name| !name.is_empty()).map(PathBuf::from).collect())
+    let listed = output.stdout.split(|byte| *byte == 0).filter(|name| !name.is_empty());
+    Ok(listed.map(|name| OsStr::from_bytes(name).into()).collect())
 }
 
 /// Does `leave_out` name this file?
@@ -72,13 +94,28 @@ pub fn left_out(file: &Path, leave_out: &[String]) -> bool {
 
 /// Reads the files of a tree, chosen as by [`names`].
 pub fn files(root: &Path, leave_out: &[String]) -> Result<Files> {
+    read(root, names(root, leave_out)?)
+}
+
+/// Reads those that are the course's own. Whatever else lies in its top folder is its user's, and goes to nobody: submissions, grades, a key.
+pub fn of_course(root: &Path, leave_out: &[String]) -> Result<Files> {
+    let crates = Crates::find(root)?;
+    let is_own = |top: &OsStr| {
+        TOP.iter().any(|known| top == *known) || crates.folders().any(|folder| folder.starts_with(top))
+    };
+    let mut names = names(root, leave_out)?;
+    names.retain(|name| name.iter().next().is_some_and(is_own));
+    read(root, names)
+}
+
+fn read(root: &Path, names: Vec<PathBuf>) -> Result<Files> {
     let read = |name: PathBuf| {
         let path = root.join(&name);
         let bytes = std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let executable = path.metadata()?.permissions().mode() & 0o111 != 0;
         Ok((name, Content { bytes, executable }))
     };
-    names(root, leave_out)?.into_iter().map(read).collect()
+    names.into_iter().map(read).collect()
 }
 
 /// Adds the files below `folder` to a tree; `{{part}}` in their text becomes `part`.

@@ -3,8 +3,8 @@
 //! Staged delta debugging with "the same rule breaks" as the oracle. A candidate plan counts if it fails under any of a few
 //! noise seeds, because taking one thing away shifts the rest. In the end the run is told as a schedule, and shrunk message by
 //! message.
-
-use std::time::{Duration, Instant};
+//!
+//! The budget is one of simulated events, and no clock is read: the same failure is made the same smaller one on every machine.
 
 use verdict::{Fault, Layers, Operation, Plan, Step, Strength, Timed};
 
@@ -14,30 +14,40 @@ use crate::simulation::{Played, Simulation, Wrong};
 /// Noise seeds under which a candidate is tried.
 const NOISES: u64 = 3;
 /// One part in so many of the budget goes to the plan before it is told as a schedule.
-const PLAN_SHARE: u32 = 4;
+const PLAN_SHARE: u64 = 4;
+/// What it takes to set a world up and down, in events.
+const SET_UP_EVENTS: u64 = 100;
 /// Shorter spans of time are not worth a try.
 const SPAN_LEAST_US: u64 = 20_000;
 /// Rounds of a whole pass, at most.
 const ROUNDS: usize = 4;
 
-/// Looks for a smaller plan that breaks the same rule. Stops when nothing more can be taken away, or after `budget` of wall
-/// time. Returns the plan itself if it does not fail this way at all.
+/// What a failing run has become.
+pub struct Shrunk {
+    /// The smallest plan that was found.
+    pub plan: Plan,
+    /// Whether the budget was spent before nothing more could be taken away.
+    pub is_cut_short: bool,
+}
+
+/// Looks for a smaller plan that breaks the same rule. Stops when nothing more can be taken away, or when its tries have played
+/// `events_max` events together. Returns the plan itself if it does not fail this way at all.
 pub fn shrink(
     simulation: &dyn Simulation,
     plan: &Plan,
     rule: &str,
     layers: Layers,
-    budget: Duration,
-) -> Plan {
-    let mut shrinker = Shrinker::new(simulation, plan, rule, layers, budget);
+    events_max: u64,
+) -> Shrunk {
+    let mut shrinker = Shrinker { simulation, rule, layers, events: 0, events_max, best: plan.clone() };
     if shrinker.fails(plan).is_none() {
-        return plan.clone();
+        return Shrunk { plan: plan.clone(), is_cut_short: false };
     }
     if plan.schedule.is_empty() && simulation.has_schedules() {
         // A short plan makes a short schedule; but it is the schedule that gets short beyond what any plan can.
-        let end = std::mem::replace(&mut shrinker.until, shrinker.begun + budget / PLAN_SHARE);
+        shrinker.events_max = events_max / PLAN_SHARE;
         shrinker.shrink_plan();
-        shrinker.until = end;
+        shrinker.events_max = events_max;
         shrinker.make_schedule();
     }
     if shrinker.best.schedule.is_empty() {
@@ -45,45 +55,36 @@ pub fn shrink(
     } else {
         shrinker.shrink_schedule();
     }
-    shrinker.best
+    Shrunk { is_cut_short: shrinker.is_spent(), plan: shrinker.best }
 }
 
 struct Shrinker<'a> {
     simulation: &'a dyn Simulation,
     rule: &'a str,
     layers: Layers,
-    begun: Instant,
-    until: Instant,
+    /// Played so far, by all tries together.
+    events: u64,
+    events_max: u64,
     /// The smallest plan so far that fails.
     best: Plan,
 }
 
-impl<'a> Shrinker<'a> {
-    fn new(
-        simulation: &'a dyn Simulation,
-        plan: &Plan,
-        rule: &'a str,
-        layers: Layers,
-        budget: Duration,
-    ) -> Shrinker<'a> {
-        let begun = Instant::now();
-        Shrinker { simulation, rule, layers, begun, until: begun + budget, best: plan.clone() }
-    }
-
-    fn out_of_time(&self) -> bool {
-        Instant::now() >= self.until
+impl Shrinker<'_> {
+    fn is_spent(&self) -> bool {
+        self.events >= self.events_max
     }
 
     /// The run, if it breaks the rule.
-    fn fails(&self, plan: &Plan) -> Option<Played> {
+    fn fails(&mut self, plan: &Plan) -> Option<Played> {
         let played = self.simulation.play(plan, self.layers, false);
+        self.events += SET_UP_EVENTS + played.cost.events;
         let wrong = played.result.as_ref().err()?;
         (wrong.rule() == self.rule).then_some(played)
     }
 
     /// Takes over a candidate if it fails, under whatever noise.
     fn attempt(&mut self, mut candidate: Plan) -> bool {
-        if candidate == self.best || self.out_of_time() {
+        if candidate == self.best || self.is_spent() {
             return false;
         }
         let noise = candidate.noise;
@@ -102,7 +103,7 @@ impl<'a> Shrinker<'a> {
         self.truncate();
         for _ in 0..ROUNDS {
             let before = self.best.clone();
-            // What takes away most comes first: the time may run out, and every later try is then a shorter run.
+            // What takes away most comes first: the budget may run out, and every later try is then a shorter run.
             self.fewer_peers();
             self.less_time();
             self.drop_kinds();
@@ -111,7 +112,7 @@ impl<'a> Shrinker<'a> {
             self.fewer_operations();
             self.simpler_operations();
             self.truncate();
-            if self.best == before || self.out_of_time() {
+            if self.best == before || self.is_spent() {
                 return;
             }
         }
@@ -119,7 +120,7 @@ impl<'a> Shrinker<'a> {
 
     /// Nothing that comes after the failure matters.
     fn truncate(&mut self) {
-        let Some(played) = self.fails(&self.best) else { return };
+        let Some(played) = self.fails(&self.best.clone()) else { return };
         let end = played.now.min(self.best.knobs.chaos_ms * 1_000);
         let mut candidate = self.best.clone();
         candidate.faults.retain(|fault| fault.at_us <= end);
@@ -136,7 +137,7 @@ impl<'a> Shrinker<'a> {
     fn less_time(&mut self) {
         for parts in [2, 4, 8, 16] {
             let mut nth = 0;
-            while nth < parts && !self.out_of_time() {
+            while nth < parts && !self.is_spent() {
                 let span = self.best.knobs.chaos_ms * 1_000 / parts;
                 let (from, to) = (nth * span, (nth + 1) * span);
                 let mut candidate = self.best.clone();
@@ -219,7 +220,7 @@ impl<'a> Shrinker<'a> {
     /// Takes away ever smaller runs of items, as long as the rest still fails.
     fn ddmin<T: Clone>(&mut self, mut items: Vec<T>, put: impl Fn(&mut Plan, Vec<T>)) {
         let mut chunk = items.len().div_ceil(2);
-        while chunk > 0 && !items.is_empty() && !self.out_of_time() {
+        while chunk > 0 && !items.is_empty() && !self.is_spent() {
             let mut at = 0;
             let mut shrunk = false;
             while at < items.len() {
@@ -264,7 +265,7 @@ impl<'a> Shrinker<'a> {
             let before = self.best.schedule.clone();
             self.ddmin(before.clone(), |plan, schedule| plan.schedule = schedule);
             self.simpler_steps();
-            if self.best.schedule == before || self.out_of_time() {
+            if self.best.schedule == before || self.is_spent() {
                 break;
             }
         }
@@ -371,3 +372,6 @@ pub fn compress(steps: &[Step]) -> Vec<Step> {
     }
     short
 }
+
+#[cfg(test)]
+mod tests;

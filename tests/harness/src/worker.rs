@@ -10,7 +10,6 @@ use std::fs::File;
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
 use verdict::channel::Channel;
@@ -111,8 +110,8 @@ impl Worker {
                 evidence::read(decompress_size_prepended(&evidence.0).unwrap_or_default());
                 self.run_test(&run);
             }
-            Job::Shrink { test, plan, rule, budget_ms, layers } => {
-                self.shrink(&test, &plan, &rule, Duration::from_millis(budget_ms), layers);
+            Job::Shrink { test, plan, rule, events_max, layers } => {
+                self.shrink(&test, &plan, &rule, events_max, layers);
             }
         }
         self.send(&Record::End);
@@ -238,14 +237,17 @@ impl Worker {
         }
     }
 
-    fn shrink(&mut self, name: &str, plan: &Plan, rule: &str, budget: Duration, layers: Layers) {
+    fn shrink(&mut self, name: &str, plan: &Plan, rule: &str, events_max: u64, layers: Layers) {
         let Some(Body::Simulation(simulation, _)) = self.suites.find(name).map(|test| &test.body) else {
             return self.send(&Record::Failed(Box::new(unknown(name))));
         };
         self.send(&Record::Seed(0));
-        let small = panics::catch(|| shrink::shrink(*simulation, plan, rule, layers, budget));
-        let small = small.unwrap_or_else(|_| plan.clone());
-        match judge::run(*simulation, &small, layers, false, false).verdict {
+        let small = panics::catch(|| shrink::shrink(*simulation, plan, rule, layers, events_max)).ok();
+        if small.as_ref().is_some_and(|small| small.is_cut_short) {
+            self.send(&Record::CutShort);
+        }
+        let small = small.as_ref().map_or(plan, |small| &small.plan);
+        match judge::run(*simulation, small, layers, false, false).verdict {
             Verdict::Failed(failure) => self.send(&Record::Failed(failure)),
             Verdict::NotImplemented(text) => self.send(&Record::NotImplemented(text)),
             Verdict::Passed => self.send(&Record::Passed { cost: Cost::default() }),

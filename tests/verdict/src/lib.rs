@@ -51,8 +51,8 @@ pub enum Job {
         plan: Plan,
         /// Rule that it broke ([`Finding::rule`]).
         rule: String,
-        /// Stop looking after so many milliseconds of wall time.
-        budget_ms: u64,
+        /// Stop looking when so many events have been played.
+        events_max: u64,
         /// Which checks are on.
         layers: Layers,
     },
@@ -157,6 +157,8 @@ pub enum Record {
     Failed(Box<Failure>),
     /// The test ran into a body that the student has not written: the text of its `todo!`, as in `2aa: raft::Raft::tick`.
     NotImplemented(String),
+    /// [`Job::Shrink`] has spent its events before nothing more could be taken away. Comes before the verdict.
+    CutShort,
     /// The trace that the job asked for. Comes before the verdict.
     Trace(Box<Trace>),
     /// What the code under test has answered. Comes after the verdict.

@@ -1,14 +1,16 @@
 //! A whole class, graded in one go that is killed in the middle: the solution, other right ones, unfinished and broken ones, planted bugs, small
 //! mistakes made by machine, and attacks.
 //!
-//! `make class` has 200 of them (`CLASS`, `PART`), grades some once more (`SAMPLE`, in percent), and compares times with and without a jail (`TURNS`).
+//! `make class` has 200 of them (`CLASS`, `PART`), grades them once more, each alone (`ALONE`: so many), and compares times with and without a
+//! jail (`TURNS`).
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
+use grader::audit;
 use grader::gradebook::{Gradebook, Standing};
 use labs::manifest::Part;
 use labs::staff::mutants::mutant;
@@ -16,6 +18,7 @@ use labs::staff::planted::hand_written;
 use labs::staff::zoo::{self, Animal, Kind, Only};
 use labs::stamp::{Open, Stamper};
 use labs::syntax::Crates;
+use tempfile::TempDir;
 
 use crate::{attacks, can_grade, grader, hand_in, number, root, solve, write};
 
@@ -134,73 +137,122 @@ fn written_at(out: &Path) -> BTreeMap<PathBuf, SystemTime> {
     results.map(|file| (file.clone(), fs::metadata(file).unwrap().modified().unwrap())).collect()
 }
 
+/// A class that has handed in.
+struct Class {
+    place: TempDir,
+    part: String,
+    students: Vec<Student>,
+}
+
+impl Class {
+    fn new(part: String, count: usize) -> Class {
+        let place = tempfile::tempdir().unwrap();
+        let solved = place.path().join("solved");
+        solve(&solved);
+        // The same key each time, and so the same seeds.
+        write(&place.path().join("course.key"), &"k".repeat(32));
+        let stamper = Stamper::new(&root()).unwrap();
+        let students = class(&solved, &stamper.course().target(&part).unwrap().1, count);
+        let class = Class { place, part, students };
+        class.students.iter().for_each(|(name, _, work)| submit(&solved, &class.handed_in(name), work));
+        class
+    }
+
+    fn handed_in(&self, name: &str) -> PathBuf {
+        self.place.path().join("handed-in").join(name)
+    }
+
+    /// The grader, told of these students.
+    fn grader(&self, command: &str, students: &[Student]) -> Command {
+        let mut grader = grader(command);
+        grader
+            .arg(&self.part)
+            .arg("--course")
+            .arg(root())
+            .arg("--key")
+            .arg(self.place.path().join("course.key"));
+        grader.args(students.iter().map(|(name, ..)| self.handed_in(name)));
+        grader
+    }
+
+    /// Grades all, by a grader that is killed after a third of them, and one that goes on.
+    fn grade_with_a_kill(&self, out: &Path) {
+        let mut grader = self.grader("grade-all", &self.students);
+        let mut grading = grader.arg("--out").arg(out).spawn().unwrap();
+        while written_at(out).len() < self.students.len().div_ceil(3) && grading.try_wait().unwrap().is_none()
+        {
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        grading.kill().unwrap();
+        grading.wait().unwrap();
+        let (before, files) = (Gradebook::open(out).unwrap().grades().count(), written_at(out));
+        println!("killed after {before} grades");
+        assert!(grader.status().unwrap().success(), "some have no verdict");
+        let after = written_at(out);
+        let again = files.iter().filter(|(file, at)| after[*file] != **at).count();
+        assert!(again <= files.len() - before, "{again} were graded twice");
+    }
+
+    /// Who has a grade that is not deserved.
+    fn unfair(&self, book: &Gradebook) -> Vec<String> {
+        let unfair = self.students.iter().filter_map(|(name, deserves, _)| {
+            let grade = book.grade(name).unwrap();
+            let is_fair = deserves.is_met(grade.points, grade.status);
+            (!is_fair).then(|| format!("{name}: {} points, and deserves {deserves:?}", grade.points))
+        });
+        unfair.collect()
+    }
+
+    /// Who gets another result, in any byte, from a grader that sees nobody else. Tries so many: from the second on, which is wrong.
+    fn differing(&self, book: &Gradebook, count: usize) -> Vec<String> {
+        let file = self.place.path().join("alone.json");
+        let alone = self.students.iter().cycle().skip(1).take(count.min(self.students.len()));
+        let differing = alone.filter_map(|student| {
+            let mut grader = self.grader("grade", std::slice::from_ref(student));
+            let status = grader.arg("--json").arg(&file).stdout(Stdio::null()).status().unwrap();
+            assert!(matches!(status.code(), Some(0..=2)), "{} has no verdict alone", student.0);
+            let among_others = book.result(book.grade(&student.0).unwrap()).unwrap();
+            let how = audit::differs(&among_others, &fs::read_to_string(&file).unwrap());
+            println!("{} alone: {}", student.0, how.as_deref().unwrap_or("the same"));
+            Some(format!("{} alone: {}", student.0, how?))
+        });
+        differing.collect()
+    }
+
+    /// How long the first four take with jails, divided by how long they take without.
+    fn jail_ratio(&self, turns: usize) -> f64 {
+        let mut seconds = [0.0; 2];
+        for turn in 0..turns {
+            // By turns: the first one builds what the second one finds.
+            for jailed in [turn % 2, (turn + 1) % 2] {
+                let mut grader = self.grader("grade-all", &self.students[..4]);
+                grader.arg("--out").arg(self.place.path().join(format!("turn-{turn}-{jailed}")));
+                grader.args((jailed == 0).then_some("--no-jail")).stdout(Stdio::null());
+                let began = Instant::now();
+                assert!(grader.status().unwrap().success());
+                seconds[jailed] += began.elapsed().as_secs_f64();
+            }
+        }
+        println!("{:.1} s with jails, {:.1} s without", seconds[1], seconds[0]);
+        seconds[1] / seconds[0]
+    }
+}
+
 #[test]
 fn a_class_gets_the_grades_that_it_deserves_though_the_grader_is_killed() {
     if !can_grade("no class was graded") {
         return;
     }
-    let place = tempfile::tempdir().unwrap();
-    let (solved, out) = (place.path().join("solved"), place.path().join("grades"));
-    solve(&solved);
-    let part = std::env::var("PART").unwrap_or_else(|_| "2aa".to_owned());
-    let stamper = Stamper::new(&root()).unwrap();
-    let class = class(&solved, &stamper.course().target(&part).unwrap().1, number("CLASS", 5));
-    let handed_in = place.path().join("handed-in");
-    for (name, _, work) in &class {
-        submit(&solved, &handed_in.join(name), work);
-    }
-    let run = |command: &str, out: &Path| {
-        let mut grader = grader(command);
-        grader.arg(&part).arg("--course").arg(root()).arg("--out").arg(out);
-        grader.args(class.iter().map(|(name, ..)| handed_in.join(name)));
-        grader
-    };
-
-    let mut grading = run("grade-all", &out).stdout(Stdio::null()).spawn().unwrap();
-    while written_at(&out).len() < class.len().div_ceil(3) && grading.try_wait().unwrap().is_none() {
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    grading.kill().unwrap();
-    grading.wait().unwrap();
-    let before = Gradebook::open(&out).unwrap().grades().count();
-    let files = written_at(&out);
-    println!("killed after {before} grades");
-    assert!(run("grade-all", &out).status().unwrap().success(), "some have no verdict");
-    let after = written_at(&out);
-    let again = files.iter().filter(|(file, at)| after[*file] != **at).count();
-    assert!(again <= files.len() - before, "{again} were graded twice");
-
+    let class = Class::new(std::env::var("PART").unwrap_or_else(|_| "2aa".to_owned()), number("CLASS", 5));
+    let out = class.place.path().join("grades");
+    class.grade_with_a_kill(&out);
     let book = Gradebook::open(&out).unwrap();
-    let unfair = class.iter().filter_map(|(name, deserves, _)| {
-        let grade = book.grade(name).unwrap();
-        let is_fair = deserves.is_met(grade.points, grade.status);
-        (!is_fair).then(|| format!("{name}: {} points, and deserves {deserves:?}", grade.points))
-    });
-    let unfair: Vec<String> = unfair.collect();
-    assert!(unfair.is_empty(), "{}", unfair.join("\n"));
-    let sample = number("SAMPLE", 1).to_string();
-    let audit = run("audit", &out).args(["--sample", &sample]).status().unwrap();
+    let faults = [class.unfair(&book), class.differing(&book, number("ALONE", 1))].concat();
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+    let audit = class.grader("audit", &class.students).arg("--out").arg(&out).status().unwrap();
     assert!(audit.success(), "a second grading says something else");
-
     let turns = number("TURNS", 0);
-    let mut seconds = [0.0; 2];
-    for turn in 0..turns {
-        // By turns: the first one builds what the second one finds.
-        for jailed in [turn % 2, (turn + 1) % 2] {
-            let began = Instant::now();
-            let mut grading = grader("grade-all");
-            grading
-                .arg(&part)
-                .arg("--course")
-                .arg(root())
-                .args(class[..4].iter().map(|(name, ..)| handed_in.join(name)));
-            grading.arg("--out").arg(place.path().join(format!("turn-{turn}-{jailed}")));
-            grading.args((jailed == 0).then_some("--no-jail")).stdout(Stdio::null());
-            assert!(grading.status().unwrap().success());
-            seconds[jailed] += began.elapsed().as_secs_f64();
-        }
-    }
     if turns > 0 {
-        println!("ratio jail {:.3}", seconds[1] / seconds[0]);
+        println!("ratio jail {:.3}", class.jail_ratio(turns));
     }
 }

@@ -1,0 +1,228 @@
+//! Follows the instructor's guide from an empty folder, word by word: `make guide`.
+//!
+//! The commands are those of `docs/src/grading.md`, and of the files that `make init-course` writes. Each platform is a machine made by
+//! bubblewrap, which has the system's programs, the toolchain, and nothing else of this one: no build, no packages, no solutions.
+
+#![allow(clippy::disallowed_methods)]
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Instant;
+
+use anyhow::{Context, Result, bail, ensure};
+use yaml_rust2::{Yaml, YamlLoader};
+
+/// What is graded on the platforms.
+const PART: &str = "2aa";
+/// What each machine has of this one.
+const SYSTEM: [&str; 6] = ["/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc"];
+
+/// Alice has solved 2aa to 2b, but for this: her peers vote for a candidate whatever its log holds.
+const HAND_IN: &str = r#"
+make lab FROM=2c OUT=../alice && mkdir hand-ins
+file=../alice/raft/src/log.rs
+sed 's/other >= self.last_id()/true/' $file > edited && ! cmp -s edited $file && mv edited $file
+tar -czf hand-ins/bob.tgz -C ../course students
+(cd .. && zip -qr - alice) > alice.zip && cp alice.zip hand-ins
+"#;
+
+/// A machine, with a disk that stays from one command to the next.
+struct Machine {
+    disk: PathBuf,
+    variables: BTreeMap<String, String>,
+    has_network: bool,
+}
+
+impl Machine {
+    fn new(disk: PathBuf) -> Result<Machine> {
+        ["home", "tmp"].iter().try_for_each(|folder| fs::create_dir_all(disk.join(folder)))?;
+        let mut variables: BTreeMap<String, String> =
+            [("HOME", "/home"), ("PATH", "/toolchain/bin:/usr/bin:/bin")]
+                .map(|(name, is)| (name.into(), is.into()))
+                .into();
+        // How this machine reaches packages.
+        let is_needed = |name: &str| name.starts_with("SSL_CERT") || name.to_lowercase().ends_with("_proxy");
+        variables.extend(std::env::vars().filter(|(name, _)| is_needed(name)));
+        Ok(Machine { disk, variables, has_network: true })
+    }
+
+    fn set(&mut self, name: &str, value: &str) {
+        self.variables.insert(name.into(), value.into());
+    }
+
+    /// Puts a file or a folder of another machine here.
+    fn take(&self, from: &Machine, what: &str, to: &str) -> Result<()> {
+        let to = self.disk.join(to);
+        fs::create_dir_all(to.parent().context("it is on the disk")?)?;
+        ensure!(
+            Command::new("cp").arg("-a").arg(from.disk.join(what)).arg(to).status()?.success(),
+            "no {what}"
+        );
+        Ok(())
+    }
+
+    /// Runs a script in a folder, and returns its status and what it has printed.
+    fn run(&self, folder: &str, script: &str) -> Result<(i32, String)> {
+        println!("$ {}", script.trim());
+        let toolchain = Command::new("rustc").args(["--print", "sysroot"]).output()?.stdout;
+        let mut shell = Command::new("bwrap");
+        shell.arg("--bind").arg(&self.disk).args([
+            "/",
+            "--dev",
+            "/dev",
+            "--proc",
+            "/proc",
+            "--die-with-parent",
+        ]);
+        shell.args(SYSTEM.iter().flat_map(|folder| ["--ro-bind-try", folder, folder]));
+        shell.args(["--ro-bind", std::str::from_utf8(&toolchain)?.trim(), "/toolchain", "--chdir", folder]);
+        shell.args((!self.has_network).then_some("--unshare-net")).args(["bash", "-ec", script]);
+        let output = shell.env_clear().envs(&self.variables).stderr(Stdio::inherit()).output();
+        let output = output.context("cannot run `bwrap`: install bubblewrap, and jq and zip with it")?;
+        Ok((output.status.code().unwrap_or(-1), String::from_utf8_lossy(&output.stdout).into_owned()))
+    }
+
+    /// Runs a script that has to end with this status, and to print this.
+    fn expect(&self, folder: &str, script: &str, status: i32, told: &str) -> Result<()> {
+        let (seen, printed) = self.run(folder, script)?;
+        ensure!(
+            seen == status && printed.contains(told),
+            "{printed}\nstatus {seen}; wanted {status}, and `{told}`"
+        );
+        println!("  {}", printed.lines().last().unwrap_or_default());
+        Ok(())
+    }
+
+    fn read(&self, file: &str) -> Result<String> {
+        fs::read_to_string(self.disk.join(file)).with_context(|| format!("there is no /{file}"))
+    }
+
+    fn yaml(&self, file: &str) -> Result<Yaml> {
+        YamlLoader::load_from_str(&self.read(file)?)?.into_iter().next().context("it is empty")
+    }
+}
+
+/// A platform grades Alice's work, which it takes from the instructor, and returns its result.
+type Platform = fn(Machine, &Machine) -> Result<String>;
+
+fn main() -> Result<()> {
+    let (place, began) = (tempfile::tempdir()?, Instant::now());
+    let instructor = Machine::new(place.path().join("instructor"))?;
+    let result = follow_the_guide(&instructor)?;
+    println!("\nthe guide: {} s\n", began.elapsed().as_secs());
+    let platforms: [(&str, Platform); 3] = [("github", github), ("gitlab", gitlab), ("docker", docker)];
+    for (name, platform) in platforms {
+        let (disk, began) = (place.path().join(name), Instant::now());
+        let how = grader::audit::differs(&result, &platform(Machine::new(disk.clone())?, &instructor)?);
+        ensure!(how.is_none(), "{name} has another result than the instructor: {how:?}");
+        println!("\n{name}: the same result, {} s\n", began.elapsed().as_secs());
+        fs::remove_dir_all(disk)?;
+    }
+    Ok(())
+}
+
+/// Runs each block of commands in the guide, and returns Alice's result for [`PART`].
+fn follow_the_guide(instructor: &Machine) -> Result<String> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let files = labs::stamp::tree::of_course(&root, &[])?;
+    labs::stamp::tree::write(&files, &instructor.disk.join("home/tinykv"), false)?;
+    let guide = instructor.read("home/tinykv/docs/src/grading.md")?;
+    let mut blocks = guide.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let mut next = |folder: &str, status: i32, told: &str| {
+        instructor.expect(folder, blocks.next().context("the guide has lost a block")?, status, told)
+    };
+    let here = "/home/tinykv";
+    next(here, 0, "is ready")?;
+    next(here, 2, "0/90 points")?;
+    instructor.expect(here, HAND_IN, 0, "")?;
+    next(here, 2, "/200 points")?;
+    next(here, 2, "/200 points")?;
+    next(here, 0, "")?;
+    next(here, 0, "2 graded")?;
+    next(here, 0, "0 complaints")?;
+    instructor.expect(here, "cp alice.json ../alice", 0, "")?;
+    next("/home/alice", 2, "target/trace")?;
+    next(here, 0, "is_up_to_date")?;
+    ensure!(blocks.next().is_none(), "the guide has a new block: say here what comes of it");
+    instructor.expect(
+        here,
+        &format!("make grade PART={PART} SUBMISSION=alice.zip JSON=first.json"),
+        0,
+        "90/90",
+    )?;
+    instructor.read("home/tinykv/first.json")
+}
+
+/// The steps of the workflow, in their order. What actions do is done here; the cache is empty.
+fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
+    let workflow = instructor.yaml("home/course/students/.github/workflows/grade.yml")?;
+    for (name, value) in
+        [("PART", PART), ("GITHUB_WORKSPACE", "/runner"), ("GITHUB_STEP_SUMMARY", "/tmp/summary")]
+    {
+        runner.set(name, value);
+    }
+    for step in workflow["jobs"]["grade"]["steps"].as_vec().context("the workflow has no steps")? {
+        let path = step["with"]["path"].as_str().unwrap_or_default();
+        match (step["run"].as_str(), step["uses"].as_str().and_then(|action| action.split('@').next())) {
+            (Some(script), _) => runner.expect("/runner", script, 0, "")?,
+            (_, Some("actions/checkout")) => {
+                let is_own = step["with"]["repository"].is_badvalue();
+                let repository = if is_own { "home/alice" } else { "home/course/grader" };
+                runner.take(instructor, repository, &format!("runner/{path}"))?;
+            }
+            (_, Some("actions/cache/restore")) => {}
+            (_, Some("actions/cache/save" | "actions/upload-artifact")) => {
+                ensure!(runner.disk.join("runner").join(path).exists(), "there is no {path} to keep");
+            }
+            _ => bail!("a step that is not known here: {step:?}"),
+        }
+    }
+    ensure!(runner.read("tmp/summary")?.contains("90"), "the job's page has no points");
+    runner.read("runner/result.json")
+}
+
+fn gitlab(mut runner: Machine, instructor: &Machine) -> Result<String> {
+    let pipeline = instructor.yaml("home/course/students/.gitlab-ci.yml")?;
+    runner.take(instructor, "home/alice", "builds/alice")?;
+    runner.take(instructor, "home/course/grader", "server")?;
+    let commit =
+        "git init -q && git add -A && git -c user.name=we -c user.email=we@example.org commit -qm grader";
+    runner.expect("/server", commit, 0, "")?;
+    runner.set("PART", pipeline["variables"]["PART"].as_str().context("the pipeline names no part")?);
+    runner.set("GRADER", "file:///server");
+    runner.set("CI_PROJECT_DIR", "/builds/alice");
+    for script in ["script", "after_script"] {
+        let lines = pipeline["grade"][script].as_vec().context("the job has lost a script")?;
+        let lines: Vec<&str> = lines.iter().filter_map(Yaml::as_str).collect();
+        runner.expect("/builds/alice", &lines.join("\n"), 0, "")?;
+    }
+    ensure!(runner.read("builds/alice/junit.xml")?.contains("<testcase"), "the report has no tests");
+    runner.read("builds/alice/result.json")
+}
+
+/// The image is built, and then started without a network. Gradescope's script runs in the same one: its `setup.sh` ends as the image does.
+fn docker(mut container: Machine, instructor: &Machine) -> Result<String> {
+    let mut entry = String::new();
+    for line in instructor.read("home/course/grader/Dockerfile")?.lines() {
+        match line.split_once(' ') {
+            Some(("#" | "FROM", _)) => {}
+            Some(("COPY", ". /grader")) => container.take(instructor, "home/course/grader", "grader")?,
+            Some(("RUN", script)) => container.expect("/", script, 0, "")?,
+            Some(("ENV", both)) => {
+                both.split_once('=').map(|(name, is)| container.set(name, is)).context("ENV")?
+            }
+            Some(("ENTRYPOINT", words)) => entry = serde_json::from_str::<Vec<String>>(words)?.join(" "),
+            _ => bail!("a line that is not known here: {line}"),
+        }
+    }
+    container.has_network = false;
+    container.take(instructor, "home/tinykv/alice.zip", "alice.zip")?;
+    container.expect("/", &format!("{entry} {PART} /alice.zip --json /result.json"), 0, "90/90")?;
+    container.take(instructor, "home/alice", "autograder/submission")?;
+    let gradescope =
+        "ln -s /grader source && mkdir results && source/run_autograder && jq .score results/results.json";
+    container.expect("/autograder", gradescope, 0, "90")?;
+    container.read("result.json")
+}

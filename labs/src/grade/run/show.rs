@@ -1,0 +1,112 @@
+//! After the verdicts: failing runs are saved, made smaller, and drawn.
+//!
+//! How long a smaller run is looked for depends on how many tests before it have failed, and on no clock: so the same code gets the same
+//! report, to the byte.
+
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use anyhow::{Context, Result};
+use verdict::{Failure, Job, Plan, Run, TestKind};
+
+use super::{Runner, Verdict, file_stem};
+use crate::grade::{Size, Status, TestResult, Watch};
+
+impl Runner<'_> {
+    /// Makes the results of a part ready to be shown. Changes no verdict.
+    pub fn show(&self, results: &mut [TestResult], watch: &dyn Watch) -> Result<()> {
+        for result in results.iter_mut().filter(|result| !result.saved && !self.options.is_one_run()) {
+            let Some(plan) = plan_of(result).cloned() else { continue };
+            result.found = Some(Size::of(&plan));
+            self.save(result, &plan)?;
+        }
+        if self.options.shrink_events > 0 {
+            // A search ends with as few steps as will do.
+            let is_large =
+                |result: &&mut TestResult| result.found.is_some() && result.info.kind != TestKind::Search;
+            self.shrink_all(results.iter_mut().filter(is_large).collect(), watch)?;
+        }
+        for result in results.iter_mut().filter(|result| self.is_drawn(result)) {
+            result.trace_file = self.picture(result)?;
+        }
+        Ok(())
+    }
+
+    /// The n-th failure gets an n-th of the events of the first: many mostly have one cause, and nobody reads them all.
+    fn shrink_all(&self, failed: Vec<&mut TestResult>, watch: &dyn Watch) -> Result<()> {
+        let (all, done) = (failed.len(), Mutex::new(0));
+        watch.shrinking(0, all);
+        let shrink = |result: &mut TestResult, nth: u64| {
+            let shrunk = self.shrink(result, self.options.shrink_events / nth);
+            let mut done = done.lock().unwrap_or_else(|e| e.into_inner());
+            *done += 1;
+            watch.shrinking(*done, all);
+            shrunk
+        };
+        std::thread::scope(|scope| {
+            let shrink = &shrink;
+            let start = |(result, nth)| scope.spawn(move || shrink(result, nth));
+            let threads: Vec<_> = failed.into_iter().zip(1..).map(start).collect();
+            threads.into_iter().try_for_each(|thread| thread.join().expect("it does not panic"))
+        })
+    }
+
+    /// Puts a smaller run that breaks the same rule in the place of the one that was found.
+    fn shrink(&self, result: &mut TestResult, events_max: u64) -> Result<()> {
+        let Some(Failure { plan: Some(plan), findings, passed_before, .. }) = result.failure.clone() else {
+            return Ok(());
+        };
+        let Some(rule) = findings.first().map(|finding| finding.rule.clone()) else { return Ok(()) };
+        let (test, layers) = (result.info.name.clone(), self.options.layers);
+        let job = Job::Shrink { test, plan: plan.clone(), rule, events_max, layers };
+        let said = self.work(&self.program, &result.info, 1, &job, &|| false, |_| {})?;
+        result.cut_short = said.is_cut_short || matches!(said.verdict, Some(Verdict::Died(_)));
+        if let Some(Verdict::Failed(smaller)) = said.verdict
+            && let Some(small) = &smaller.plan
+        {
+            self.save(result, small)?;
+            result.smaller = *small != plan;
+            result.failure = Some(Failure { passed_before, ..*smaller });
+        }
+        Ok(())
+    }
+
+    fn save(&self, result: &mut TestResult, plan: &Plan) -> Result<()> {
+        if !self.options.save {
+            return Ok(());
+        }
+        let file = self.plan_file(&result.info);
+        std::fs::create_dir_all(&self.options.failures).context("cannot create the folder for failures")?;
+        std::fs::write(&file, serde_json::to_vec_pretty(plan)?).context("cannot save the failing run")?;
+        result.plan_file = Some(file);
+        Ok(())
+    }
+
+    /// Whether a picture is wanted: of what has failed, and of the one run that was asked for.
+    fn is_drawn(&self, result: &TestResult) -> bool {
+        let is_worth_it =
+            result.failure.is_some() || self.options.is_one_run() && result.status == Status::Passed;
+        self.options.trace && is_worth_it && result.info.kind != TestKind::Unit
+    }
+
+    fn picture(&self, result: &TestResult) -> Result<Option<PathBuf>> {
+        let (info, plan) = (&result.info, plan_of(result).or(self.options.plan.as_ref()).cloned());
+        let said = match (&plan, result.seed) {
+            (None, Some(seed)) => {
+                let run = Run { trace: true, ..self.job(info, seed, 1) };
+                self.process(info, run, &|| false, |_| {})?
+            }
+            _ => self.one(info, plan, true)?,
+        };
+        let Some(mut trace) = said.trace else { return Ok(None) };
+        trace.replay = result.replay(self.options);
+        let file = Path::new("target/trace").join(format!("{}.html", file_stem(&info.name)));
+        std::fs::create_dir_all("target/trace").context("cannot create target/trace")?;
+        std::fs::write(&file, crate::trace::render(&trace)).context("cannot write the trace")?;
+        Ok(Some(file))
+    }
+}
+
+fn plan_of(result: &TestResult) -> Option<&Plan> {
+    result.failure.as_ref()?.plan.as_ref()
+}

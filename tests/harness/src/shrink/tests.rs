@@ -1,0 +1,81 @@
+//! Shrinking in a world that breaks whenever peers 7 and 40 both campaign.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use verdict::{Cost, Knobs};
+
+use super::*;
+use crate::panics::Panic;
+use crate::simulation::{Calmer, Place};
+
+/// Events of each run.
+const EVENTS: u64 = 900;
+const GUILTY: [Fault; 2] = [Fault::Campaign { node: 7 }, Fault::Campaign { node: 40 }];
+
+#[derive(Default)]
+struct Toy {
+    runs: AtomicU64,
+}
+
+impl Simulation for Toy {
+    fn name(&self) -> &'static str {
+        "t::toy"
+    }
+
+    fn draw_plan(&self, noise: u64) -> Plan {
+        let faults = (1..=64).map(|node| Timed { at_us: 0, what: Fault::Campaign { node } }).collect();
+        let (test, knobs) = (self.name().to_owned(), self.calm_knobs(3));
+        Plan { version: 1, test, noise, knobs, faults, operations: Vec::new(), schedule: Vec::new() }
+    }
+
+    fn play(&self, plan: &Plan, _: Layers, _: bool) -> Played {
+        self.runs.fetch_add(1, Ordering::Relaxed);
+        let breaks = GUILTY.iter().all(|guilty| plan.faults.iter().any(|fault| fault.what == *guilty));
+        let wrong = Wrong::Panicked(Panic { message: String::new(), place: "toy".into() }, Place::default());
+        let (result, cost) =
+            (if breaks { Err(wrong) } else { Ok(()) }, Cost { events: EVENTS, ..Cost::default() });
+        Played { result, hash: 0, cost, now: 0, should: Vec::new(), recorder: None }
+    }
+
+    fn calm_knobs(&self, nodes: u64) -> Knobs {
+        let knobs = r#"{"nodes":0,"chaos_ms":1,"election_ticks":10,"heartbeat_ticks":1,"max_message_bytes":0,
+            "max_inflight_messages":1,"max_ready_bytes":0,"aligned_ticks":false,"tick_percent":[],"delay_min_us":0,"delay_max_us":0,
+            "slow_ppm":0,"loss_ppm":0,"duplicate_ppm":0,"slow_disk_ppm":0,"slow_apply_ppm":0,"compact_entries":0,"compact_keep":0}"#;
+        Knobs { nodes, ..serde_json::from_str(knobs).unwrap() }
+    }
+
+    fn calmer(&self) -> &'static [Calmer] {
+        &[]
+    }
+
+    fn has_schedules(&self) -> bool {
+        false
+    }
+
+    fn simpler(&self, _: &Operation) -> Option<Operation> {
+        None
+    }
+}
+
+/// What comes of a budget for so many runs, and how many there were.
+fn with_runs(runs: u64) -> (Shrunk, u64) {
+    let toy = Toy::default();
+    let shrunk =
+        shrink(&toy, &toy.draw_plan(1), "panic at toy", Layers::ALL, runs * (SET_UP_EVENTS + EVENTS));
+    (shrunk, toy.runs.into_inner())
+}
+
+#[test]
+fn with_events_enough_nothing_is_left_but_what_breaks_the_rule() {
+    let (Shrunk { plan, is_cut_short }, _) = with_runs(1_000);
+    assert_eq!(plan.faults.iter().map(|fault| fault.what).collect::<Vec<_>>(), GUILTY);
+    assert!(!is_cut_short);
+}
+
+#[test]
+fn it_ends_with_its_events_and_says_so() {
+    let (Shrunk { plan, is_cut_short }, runs) = with_runs(25);
+    assert!(is_cut_short && (3..64).contains(&plan.faults.len()), "{} faults", plan.faults.len());
+    // The last candidate is tried under all its noises, and the best one is played once more to find its end.
+    assert!((25..=25 + NOISES).contains(&runs), "{runs} runs");
+}
