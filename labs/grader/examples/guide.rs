@@ -131,19 +131,22 @@ fn follow_the_guide(instructor: &Machine) -> Result<String> {
     let guide = instructor.read("home/tinykv/docs/src/grading.md")?;
     let mut blocks = guide.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let mut next = |folder: &str, status: i32, told: &str| {
-        instructor.expect(folder, blocks.next().context("the guide has lost a block")?, status, told)
+        // Who types them goes on when points are missing.
+        let block = format!("set +e; {}", blocks.next().context("the guide has lost a block")?);
+        instructor.expect(folder, &block, status, told)
     };
     let here = "/home/tinykv";
     next(here, 0, "is ready")?;
     next(here, 2, "0/90 points")?;
     instructor.expect(here, HAND_IN, 0, "")?;
     next(here, 2, "/200 points")?;
-    next(here, 2, "/200 points")?;
-    next(here, 0, "")?;
+    next(here, 0, "/200 points")?;
+    instructor.expect(here, "ls results.json junit.xml alice.md", 0, "")?;
     next(here, 0, "2 graded")?;
     next(here, 0, "0 complaints")?;
     instructor.expect(here, "cp alice.json ../alice", 0, "")?;
     next("/home/alice", 2, "target/trace")?;
+    instructor.expect(here, "rm -r ../alice/target", 0, "")?;
     next(here, 0, "is_up_to_date")?;
     ensure!(blocks.next().is_none(), "the guide has a new block: say here what comes of it");
     instructor.expect(

@@ -122,8 +122,11 @@ impl Examiner {
             let _ = std::fs::remove_dir_all(left.path());
         }
         let unread = self.workshop.unread(submission)?;
-        let graded = grade::grade(&tree, &self.course, &self.target, &self.options, watch)?;
-        if graded.broken.as_ref().is_some_and(|errors| !errors.has_place()) {
+        let has_compiler_ended =
+            |graded: &Graded| graded.broken.as_ref().is_none_or(CompileErrors::has_place);
+        let grade = || grade::grade(&tree, &self.course, &self.target, &self.options, watch);
+        let graded = self.workshop.compile(grade, has_compiler_ended)?;
+        if !has_compiler_ended(&graded) {
             let Options { judges, builder, .. } = &self.options;
             judges.keys().try_for_each(|suite| self.workshop.check_builder(suite, builder))?;
         }

@@ -5,7 +5,7 @@ use std::fs::{File, FileType};
 use std::io::{Read, Seek};
 use std::path::{Component, Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use flate2::read::GzDecoder;
 
 use crate::Objection;
@@ -16,8 +16,8 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const WANTED_BYTES_MAX: usize = 32 << 20;
 /// Files that are wanted: ours are some two hundred.
 const WANTED_MAX: usize = 2_000;
-/// Everything that an archive unpacks to, in bytes: build results may be among it.
-const ARCHIVE_BYTES_MAX: u64 = 16 << 30;
+/// Everything that a tar unpacks to, in bytes: the results of a build may be among it. All of it has to be read, several times.
+const ARCHIVE_BYTES_MAX: u64 = 2 << 30;
 /// Files and folders, those that nobody wants included.
 const ENTRIES_MAX: usize = 1_000_000;
 /// What an archive says about one entry, in bytes, such as a long name.
@@ -60,8 +60,15 @@ struct Taker<'a> {
 /// What cannot be read, or holds no such tree.
 pub fn read(path: &Path, wanted: &dyn Fn(&Path) -> bool) -> Result<Submission> {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_lowercase();
-    let open = || File::open(path).with_context(|| format!("cannot open {}", path.display()));
-    let gunzip = |file: File| GzDecoder::new(file).take(ARCHIVE_BYTES_MAX);
+    let open = || {
+        let unreadable = || format!("cannot open {}", path.display());
+        // Whoever opens a pipe waits until somebody writes to it.
+        ensure!(
+            path.metadata().with_context(unreadable)?.is_file(),
+            "it is no file: hand in the archive itself"
+        );
+        File::open(path).with_context(unreadable)
+    };
     // Twice: where the tree is in there is known only when all names are.
     if path.is_dir() {
         let mut top = Top::default();
@@ -78,24 +85,30 @@ pub fn read(path: &Path, wanted: &dyn Fn(&Path) -> bool) -> Result<Submission> {
         unzip(open()?, &mut |name, kind, content| taker.take_from(name, kind, content))?;
         Ok(taker.taken)
     } else if name.ends_with(".tar") {
-        tarred(|| Ok(open()?.take(ARCHIVE_BYTES_MAX)), wanted)
+        tarred(open, wanted)
     } else if name.ends_with(".tar.gz") || name.ends_with(".tgz") {
-        tarred(|| Ok(gunzip(open()?)), wanted)
+        tarred(|| Ok(GzDecoder::new(open()?)), wanted)
     } else {
-        bail!("{} is neither a folder nor a .tar, .tar.gz, .tgz or .zip", path.display())
+        bail!("it is neither a folder nor a .tar, .tar.gz, .tgz or .zip: pack it as one of these")
     }
 }
 
 fn tarred<R: Read>(open: impl Fn() -> Result<R>, wanted: &dyn Fn(&Path) -> bool) -> Result<Submission> {
-    // What stands there about an entry is read whole, however long it says to be.
+    // By the sizes that entries name, before any of them is read.
     for entry in tar::Archive::new(open()?).entries()?.raw(true) {
         let entry = entry.context("the archive is damaged, or cut off")?;
+        if entry.raw_file_position().saturating_add(entry.size()) > ARCHIVE_BYTES_MAX {
+            bail!("it unpacks to more than {} GiB: leave `target` and `.git` out", ARCHIVE_BYTES_MAX >> 30);
+        }
+        // What stands there about an entry is read whole, however long it says to be.
         let kind = entry.header().entry_type();
         let is_file = kind.is_file() || kind.is_dir() || kind.is_contiguous();
         if !is_file && entry.size() > ABOUT_BYTES_MAX {
             bail!("an entry of the archive has a name of {} bytes", entry.size());
         }
     }
+    // An entry may name another size in what stands about it.
+    let open = || open().map(|archive| archive.take(ARCHIVE_BYTES_MAX));
     let mut top = Top::default();
     untar(open()?, &mut |name, _, _| top.note(name))?;
     let mut taker = Taker::new(top, wanted)?;

@@ -15,7 +15,8 @@
 //! None of it needs rights that an ordinary user lacks. Whatever a kernel does not know is an error, and not left out.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -147,6 +148,7 @@ fn confine_build(scratch: &Path, tree: &Path) -> Result<()> {
     let mut read: Vec<PathBuf> = SYSTEM.iter().map(PathBuf::from).collect();
     read.extend(home("CARGO_HOME", ".cargo"));
     read.extend(home("RUSTUP_HOME", ".rustup"));
+    read.push(toolchain(tree)?);
     // Cargo looks for its configuration in all folders above.
     read.extend(tree.ancestors().map(|above| above.join(".cargo")));
     read.push(tree.to_owned());
@@ -158,6 +160,12 @@ fn confine_build(scratch: &Path, tree: &Path) -> Result<()> {
         .restrict_self()?;
     ensure!(status.ruleset == RulesetStatus::FullyEnforced, "the kernel does not enforce all rules");
     Ok(())
+}
+
+/// Where the compiler of a tree is installed: not every one is rustup's, or the system's.
+fn toolchain(tree: &Path) -> Result<PathBuf> {
+    let asked = Command::new("rustc").args(["--print", "sysroot"]).current_dir(tree).output();
+    Ok(OsStr::from_bytes(asked.context("cannot run rustc")?.stdout.trim_ascii_end()).into())
 }
 
 fn confine(scratch: &Path, worker: &Path) -> Result<()> {

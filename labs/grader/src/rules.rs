@@ -22,6 +22,10 @@ const BUILD: [&str; 8] = [
     "config.toml",
 ];
 
+/// Longest name of a module, and folders in each other.
+const NAME_BYTES_MAX: usize = 100;
+const DEPTH_MAX: usize = 16;
+
 /// What is whose.
 pub struct Rules {
     /// Folders of source in which students write.
@@ -52,9 +56,16 @@ impl Rules {
         })
     }
 
-    /// Whether a file is its student's.
+    /// Whether a file is its student's. What `mod` cannot name is nobody's: copies that editors and archivers leave, such as `._log.rs`, and
+    /// names that no disk would take.
     pub fn is_students(&self, file: &Path) -> bool {
-        file.extension().is_some_and(|extension| extension == "rs")
+        let is_module = |name: &str| {
+            name.len() <= NAME_BYTES_MAX
+                && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+        };
+        let module = file.to_str().and_then(|file| file.strip_suffix(".rs"));
+        module
+            .is_some_and(|module| module.split('/').count() <= DEPTH_MAX && module.split('/').all(is_module))
             && self.folders.iter().any(|folder| file.starts_with(folder))
             && !self.given.contains(file)
     }

@@ -172,14 +172,40 @@ impl Workshop {
         Ok(judges)
     }
 
+    /// Lets `work` compile in the tree. A compiler that is killed on its way, by a limit or with the grader, may leave notes for the next build
+    /// that do not fit together: these go first, unless the work before has come to its end and said that all `is_well`.
+    ///
+    /// # Errors
+    /// Those of the work, and a folder that cannot be written.
+    pub fn compile<T>(
+        &self,
+        work: impl FnOnce() -> Result<T>,
+        is_well: impl FnOnce(&T) -> bool,
+    ) -> Result<T> {
+        let (mark, notes) = (self.folder.join("compiling"), self.tree().join("target/debug/incremental"));
+        if mark.exists() && notes.exists() {
+            std::fs::remove_dir_all(&notes).with_context(|| format!("cannot remove {}", notes.display()))?;
+        }
+        let unwritable = || format!("cannot write {}", mark.display());
+        std::fs::write(&mark, "").with_context(unwritable)?;
+        let done = work()?;
+        if is_well(&done) {
+            std::fs::remove_file(&mark).with_context(unwritable)?;
+        }
+        Ok(done)
+    }
+
     /// Makes sure that `builder` compiles the course's own tree: only then is it a submission's doing that it has not compiled that.
     ///
     /// # Errors
     /// It does not.
     pub fn check_builder(&self, suite: &str, builder: &[String]) -> Result<()> {
         tree::write(&self.clean, &self.tree(), true)?;
+        let is_done = |built: &Build| matches!(built, Build::Done { .. });
+        let built =
+            self.compile(|| build::build_within(&self.tree(), suite, builder, COMPILING_MAX), is_done)?;
         ensure!(
-            matches!(build::build_within(&self.tree(), suite, builder, COMPILING_MAX)?, Build::Done { .. }),
+            is_done(&built),
             "not even the course's own tree compiles in the jail: see what cargo says above, and whether the disk is full"
         );
         Ok(())

@@ -207,6 +207,48 @@ fn archives_are_read_and_not_unpacked() {
 }
 
 #[test]
+fn a_bomb_is_refused_unread_and_a_pipe_unopened() {
+    let dir = tempfile::tempdir().unwrap();
+    let refusal = |file: &Path| format!("{:#}", intake::read(file, &|_| true).unwrap_err());
+    let mut header = tar::Header::new_gnu();
+    header.set_path("target/zeros").unwrap();
+    header.set_size(3 << 30);
+    header.set_cksum();
+    let (bomb, pipe) = (dir.path().join("bomb.tar"), dir.path().join("pipe.zip"));
+    fs::write(&bomb, header.as_bytes()).unwrap();
+    assert!(refusal(&bomb).contains("more than 2 GiB"), "{}", refusal(&bomb));
+    rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RUSR).unwrap();
+    assert!(refusal(&pipe).contains("no file"), "{}", refusal(&pipe));
+}
+
+#[test]
+fn what_no_module_can_be_called_is_left_alone() {
+    let (rules, _) = rules();
+    assert!(rules.is_wanted(Path::new("raft/src/my_log/part2.rs")));
+    let (long, deep) = (format!("{}.rs", "x".repeat(300)), format!("{}x.rs", "x/".repeat(3_000)));
+    for name in ["._log.rs", ".#log.rs", "log copy.rs", "log.rs/x.rs", &long, &deep] {
+        assert!(!rules.is_wanted(&Path::new("raft/src").join(name)), "{name}");
+    }
+}
+
+#[test]
+fn notes_of_a_compiler_that_was_killed_reach_nobody() {
+    let (root, dir) = (root(), tempfile::tempdir().unwrap());
+    Stamper::new(&root).unwrap().stamp(&Open::AllBut(Vec::new()), dir.path(), false).unwrap();
+    let workshop = Workshop::open(dir.path(), &Course::load(&root).unwrap()).unwrap();
+    let notes = workshop.tree().join("target/debug/incremental");
+    let finds_notes = |is_well: bool| {
+        let work = || {
+            let found = notes.exists();
+            fs::create_dir_all(&notes)?;
+            Ok(found)
+        };
+        workshop.compile(work, |_| is_well).unwrap()
+    };
+    assert_eq!([true, false, true, true].map(finds_notes), [false, true, false, true]);
+}
+
+#[test]
 fn how_it_is_built_is_the_courses() {
     let (rules, clean) = rules();
     let with = |name: &str, text: &str| {
