@@ -16,8 +16,8 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const WANTED_BYTES_MAX: usize = 32 << 20;
 /// Files that are wanted: ours are some two hundred.
 const WANTED_MAX: usize = 2_000;
-/// Everything that a tar unpacks to, in bytes: the results of a build may be among it. All of it has to be read, several times.
-const ARCHIVE_BYTES_MAX: u64 = 2 << 30;
+/// Everything that a tar unpacks to, in bytes: thirty times a student's tree. All of it has to be read, several times.
+const ARCHIVE_BYTES_MAX: u64 = 256 << 20;
 /// Files and folders, those that nobody wants included.
 const ENTRIES_MAX: usize = 1_000_000;
 /// What an archive says about one entry, in bytes, such as a long name.
@@ -98,7 +98,7 @@ fn tarred<R: Read>(open: impl Fn() -> Result<R>, wanted: &dyn Fn(&Path) -> bool)
     for entry in tar::Archive::new(open()?).entries()?.raw(true) {
         let entry = entry.context("the archive is damaged, or cut off")?;
         if entry.raw_file_position().saturating_add(entry.size()) > ARCHIVE_BYTES_MAX {
-            bail!("it unpacks to more than {} GiB: leave `target` and `.git` out", ARCHIVE_BYTES_MAX >> 30);
+            bail!("it unpacks to more than {} MiB: leave `target` and `.git` out", ARCHIVE_BYTES_MAX >> 20);
         }
         // What stands there about an entry is read whole, however long it says to be.
         let kind = entry.header().entry_type();

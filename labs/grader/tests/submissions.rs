@@ -216,7 +216,7 @@ fn a_bomb_is_refused_unread_and_a_pipe_unopened() {
     header.set_cksum();
     let (bomb, pipe) = (dir.path().join("bomb.tar"), dir.path().join("pipe.zip"));
     fs::write(&bomb, header.as_bytes()).unwrap();
-    assert!(refusal(&bomb).contains("more than 2 GiB"), "{}", refusal(&bomb));
+    assert!(refusal(&bomb).contains("more than 256 MiB"), "{}", refusal(&bomb));
     rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RUSR).unwrap();
     assert!(refusal(&pipe).contains("no file"), "{}", refusal(&pipe));
 }
