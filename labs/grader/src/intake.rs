@@ -16,7 +16,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const WANTED_BYTES_MAX: usize = 32 << 20;
 /// Files that are wanted: ours are some two hundred.
 const WANTED_MAX: usize = 2_000;
-/// Everything that a tar unpacks to, in bytes: thirty times a student's tree. All of it has to be read, several times.
+/// Everything that a tar unpacks to, in bytes: fifty times a student's tree. All of it has to be read, several times.
 const ARCHIVE_BYTES_MAX: u64 = 256 << 20;
 /// Files and folders, those that nobody wants included.
 const ENTRIES_MAX: usize = 1_000_000;
