@@ -24,7 +24,7 @@ help-staff:
 	@echo '                            graded at once and alone; CLASS=n ALONE=n PART=2aa'
 	@echo '  make why                  fifty planted bugs: is the function to blame found?'
 	@echo '  make guide                the guide for those who teach, followed on empty'
-	@echo '                            machines; needs bubblewrap, jq and zip'
+	@echo '                            machines; needs bubblewrap and zip'
 	@echo ''
 	@echo 'The course itself:'
 	@echo '  make lab FROM=2aa OUT=dir a student tree: parts before FROM are solved;'

@@ -61,7 +61,7 @@ struct Grade {
     /// Only the test of this name, or the tests whose names hold it.
     #[arg(long, value_name = "NAME")]
     test: Option<String>,
-    /// Only this saved run.
+    /// Only this saved run; of a result, the first run that has failed, or that of --test.
     #[arg(long, value_name = "FILE")]
     plan: Option<PathBuf>,
     /// Draw failing runs (and the one asked for by --seed or --plan) as target/trace/<test>.html.
@@ -106,7 +106,7 @@ impl Grade {
             seed: self.seed,
             base_seed: self.base,
             test: self.test.clone(),
-            plan: self.plan.as_deref().map(read_plan).transpose()?,
+            plan: self.plan.as_deref().map(|file| read_plan(file, self.test.as_deref())).transpose()?,
             plan_path: self.plan.clone(),
             trace: self.trace,
             audit: self.audit,
@@ -154,14 +154,14 @@ fn compile_errors(course: &Course, errors: &CompileErrors) {
     say(explain::compile_errors(errors, student, width()));
 }
 
-fn read_plan(file: &Path) -> Result<verdict::Plan> {
+fn read_plan(file: &Path, test: Option<&str>) -> Result<verdict::Plan> {
     let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    serde_json::from_slice(&text).with_context(|| format!("{} is not a saved run", file.display()))
+    json::plan(&text, test).with_context(|| format!("{} holds no saved run", file.display()))
 }
 
 fn fixcheck(root: &Path, file: &Path, runs: u64) -> Result<u8> {
     let course = Course::load(root)?;
-    let plan = read_plan(file)?;
+    let plan = read_plan(file, None)?;
     let options = Options { plan_path: Some(file.into()), width: width(), ..Options::bare() };
     let part = course.part(plan.test.split("::").next().unwrap_or_default())?;
     let program = match grade::build::build(root, &part.suite)? {

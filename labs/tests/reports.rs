@@ -156,6 +156,23 @@ fn each_object(value: &mut Value, visit: &mut dyn FnMut(&mut Map<String, Value>)
 }
 
 #[test]
+fn a_result_is_replayed_as_a_saved_run_is() {
+    let (mut graded, options) = graded("exit");
+    graded.add(self::graded("rare").0.tests);
+    let plan =
+        graded.tests[1].failure.as_mut().and_then(|failure| failure.plan.as_mut()).expect("it has one");
+    // More digits than a float holds.
+    plan.noise = u64::MAX - 1;
+    let plan = plan.clone();
+    let (saved, result) =
+        (serde_json::to_string(&plan).expect("it is JSON"), json::render(&graded, &options));
+    for (file, test) in [(&saved, None), (&result, None), (&result, Some("rare"))] {
+        assert_eq!(json::plan(file.as_bytes(), test).expect("it is there"), plan);
+    }
+    assert!(json::plan(result.as_bytes(), Some("exit")).is_err());
+}
+
+#[test]
 fn the_schema_describes_every_field_and_no_other() {
     let text = include_str!("../../docs/src/result.schema.json");
     let mut schema: Value = serde_json::from_str(text).expect("it is JSON");

@@ -14,14 +14,14 @@ use std::time::Instant;
 use anyhow::{Context, Result, bail, ensure};
 use yaml_rust2::{Yaml, YamlLoader};
 
-/// What is graded on the platforms.
-const PART: &str = "2aa";
+/// What the guide grades, and the platforms with it.
+const PART: &str = "2ab";
 /// What each machine has of this one.
 const SYSTEM: [&str; 6] = ["/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc"];
 
-/// Alice has solved 2aa to 2b, but for this: her peers vote for a candidate whatever its log holds.
+/// Alice has solved 2aa and 2ab, but for this: her peers vote for a candidate whatever its log holds.
 const HAND_IN: &str = r#"
-make lab FROM=2c OUT=../alice && mkdir hand-ins
+make lab FROM=2ac OUT=../alice && mkdir hand-ins
 file=../alice/raft/src/log.rs
 sed 's/other >= self.last_id()/true/' $file > edited && ! cmp -s edited $file && mv edited $file
 tar -czf hand-ins/bob.tgz -C ../course students
@@ -80,7 +80,7 @@ impl Machine {
         shell.args(["--ro-bind", std::str::from_utf8(&toolchain)?.trim(), "/toolchain", "--chdir", folder]);
         shell.args((!self.has_network).then_some("--unshare-net")).args(["bash", "-ec", script]);
         let output = shell.env_clear().envs(&self.variables).stderr(Stdio::inherit()).output();
-        let output = output.context("cannot run `bwrap`: install bubblewrap, and jq and zip with it")?;
+        let output = output.context("cannot run `bwrap`: install bubblewrap, and zip with it")?;
         Ok((output.status.code().unwrap_or(-1), String::from_utf8_lossy(&output.stdout).into_owned()))
     }
 
@@ -139,8 +139,8 @@ fn follow_the_guide(instructor: &Machine) -> Result<String> {
     next(here, 0, "is ready")?;
     next(here, 2, "0/90 points")?;
     instructor.expect(here, HAND_IN, 0, "")?;
-    next(here, 2, "/200 points")?;
-    next(here, 0, "/200 points")?;
+    next(here, 2, "/120 points")?;
+    next(here, 0, "/120 points")?;
     instructor.expect(here, "ls results.json junit.xml alice.md", 0, "")?;
     next(here, 0, "2 graded")?;
     next(here, 0, "0 complaints")?;
@@ -149,13 +149,7 @@ fn follow_the_guide(instructor: &Machine) -> Result<String> {
     instructor.expect(here, "rm -r ../alice/target", 0, "")?;
     next(here, 0, "is_up_to_date")?;
     ensure!(blocks.next().is_none(), "the guide has a new block: say here what comes of it");
-    instructor.expect(
-        here,
-        &format!("make grade PART={PART} SUBMISSION=alice.zip JSON=first.json"),
-        0,
-        "90/90",
-    )?;
-    instructor.read("home/tinykv/first.json")
+    instructor.read("home/tinykv/alice.json")
 }
 
 /// The steps of the workflow, in their order. What actions do is done here; the cache is empty.
@@ -169,7 +163,10 @@ fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
     for step in workflow["jobs"]["grade"]["steps"].as_vec().context("the workflow has no steps")? {
         let path = step["with"]["path"].as_str().unwrap_or_default();
         match (step["run"].as_str(), step["uses"].as_str().and_then(|action| action.split('@').next())) {
-            (Some(script), _) => runner.expect("/runner", script, 0, "")?,
+            (Some(script), _) => {
+                let misses_points = step["name"].as_str() == Some("grade");
+                runner.expect("/runner", script, misses_points.into(), "")?;
+            }
             (_, Some("actions/checkout")) => {
                 let is_own = step["with"]["repository"].is_badvalue();
                 let repository = if is_own { "home/alice" } else { "home/course/grader" };
@@ -182,7 +179,7 @@ fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
             _ => bail!("a step that is not known here: {step:?}"),
         }
     }
-    ensure!(runner.read("tmp/summary")?.contains("90"), "the job's page has no points");
+    ensure!(runner.read("tmp/summary")?.contains("120"), "the job's page has no points");
     runner.read("runner/result.json")
 }
 
@@ -193,13 +190,13 @@ fn gitlab(mut runner: Machine, instructor: &Machine) -> Result<String> {
     let commit =
         "git init -q && git add -A && git -c user.name=we -c user.email=we@example.org commit -qm grader";
     runner.expect("/server", commit, 0, "")?;
-    runner.set("PART", pipeline["variables"]["PART"].as_str().context("the pipeline names no part")?);
+    runner.set("PART", PART);
     runner.set("GRADER", "file:///server");
     runner.set("CI_PROJECT_DIR", "/builds/alice");
-    for script in ["script", "after_script"] {
+    for (script, status) in [("script", 1), ("after_script", 0)] {
         let lines = pipeline["grade"][script].as_vec().context("the job has lost a script")?;
         let lines: Vec<&str> = lines.iter().filter_map(Yaml::as_str).collect();
-        runner.expect("/builds/alice", &lines.join("\n"), 0, "")?;
+        runner.expect("/builds/alice", &lines.join("\n"), status, "")?;
     }
     ensure!(runner.read("builds/alice/junit.xml")?.contains("<testcase"), "the report has no tests");
     runner.read("builds/alice/result.json")
@@ -222,10 +219,10 @@ fn docker(mut container: Machine, instructor: &Machine) -> Result<String> {
     }
     container.has_network = false;
     container.take(instructor, "home/tinykv/alice.zip", "alice.zip")?;
-    container.expect("/", &format!("{entry} {PART} /alice.zip --json /result.json"), 0, "90/90")?;
+    container.expect("/", &format!("{entry} {PART} /alice.zip --json /result.json"), 1, "/120 points")?;
     container.take(instructor, "home/alice", "autograder/submission")?;
     let gradescope =
-        "ln -s /grader source && mkdir results && source/run_autograder && jq .score results/results.json";
-    container.expect("/autograder", gradescope, 0, "90")?;
+        "ln -s /grader source && mkdir results && source/run_autograder && cat results/results.json";
+    container.expect("/autograder", gradescope, 0, r#""score": 90"#)?;
     container.read("result.json")
 }

@@ -272,6 +272,10 @@ impl TestResult {
     /// The command that runs exactly this again.
     pub fn replay(&self, options: &Options) -> String {
         match options.plan_path.as_ref().or(self.plan_file.as_ref()) {
+            // A result holds the runs of several tests.
+            Some(plan) if options.plan_path.is_some() && options.test.is_some() => {
+                format!("{} PLAN={}", self.again(), plan.display())
+            }
             Some(plan) => format!("make {} PLAN={}", self.target(), plan.display()),
             None => self.replay_seed(options).unwrap_or_else(|| self.again()),
         }

@@ -1,9 +1,12 @@
 //! The result as JSON, for programs. Its fields are described in `docs/src/result.schema.json`, which a test holds against
 //! real results.
 
-use serde::Serialize;
-use verdict::{Cost, Failure, TestKind};
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use verdict::{Cost, Failure, Plan, TestKind};
 
+use super::scorecard::short;
 use crate::grade::build::CompileError;
 use crate::grade::{Graded, Missing, Options, Status, TestResult};
 
@@ -88,6 +91,21 @@ pub fn render(graded: &Graded, options: &Options) -> String {
         tests: graded.tests.iter().map(test).collect(),
     };
     serde_json::to_string_pretty(&report).expect("a report has nothing that JSON cannot hold")
+}
+
+/// The run that a file holds: it is one that was saved, or a result, of which the first failing run is meant, or that of `test`.
+pub fn plan(file: &[u8], test: Option<&str>) -> Result<Plan> {
+    let file: Value = serde_json::from_slice(file)?;
+    let Some(tests) = file["tests"].as_array() else { return Ok(serde_json::from_value(file)?) };
+    let is_meant = |plan: &&Value| {
+        let name = plan["test"].as_str();
+        name.is_some_and(|name| test.is_none_or(|test| name == test || short(name) == test))
+    };
+    let plan = tests.iter().map(|test| &test["failure"]["plan"]).find(is_meant);
+    let plan = plan.context(
+        "it is a result without such a failing run: an exact test is run again by TEST=name alone",
+    )?;
+    Ok(Plan::deserialize(plan)?)
 }
 
 /// What a terminal would show in colours has none here.
