@@ -113,13 +113,24 @@ fn main() -> Result<()> {
     let result = follow_the_guide(&instructor)?;
     println!("\nthe guide: {} s\n", began.elapsed().as_secs());
     let platforms: [(&str, Platform); 3] = [("github", github), ("gitlab", gitlab), ("docker", docker)];
+    let mut faults = Vec::new();
     for (name, platform) in platforms {
         let (disk, began) = (place.path().join(name), Instant::now());
-        let how = grader::audit::differs(&result, &platform(Machine::new(disk.clone())?, &instructor)?);
-        ensure!(how.is_none(), "{name} has another result than the instructor: {how:?}");
-        println!("\n{name}: the same result, {} s\n", began.elapsed().as_secs());
+        let fault = match platform(Machine::new(disk.clone())?, &instructor) {
+            Ok(theirs) => {
+                grader::audit::differs(&result, &theirs).map(|how| format!("another result: {how}"))
+            }
+            Err(error) => Some(format!("{error:#}")),
+        };
+        println!(
+            "\n{name}, {} s: {}\n",
+            began.elapsed().as_secs(),
+            fault.as_deref().unwrap_or("the same result")
+        );
+        faults.extend(fault.map(|_| name));
         fs::remove_dir_all(disk)?;
     }
+    ensure!(faults.is_empty(), "not as the guide says: {}", faults.join(", "));
     Ok(())
 }
 

@@ -75,7 +75,8 @@ struct Test<'a> {
 pub fn render(graded: &Graded, options: &Options) -> String {
     let report = Report {
         schema: SCHEMA,
-        harness: env!("CARGO_PKG_VERSION"),
+        // Without the label of a stamped tree: a result is the same in all of them.
+        harness: env!("CARGO_PKG_VERSION").split('-').next().unwrap_or_default(),
         target: &graded.target,
         points: graded.points,
         max: graded.max,
