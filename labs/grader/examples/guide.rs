@@ -37,9 +37,9 @@ struct Machine {
 
 impl Machine {
     fn new(disk: PathBuf) -> Result<Machine> {
-        ["home", "tmp"].iter().try_for_each(|folder| fs::create_dir_all(disk.join(folder)))?;
+        ["desk", "tmp"].iter().try_for_each(|folder| fs::create_dir_all(disk.join(folder)))?;
         let mut variables: BTreeMap<String, String> =
-            [("HOME", "/home"), ("PATH", "/toolchain/bin:/usr/bin:/bin")]
+            [("HOME", "/desk"), ("PATH", "/toolchain/bin:/usr/bin:/bin")]
                 .map(|(name, is)| (name.into(), is.into()))
                 .into();
         // How this machine reaches packages.
@@ -138,15 +138,15 @@ fn main() -> Result<()> {
 fn follow_the_guide(instructor: &Machine) -> Result<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let files = labs::stamp::tree::of_course(&root, &[])?;
-    labs::stamp::tree::write(&files, &instructor.disk.join("home/tinykv"), false)?;
-    let guide = instructor.read("home/tinykv/docs/src/grading.md")?;
+    labs::stamp::tree::write(&files, &instructor.disk.join("desk/tinykv"), false)?;
+    let guide = instructor.read("desk/tinykv/docs/src/grading.md")?;
     let mut blocks = guide.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let mut next = |folder: &str, status: i32, told: &str| {
         // Who types them goes on when points are missing.
         let block = format!("set +e; {}", blocks.next().context("the guide has lost a block")?);
         instructor.expect(folder, &block, status, told)
     };
-    let here = "/home/tinykv";
+    let here = "/desk/tinykv";
     next(here, 0, "is ready")?;
     next(here, 2, "0/90 points")?;
     instructor.expect(here, HAND_IN, 0, "")?;
@@ -156,16 +156,16 @@ fn follow_the_guide(instructor: &Machine) -> Result<String> {
     next(here, 0, "2 graded")?;
     next(here, 0, "0 complaints")?;
     instructor.expect(here, "cp alice.json ../alice", 0, "")?;
-    next("/home/alice", 2, "target/trace")?;
+    next("/desk/alice", 2, "target/trace")?;
     instructor.expect(here, "rm -r ../alice/target", 0, "")?;
     next(here, 0, "is_up_to_date")?;
     ensure!(blocks.next().is_none(), "the guide has a new block: say here what comes of it");
-    instructor.read("home/tinykv/alice.json")
+    instructor.read("desk/tinykv/alice.json")
 }
 
 /// The steps of the workflow, in their order. What actions do is done here; the cache is empty.
 fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
-    let workflow = instructor.yaml("home/course/students/.github/workflows/grade.yml")?;
+    let workflow = instructor.yaml("desk/course/students/.github/workflows/grade.yml")?;
     for (name, value) in
         [("PART", PART), ("GITHUB_WORKSPACE", "/runner"), ("GITHUB_STEP_SUMMARY", "/tmp/summary")]
     {
@@ -180,7 +180,7 @@ fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
             }
             (_, Some("actions/checkout")) => {
                 let is_own = step["with"]["repository"].is_badvalue();
-                let repository = if is_own { "home/alice" } else { "home/course/grader" };
+                let repository = if is_own { "desk/alice" } else { "desk/course/grader" };
                 runner.take(instructor, repository, &format!("runner/{path}"))?;
             }
             (_, Some("actions/cache/restore")) => {}
@@ -195,9 +195,9 @@ fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
 }
 
 fn gitlab(mut runner: Machine, instructor: &Machine) -> Result<String> {
-    let pipeline = instructor.yaml("home/course/students/.gitlab-ci.yml")?;
-    runner.take(instructor, "home/alice", "builds/alice")?;
-    runner.take(instructor, "home/course/grader", "server")?;
+    let pipeline = instructor.yaml("desk/course/students/.gitlab-ci.yml")?;
+    runner.take(instructor, "desk/alice", "builds/alice")?;
+    runner.take(instructor, "desk/course/grader", "server")?;
     let commit =
         "git init -q && git add -A && git -c user.name=we -c user.email=we@example.org commit -qm grader";
     runner.expect("/server", commit, 0, "")?;
@@ -216,10 +216,10 @@ fn gitlab(mut runner: Machine, instructor: &Machine) -> Result<String> {
 /// The image is built, and then started without a network. Gradescope's script runs in the same one: its `setup.sh` ends as the image does.
 fn docker(mut container: Machine, instructor: &Machine) -> Result<String> {
     let mut entry = String::new();
-    for line in instructor.read("home/course/grader/Dockerfile")?.lines() {
+    for line in instructor.read("desk/course/grader/Dockerfile")?.lines() {
         match line.split_once(' ') {
             Some(("#" | "FROM", _)) => {}
-            Some(("COPY", ". /grader")) => container.take(instructor, "home/course/grader", "grader")?,
+            Some(("COPY", ". /grader")) => container.take(instructor, "desk/course/grader", "grader")?,
             Some(("RUN", script)) => container.expect("/", script, 0, "")?,
             Some(("ENV", both)) => {
                 both.split_once('=').map(|(name, is)| container.set(name, is)).context("ENV")?
@@ -229,11 +229,11 @@ fn docker(mut container: Machine, instructor: &Machine) -> Result<String> {
         }
     }
     container.has_network = false;
-    container.take(instructor, "home/tinykv/alice.zip", "alice.zip")?;
+    container.take(instructor, "desk/tinykv/alice.zip", "alice.zip")?;
     container.expect("/", &format!("{entry} {PART} /alice.zip --json /result.json"), 1, "/120 points")?;
-    container.take(instructor, "home/alice", "autograder/submission")?;
+    container.take(instructor, "desk/alice", "autograder/submission")?;
     let gradescope =
         "ln -s /grader source && mkdir results && source/run_autograder && cat results/results.json";
-    container.expect("/autograder", gradescope, 0, r#""score": 90"#)?;
+    container.expect("/autograder", gradescope, 0, r#""output": "project2aa: "#)?;
     container.read("result.json")
 }

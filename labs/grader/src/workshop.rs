@@ -243,7 +243,7 @@ fn solutions(stamper: &Stamper) -> Result<BTreeMap<String, Files>> {
             let text = stamper.read(&file)?;
             let kept = &mut files.entry(file).or_insert_with(|| Content::new("")).bytes;
             let lines = |text: &[u8]| text.iter().filter(|byte| **byte == b'\n').count();
-            let between = lines(text[..body.range.start].as_bytes()) - lines(kept);
+            let between = lines(&text.as_bytes()[..body.range.start]) - lines(kept);
             kept.extend("\n".repeat(between).bytes().chain(text[body.range].bytes()));
         }
         solutions.insert(part.id.clone(), files);
