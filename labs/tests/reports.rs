@@ -230,6 +230,20 @@ fn broken() -> CompileErrors {
 }
 
 #[test]
+fn a_result_names_no_file_that_the_compiler_makes_by_chance() {
+    let with_note = |note: &str| {
+        let mut errors = broken();
+        errors.errors[0].rendered += note;
+        json::render(&Graded { broken: Some(errors), ..Graded::new("projectt") }, &Options::bare())
+    };
+    assert_eq!(
+        with_note("  = note: the full name has been written to 'a.long-type-1014.txt'\n"),
+        with_note("")
+    );
+    assert_ne!(with_note("  = note: another\n"), with_note(""));
+}
+
+#[test]
 fn a_compile_error_is_a_report_of_its_own() {
     let errors = broken();
     let text = plain(&explain::compile_errors(&errors, true, 108));

@@ -64,8 +64,12 @@ fn sample(mut names: Vec<String>, percent: u8, chance: &str) -> Vec<String> {
     names
 }
 
-/// Where two results differ first, if they do in any byte.
+/// Where two results differ first, if they do in any byte. Code that was found not to be deterministic fails in another way each time: of its
+/// results, the points are compared.
 pub fn differs(one: &str, other: &str) -> Option<String> {
+    let is_by_chance = one.lines().any(|line| line.trim() == r#""kind": "not-deterministic","#);
+    let counts = |line: &&str| !is_by_chance || line.trim().starts_with(r#""points": "#);
+    let [one, other] = [one, other].map(|text| text.split_inclusive('\n').filter(counts).collect::<String>());
     let line = one.lines().zip(other.lines()).find(|(one, other)| one != other);
     let (was, is) = line.unwrap_or(("its end", "another one"));
     (one != other).then(|| format!("`{}`, now `{}`", plain(was.trim()), plain(is.trim())))
@@ -90,5 +94,15 @@ mod tests {
         assert_eq!(differs(one, one), None);
         assert!(differs(one, &one.replace("long", "short")).unwrap().contains("short"));
         assert!(differs(one, &format!("{one}\n")).is_some());
+    }
+
+    #[test]
+    fn code_that_is_not_deterministic_has_to_get_the_same_points() {
+        let result = |points: u32, seen: &str| {
+            let failure = serde_json::json!({ "kind": "not-deterministic", "seen": seen });
+            format!("{:#}", serde_json::json!({ "failure": failure, "points": points }))
+        };
+        assert_eq!(differs(&result(7, "this"), &result(7, "that")), None);
+        assert!(differs(&result(7, "this"), &result(8, "this")).is_some());
     }
 }

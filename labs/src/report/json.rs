@@ -109,9 +109,10 @@ pub fn plan(file: &[u8], test: Option<&str>) -> Result<Plan> {
     Ok(Plan::deserialize(plan)?)
 }
 
-/// What a terminal would show in colours has none here.
+/// What a terminal would show in colours has none here; and no line names the file, another each time, into which the compiler writes a long type.
 fn plain(error: &CompileError) -> CompileError {
     let rendered = anstream::adapter::strip_str(&error.rendered).to_string();
+    let rendered = rendered.split_inclusive('\n').filter(|line| !line.contains(".long-type-")).collect();
     CompileError { rendered, ..error.clone() }
 }
 
