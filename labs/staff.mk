@@ -1,6 +1,6 @@
 # Targets of the reference tree: making the course, and testing it.
 
-.PHONY: help-staff init-course grade grade-all audit attacks class why guide bench-scheduler bench-regions lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits proof kill9 failover placement compat
+.PHONY: help-staff init-course grade grade-all audit attacks class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits proof kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -39,6 +39,7 @@ help-staff:
 	@echo '  make soak                 300,000 simulated runs of the Raft core; resumable'
 	@echo '  make soak-store           50,000 runs of whole clusters; resumable'
 	@echo '  Both:        RUNS=n TEST=transactions'
+	@echo '  make bench-edit PART=2b   what a student waits for, from an edit to the points'
 	@echo '  make bench-raft           our core against raft-rs'
 	@echo '  make bench-kv             our store against etcd; FLAGS=--help: its options'
 	@echo '  make bench-txn            transactions of ours against those of etcd'
@@ -145,6 +146,9 @@ soak:
 
 soak-store:
 	@$(LAB) soak cluster --runs $(or $(RUNS),50000) $(if $(TEST),--test '$(TEST)')
+
+bench-edit:
+	@$(LAB) bench-edit '$(or $(PART),2b)'
 
 # raft-proto's build script asks for protoc: it gets a stand-in, which is built first.
 BENCH := tests/bench-raft

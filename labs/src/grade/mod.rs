@@ -372,7 +372,8 @@ pub fn grade(
     watch: &dyn Watch,
 ) -> Result<Graded> {
     let (name, parts) = course.target(target)?;
-    let options = &Options { untouched: Untouched::find(root, course), ..options.clone() };
+    let untouched = Untouched::find(root, course, parts.iter().copied());
+    let options = &Options { untouched, ..options.clone() };
     let mut graded = Graded::new(&name);
     let sealed = seal::parts(root, course)?;
     let (sealed, parts): (Vec<&Part>, Vec<&Part>) =

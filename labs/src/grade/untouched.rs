@@ -26,8 +26,9 @@ struct OpenPart {
 }
 
 impl Untouched {
-    /// Looks at the sources below `root`. What cannot be found or parsed counts as touched: the compiler will tell.
-    pub fn find(root: &Path, course: &Course) -> Untouched {
+    /// Looks at the holes of `parts` in the sources below `root`. What cannot be found or parsed counts as touched: the compiler will
+    /// tell.
+    pub fn find<'a>(root: &Path, course: &Course, parts: impl IntoIterator<Item = &'a Part>) -> Untouched {
         let Ok(crates) = Crates::find(root) else { return Untouched::default() };
         let look = |part: &Part| {
             let missing =
@@ -43,7 +44,7 @@ impl Untouched {
             }
             (part.id.clone(), open)
         };
-        Untouched { parts: course.parts.iter().map(look).collect() }
+        Untouched { parts: parts.into_iter().map(look).collect() }
     }
 
     /// Corrects a verdict: in a part that nobody has begun, no test can pass, and none fails for another reason; in a part

@@ -7,6 +7,7 @@ pub mod mutants;
 pub mod planted;
 pub mod selftest;
 pub mod soak;
+pub mod wait;
 pub mod zoo;
 
 use std::path::{Path, PathBuf};
@@ -68,6 +69,11 @@ pub enum Staff {
         /// Only simulations of this name, or whose names hold it.
         #[arg(long)]
         test: Option<String>,
+    },
+    /// How long a student waits for the scorecard after an edit, for each hole of a part.
+    BenchEdit {
+        /// Which.
+        part: String,
     },
     /// Small mistakes, made by machine, in all functions that students write: does their part catch each? Results are kept in
     /// target/, so that a stop loses none. Without a choice, writes labs/mutants/table.md.
@@ -163,6 +169,7 @@ pub fn run(root: &Path, command: Staff) -> Result<u8> {
         },
         Staff::Bugs { only, quick } => matrix::run(root, only.as_deref(), !quick),
         Staff::Soak { suite, runs, test } => soak::soak(root, &suite, runs, test.as_deref()),
+        Staff::BenchEdit { part } => wait::measure(root, &part),
         Staff::Mutants(wanted) => mutants::run(root, &wanted),
         Staff::Zoo => {
             let zoo = zoo::Zoo::open(root, &Stamper::new(root)?)?;

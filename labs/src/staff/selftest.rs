@@ -264,7 +264,8 @@ pub fn examine(tree: &Examined<'_>, solved: impl Fn(&Part) -> bool) -> Result<us
     }
     let mut said = Vec::new();
     let course = Course::load(out)?;
-    let options = Options { untouched: Untouched::find(out, &course), seeds, ..Options::bare() };
+    let options =
+        Options { untouched: Untouched::find(out, &course, &course.parts), seeds, ..Options::bare() };
     for part in &stamper.course().parts {
         let verdict = judge(stamper, part, grade::program(workers[&part.suite].clone()), &options)?;
         let state = match (&verdict.first, verdict.all_open) {

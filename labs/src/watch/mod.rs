@@ -100,7 +100,7 @@ fn run(root: &Path, course: &Course, name: &str, parts: &[&Part], options: &Opti
         if options.cancelled.load(Ordering::Relaxed) {
             return Ok(());
         }
-        options.untouched = Untouched::find(root, course);
+        options.untouched = Untouched::find(root, course, parts.iter().copied());
         for (part, program) in parts.iter().zip(programs) {
             let mut graded = Graded::new(name);
             graded.add(run_part(part, program, course, &options, &scorecard)?.1);

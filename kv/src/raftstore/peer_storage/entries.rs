@@ -48,8 +48,14 @@ impl PeerStorage {
         let mut entries = self.read_log(low, cached_from, max_bytes)?;
         let all_read = entries.len() as u64 == cached_from - low;
         if all_read {
-            let cached = (cached_from..high).map_while(|index| self.cache.get(index)).cloned();
-            entries.extend(take_bytes(cached, max_bytes));
+            let mut bytes = 0;
+            for entry in (cached_from..high).map_while(|index| self.cache.get(index)) {
+                bytes += entry.data.len().max(1) as u64;
+                if bytes > max_bytes && !entries.is_empty() {
+                    break;
+                }
+                entries.push(entry.clone());
+            }
             entries.truncate(raft::limit_bytes(&entries, max_bytes));
         }
         Ok(entries)
@@ -108,14 +114,4 @@ impl PeerStorage {
     fn missing(&self, index: u64) -> raft::Error {
         failed(format!("{}: entry {index} is missing from the log; {AFTER_DAMAGE}", self.tag))
     }
-}
-
-/// The first of `entries`, and no more after one that made them longer than `max_bytes`.
-fn take_bytes(entries: impl Iterator<Item = Entry>, max_bytes: u64) -> impl Iterator<Item = Entry> {
-    let mut bytes = 0;
-    entries.take_while(move |entry| {
-        let first = bytes == 0;
-        bytes += entry.data.len().max(1) as u64;
-        first || bytes <= max_bytes
-    })
 }
