@@ -16,7 +16,7 @@ use crate::syntax::Crates;
 
 /// The usual edit: a statement more, which moves all lines below it.
 const STATEMENT: &str = "assert!(std::hint::black_box(true));";
-/// The dearest one: a generic type of the standard library, with an argument that the crate has not had yet.
+/// A dear one: a generic type of the standard library, with an argument that the crate has not had yet.
 const COLLECTION: &str = "std::hint::black_box((0..7).map(|n| [n; 3]).collect::<Vec<[u16; 3]>>());";
 
 /// Edits each hole of a part in turn, in a tree that is solved up to there, and prints how long each grading takes.

@@ -48,6 +48,7 @@ impl PeerStorage {
         let mut entries = self.read_log(low, cached_from, max_bytes)?;
         let all_read = entries.len() as u64 == cached_from - low;
         if all_read {
+            // A loop: as a closure for `extend`, each new line in `append` above would double the time of the next build.
             let mut bytes = 0;
             for entry in (cached_from..high).map_while(|index| self.cache.get(index)) {
                 bytes += entry.data.len().max(1) as u64;
