@@ -3,6 +3,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | [`manifest`] | `labs/parts/*.toml`: which functions students write, part by part |
+//! | [`config`] | `course.toml`: the graded parts, their weights and the dropped tests |
 //! | [`holes`] | the same as a table, for the chapters |
 //! | [`syntax`] | from an item path to byte ranges of source text |
 //! | [`stamp`] | a student tree: a copy of this one in which those functions say `todo!` |
@@ -33,6 +34,7 @@
 //! A verdict is a record on the worker's channel and nothing else ([`grade::worker`]): a process that ends without one
 //! has failed its test, whatever it printed and whatever its exit status.
 
+pub mod config;
 pub mod grade;
 pub mod holes;
 pub mod manifest;

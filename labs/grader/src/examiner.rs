@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
+use labs::config::CourseConfig;
 use labs::grade::build::{self, CompileError, CompileErrors};
 use labs::grade::{self, Graded, Options, Watch};
 use labs::manifest::Course;
@@ -27,6 +28,8 @@ const PART_TIME: Duration = Duration::from_secs(600);
 pub struct Examiner {
     /// The course.
     pub course: Course,
+    /// The choices in `course.toml`.
+    pub config: CourseConfig,
     /// Where seeds come from.
     pub seeds: Seeds,
     /// Where submissions are built.
@@ -44,20 +47,13 @@ impl Examiner {
     /// A target that does not exist, a tree that is no course, or a kernel without jails.
     pub fn new(root: &Path, target: &str, seeds: Seeds, jailed: bool) -> Result<Examiner> {
         let course = Course::load(root)?;
-        course.target(target)?;
+        let config = CourseConfig::load(root, &course)?;
+        config.target(&course, target)?;
         let scratch = tempfile::tempdir()?;
         let workshop = Workshop::open(root, &course)?;
-        let (mut starter, mut builder) = (Vec::new(), Vec::new());
-        if jailed {
-            jail::check().context(
-                "student code would run without a jail; if this machine holds nothing else, say --no-jail",
-            )?;
-            let program = std::env::current_exe()?.display().to_string();
-            let folder = scratch.path().display().to_string();
-            let tree = workshop.tree().display().to_string();
-            starter = vec![program.clone(), jail::ARGUMENT.to_owned(), folder.clone()];
-            builder = vec![program, jail::BUILD_ARGUMENT.to_owned(), folder, tree];
-        }
+        let sandbox = jail::Sandbox::detect(jailed)?;
+        let starter = sandbox.worker_prefix(scratch.path())?;
+        let builder = sandbox.build_prefix(scratch.path(), &workshop.tree())?;
         let (_, parts) = course.target(target)?;
         let suites: BTreeSet<&str> = parts.iter().map(|part| part.suite.as_str()).collect();
         suites.iter().try_for_each(|suite| build::fetch(root, suite))?;
@@ -73,7 +69,7 @@ impl Examiner {
             width: width(),
             ..Options::default()
         };
-        Ok(Examiner { course, seeds, workshop, target: target.to_owned(), options, scratch })
+        Ok(Examiner { course, config, seeds, workshop, target: target.to_owned(), options, scratch })
     }
 
     /// What it grades, as in `2b`.

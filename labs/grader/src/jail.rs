@@ -78,6 +78,62 @@ const FORBIDDEN: [i64; 24] = [
     libc::SYS_io_uring_enter,
 ];
 
+/// The confinement that this machine applies to student code and to the compiler.
+#[derive(Clone, Debug)]
+pub struct Sandbox {
+    has_landlock: bool,
+}
+
+impl Sandbox {
+    /// Selects the strongest sandbox that this machine offers. Without `use_landlock`, Landlock is left out.
+    ///
+    /// # Errors
+    /// Landlock is requested, but the kernel does not have it.
+    pub fn detect(use_landlock: bool) -> Result<Sandbox> {
+        if use_landlock {
+            check()?;
+        }
+        Ok(Sandbox { has_landlock: use_landlock })
+    }
+
+    /// Returns the level as results record it, such as `landlock-6`.
+    pub fn level(&self) -> String {
+        if self.has_landlock { "landlock-6" } else { "limits" }.to_owned()
+    }
+
+    /// Returns the command prefix that starts a worker in the sandbox. The worker may write below `scratch`.
+    ///
+    /// # Errors
+    /// The path of this program is unknown.
+    pub fn worker_prefix(&self, scratch: &Path) -> Result<Vec<String>> {
+        let program = std::env::current_exe()?.display().to_string();
+        let prefix = vec![program, ARGUMENT.to_owned(), scratch.display().to_string()];
+        Ok(if self.has_landlock { prefix } else { Vec::new() })
+    }
+
+    /// Returns the command prefix that starts a build of `tree` in the sandbox.
+    ///
+    /// # Errors
+    /// The path of this program is unknown.
+    pub fn build_prefix(&self, scratch: &Path, tree: &Path) -> Result<Vec<String>> {
+        let program = std::env::current_exe()?.display().to_string();
+        let folders = [scratch, tree].map(|folder| folder.display().to_string());
+        let prefix = [[program, BUILD_ARGUMENT.to_owned()], folders].concat();
+        Ok(if self.has_landlock { prefix } else { Vec::new() })
+    }
+}
+
+/// If this process was started to confine another program, confines it and becomes that program; the error says
+/// why that failed. Returns `None` for an ordinary command line.
+pub fn enter_if_asked() -> Option<anyhow::Error> {
+    let mut arguments = std::env::args_os().skip(1);
+    match arguments.next() {
+        Some(first) if first == ARGUMENT => Some(enter(arguments)),
+        Some(first) if first == BUILD_ARGUMENT => Some(enter_build(arguments)),
+        _ => None,
+    }
+}
+
 /// Whether this kernel can do it.
 ///
 /// # Errors

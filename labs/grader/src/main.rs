@@ -163,12 +163,7 @@ fn main() -> ExitCode {
 }
 
 fn grade() -> ExitCode {
-    let mut arguments = std::env::args_os().skip(1);
-    let done = match arguments.next() {
-        Some(first) if first == jail::ARGUMENT => Err(jail::enter(arguments)),
-        Some(first) if first == jail::BUILD_ARGUMENT => Err(jail::enter_build(arguments)),
-        _ => run(Grader::parse().command),
-    };
+    let done = jail::enter_if_asked().map_or_else(|| run(Grader::parse().command), Err);
     done.map(ExitCode::from).unwrap_or_else(|error| {
         anstream::eprintln!("grader: {error:#}");
         ExitCode::from(3)

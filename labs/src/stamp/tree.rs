@@ -12,9 +12,10 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::syntax::Crates;
 
 /// What the top folder of a course holds besides the folders of its crates.
-const TOP: [&str; 14] = [
+const TOP: [&str; 16] = [
     ".cargo",
     ".ci",
+    ".gitattributes",
     ".gitignore",
     "CONTRIBUTING.md",
     "Cargo.lock",
@@ -23,6 +24,7 @@ const TOP: [&str; 14] = [
     "Makefile",
     "README.md",
     "clippy.toml",
+    "course.toml",
     "docs",
     "labs",
     "rust-toolchain.toml",

@@ -32,6 +32,36 @@ pub struct Report {
     pub errors: Vec<CompileError>,
     /// The tests, in order.
     pub tests: Vec<Test>,
+    /// Points of each part that was run or is sealed. Empty if nothing was run.
+    #[serde(default)]
+    pub parts: Vec<PartPoints>,
+    /// The release that the student's tree was stamped from, if it is known.
+    pub release: Option<String>,
+    /// The changes that the grader did not use.
+    #[serde(default)]
+    pub notes: Vec<Note>,
+}
+
+/// The points of one part.
+#[derive(Clone, Debug, Deserialize)]
+pub struct PartPoints {
+    /// The part's id, such as `2aa`.
+    pub part: String,
+    /// Points earned.
+    pub points: u32,
+    /// Maximum points.
+    pub max: u32,
+}
+
+/// A remark about a submission that did not prevent grading.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Note {
+    /// `ignored`, `replaced`, or `review` for something that the instructor should look at.
+    pub effect: String,
+    /// File and line; empty if the note concerns the whole submission.
+    pub at: String,
+    /// What was found, and what to do.
+    pub message: String,
 }
 
 /// What the compiler, or the grader, refused.

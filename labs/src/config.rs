@@ -1,0 +1,188 @@
+//! The instructor's choices, read from `course.toml`: the graded parts, their weights and the dropped tests.
+//!
+//! Student trees and the grader read the same file, so both apply the same choices. The file in the top folder
+//! documents each key.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+use verdict::TestInfo;
+
+use crate::manifest::{Course, Part};
+
+/// Path of the file, relative to the root of a tree.
+pub const FILE: &str = "course.toml";
+
+/// The contents of `course.toml`. The default grades every part and every test.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct CourseConfig {
+    /// Graded parts or groups of parts, such as `2aa` or `2a`. `None` selects all parts.
+    pub parts: Option<Vec<String>>,
+    /// Tests that are not run, such as `2aa::one_vote_per_term`.
+    pub dropped_tests: Vec<String>,
+    /// Value of each part in the gradebook, by part id. The default is the part's points.
+    pub weights: BTreeMap<String, f64>,
+    /// Address of the git repository from which `make update` fetches corrections.
+    pub upstream: Option<String>,
+    /// Whether to reject trees so old that they would be graded with the tests of their own release.
+    pub require_current_tests: bool,
+}
+
+impl CourseConfig {
+    /// Reads the file below `root`. A tree without the file gets the default.
+    ///
+    /// # Errors
+    /// The file is not valid TOML, names an unknown part, or has a negative weight.
+    pub fn load(root: &Path, course: &Course) -> Result<CourseConfig> {
+        let bytes = match std::fs::read(root.join(FILE)) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(CourseConfig::default()),
+            read => read.with_context(|| format!("cannot read {FILE}"))?,
+        };
+        let text = String::from_utf8(bytes).ok();
+        let text = text.with_context(|| format!("{FILE} is not UTF-8: save it with that encoding"))?;
+        CourseConfig::parse(&text, course).with_context(|| format!("in {FILE}"))
+    }
+
+    fn parse(text: &str, course: &Course) -> Result<CourseConfig> {
+        let config: CourseConfig = toml::from_str(text)?;
+        for name in config.parts.iter().flatten() {
+            course.target(name)?;
+        }
+        ensure!(config.graded_parts(course).next().is_some(), "`parts` is empty: list at least one part");
+        for (id, weight) in &config.weights {
+            let part = course.part(id).context("in `weights`")?;
+            ensure!(config.is_graded(course, part), "{id} has a weight but is not listed in `parts`");
+            ensure!(weight.is_finite() && *weight >= 0.0, "the weight of {id} is {weight}: use 0 or more");
+        }
+        for test in &config.dropped_tests {
+            let (id, _) = test.split_once("::").with_context(|| {
+                format!("the dropped test `{test}` has no part: write it as in `2aa::{test}`")
+            })?;
+            course.part(id).context("in `dropped_tests`")?;
+        }
+        Ok(config)
+    }
+
+    /// Returns whether this course grades `part`.
+    pub fn is_graded(&self, course: &Course, part: &Part) -> bool {
+        let names_part =
+            |name: &String| course.target(name).is_ok_and(|(_, parts)| parts.iter().any(|p| p.id == part.id));
+        self.parts.as_ref().is_none_or(|names| names.iter().any(names_part))
+    }
+
+    /// Returns the graded parts, in course order.
+    pub fn graded_parts<'a>(&self, course: &'a Course) -> impl Iterator<Item = &'a Part> {
+        course.parts.iter().filter(move |part| self.is_graded(course, part))
+    }
+
+    /// Resolves a target like [`Course::target`], but returns only the graded parts.
+    ///
+    /// # Errors
+    /// The target does not exist, or none of its parts is graded.
+    pub fn target<'a>(&self, course: &'a Course, name: &str) -> Result<(String, Vec<&'a Part>)> {
+        let (name, mut parts) = course.target(name)?;
+        parts.retain(|part| self.is_graded(course, part));
+        let graded: Vec<&str> = self.graded_parts(course).map(|part| part.id.as_str()).collect();
+        ensure!(!parts.is_empty(), "{name} is not part of this course: {FILE} selects {}", graded.join(", "));
+        Ok((name, parts))
+    }
+
+    /// Returns the value of `part` in the gradebook.
+    pub fn weight(&self, part: &Part) -> f64 {
+        self.weights.get(&part.id).copied().unwrap_or(f64::from(part.points))
+    }
+
+    /// Removes the dropped tests of `part`, and scales the points of the other tests so that they add up to the
+    /// points of the part. The maximum of a part is therefore known even when its tests do not compile.
+    ///
+    /// # Errors
+    /// A dropped test does not exist, no test remains, or the part has fewer points than tests.
+    pub fn select_tests(&self, part: &Part, mut tests: Vec<TestInfo>) -> Result<Vec<TestInfo>> {
+        let prefix = format!("{}::", part.id);
+        for name in self.dropped_tests.iter().filter(|name| name.starts_with(&prefix)) {
+            ensure!(
+                tests.iter().any(|test| test.name == *name),
+                "{FILE} drops `{name}`, but there is no such test: `make {}` lists the names",
+                part.target()
+            );
+        }
+        tests.retain(|test| !self.dropped_tests.contains(&test.name));
+        let points: Vec<u32> = tests.iter().map(|test| test.points).collect();
+        let scaled = scale(&points, part.points).with_context(|| {
+            format!(
+                "part {} cannot divide {} points among {} tests: keep at least one test and one point per test. \
+                 To change what a part is worth, use `weights` in {FILE}",
+                part.id,
+                part.points,
+                tests.len()
+            )
+        })?;
+        tests.iter_mut().zip(scaled).for_each(|(test, points)| test.points = points);
+        Ok(tests)
+    }
+}
+
+/// Scales `points` proportionally so that they add up to `total`. Every positive entry stays positive; returns
+/// `None` if that is impossible.
+fn scale(points: &[u32], total: u32) -> Option<Vec<u32>> {
+    if points.iter().sum::<u32>() == total {
+        return Some(points.to_vec());
+    }
+    let mut scaled: Vec<u32> = points.iter().map(|points| u32::from(*points > 0)).collect();
+    // Each further point goes to the entry that is furthest below its share (the Sainte-Laguë method).
+    for _ in 0..total.checked_sub(scaled.iter().sum())? {
+        let claim = |n: usize| f64::from(points[n]) / f64::from(2 * scaled[n] + 1);
+        let next = (0..points.len()).rev().max_by(|a, b| claim(*a).total_cmp(&claim(*b)))?;
+        scaled[next] += 1;
+    }
+    Some(scaled)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn course() -> Course {
+        Course::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap()
+    }
+
+    #[test]
+    fn parts_and_weights_are_selected() {
+        let course = course();
+        let config = CourseConfig::parse("\u{feff}parts = ['2a', '3a']\r\n[weights]\r\n2aa = 12.5", &course);
+        let config = config.unwrap();
+        let (_, parts) = config.target(&course, "course").unwrap();
+        let weights: Vec<_> = parts.iter().map(|part| (part.id.as_str(), config.weight(part))).collect();
+        assert_eq!(weights, [("2aa", 12.5), ("2ab", 120.0), ("2ac", 40.0), ("3a", 60.0)]);
+        let error = config.target(&course, "2b").unwrap_err().to_string();
+        assert!(error.contains("selects 2aa, 2ab, 2ac, 3a"), "{error}");
+    }
+
+    #[test]
+    fn mistakes_are_named() {
+        for (text, expected) in [
+            ("parts = ['5']", "no target `5`"),
+            ("parts = []", "`parts` is empty"),
+            ("weigths = {}", "unknown field `weigths`"),
+            ("[weights]\n2aa = -1", "use 0 or more"),
+            ("parts = ['1']\n[weights]\n2aa = 1", "not listed in `parts`"),
+            ("dropped_tests = ['one_vote']", "2aa::one_vote"),
+        ] {
+            let error = format!("{:#}", CourseConfig::parse(text, &course()).unwrap_err());
+            assert!(error.contains(expected), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn scaled_points_add_up_and_stay_positive() {
+        assert_eq!(scale(&[1, 2, 7], 10), Some(vec![1, 2, 7]));
+        assert_eq!(scale(&[1, 2, 7], 20), Some(vec![2, 4, 14]));
+        assert_eq!(scale(&[1, 2, 7], 11), Some(vec![1, 2, 8]));
+        assert_eq!(scale(&[1, 2, 70], 3), Some(vec![1, 1, 1]));
+        assert_eq!(scale(&[1, 2, 7], 2), None);
+        assert_eq!(scale(&[], 2), None);
+    }
+}
