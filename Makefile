@@ -1,18 +1,29 @@
 # TinyKV in Rust. `make` lists what can be done.
 
-# Cargo with a line of progress, and a program that is built first. `make` itself ends with status 0 or 2: `$(LAB)` with its own.
-RUN_CARGO := labs/cargo
-LAB := labs/run labs lab
+# The variables that users set. A value may be a file name that a student chose, so neither make nor the shell may
+# evaluate it: each is frozen here and exported, and recipes read it as "$$NAME". Only FLAGS is shell text.
+INPUTS := ALONE ATTACKS AUDIT BASE BLAMED CLASS COURSE DATA ETCD FORMAT FROM GIT GONE JOBS JSON KEY KILLS LEVEL LEVELS ONCE ONLY \
+          OUT PART PLAN REGIONS ROSTER RUNS SAMPLE SCALE SEALED SEED SEEDS STORES SUBMISSION SUBMISSIONS SURVIVORS TEST \
+          TRACE TURNS TXN UPSTREAM
+$(foreach name,$(INPUTS),$(if $(value $(name)),$(eval override $(name) := $$(value $(name)))$(eval export $(name))))
+
+# A variable that must be set: $(call need,NAME,message).
+need = $(if $($1),"$$$1",$(error $2))
+
+# Cargo with a progress line, and the `lab` program, which is built first. `sh` also starts scripts that an archive
+# has stripped of their executable bit.
+RUN_CARGO := sh labs/cargo
+LAB := sh labs/run labs lab
 
 # How to grade: make project2aa SEEDS=100, or TEST=name SEED=7 TRACE=1, or PLAN=failures/….json, or JSON=result.json
-HOW := $(if $(SEEDS),--seeds $(SEEDS)) $(if $(SEED),--seed $(SEED)) $(if $(BASE),--base $(BASE)) \
-       $(if $(TEST),--test '$(TEST)') $(if $(PLAN),--plan '$(PLAN)') $(if $(filter-out 0,$(TRACE)),--trace) $(if $(filter-out 0,$(AUDIT)),--audit) \
-       $(if $(JSON),--json '$(JSON)')
+HOW := $(if $(SEEDS),--seeds "$$SEEDS") $(if $(SEED),--seed "$$SEED") $(if $(BASE),--base "$$BASE") \
+       $(if $(TEST),--test "$$TEST") $(if $(PLAN),--plan "$$PLAN") $(if $(filter-out 0,$(TRACE)),--trace) $(if $(filter-out 0,$(AUDIT)),--audit) \
+       $(if $(JSON),--json "$$JSON")
 
 PARTS := project1 project2aa project2ab project2ac project2a project2b project2c-raft project2c-store project2c \
          project2 project3a project3b project3c project3 project4a project4b project4c project4
 
-.PHONY: help course $(PARTS) watch fixcheck demo docs fix test
+.PHONY: help course $(PARTS) watch fixcheck progress handin update demo docs fix test
 
 help:
 	@echo 'The course:'
@@ -41,6 +52,11 @@ help:
 	@echo '  make watch PART=2aa       tests what you edit, whenever you save'
 	@echo '  make fixcheck PLAN=file   a saved failure under 300 other noise seeds'
 	@echo ''
+	@echo 'In a student tree:'
+	@echo '  make progress             the last result of each part; runs no test'
+	@echo '  make handin               checks the tree and writes handin.zip; PART=2aa'
+	@echo '  make update               merges corrections to the course; UPSTREAM=address'
+	@echo ''
 	@echo 'The system:'
 	@echo '  make demo                 a cluster on this machine that loses its leader;'
 	@echo '                            then it is yours until Ctrl-C, or ONCE=1 ends it;'
@@ -57,17 +73,26 @@ course $(PARTS):
 	@$(LAB) grade $@ $(HOW)
 
 watch:
-	@$(LAB) watch $(or $(PART),$(error make watch needs PART=2aa, or another part)) $(HOW)
+	@$(LAB) watch $(call need,PART,make watch needs PART=2aa or another part) $(HOW)
 
 fixcheck:
-	@$(LAB) fixcheck '$(or $(PLAN),$(error make fixcheck needs PLAN=failures/….json))'
+	@$(LAB) fixcheck $(call need,PLAN,make fixcheck needs PLAN=failures/….json)
+
+progress:
+	@$(LAB) progress
+
+handin:
+	@$(LAB) handin $(if $(PART),"$$PART")
+
+update:
+	@sh labs/update $(if $(UPSTREAM),"$$UPSTREAM")
 
 demo:
 	@$(RUN_CARGO) build -p tinykv-server -p tinyscheduler-server --bins
-	@ONCE='$(ONCE)' ETCD='$(ETCD)' PART='$(or $(PART),4c)' exec labs/run tinykv-server tinykv-demo
+	@PART="$${PART:-4c}" exec sh labs/run tinykv-server tinykv-demo
 
 docs:
-	@labs/run book book
+	@sh labs/run book book
 
 fix:
 	cargo fmt --all

@@ -1,6 +1,6 @@
 # Targets of the reference tree: making the course, and testing it.
 
-.PHONY: help-staff init-course grade grade-all audit attacks class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits proof kill9 failover placement compat
+.PHONY: help-staff init-course publish gradebook grade grade-all audit attacks class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits proof kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -8,18 +8,22 @@ help-staff:
 	@echo '  make init-course OUT=dir PART=2aa'
 	@echo '                            a tree for students, and what grades it on'
 	@echo '                            GitHub, GitLab, Gradescope and Docker; LEVEL=open'
+	@echo '  make publish OUT=dir      commits and pushes the corrected course; PART=2ab'
+	@echo '                            also changes the part that the platforms grade'
 	@echo '  make grade PART=2b SUBMISSION=file.zip JSON=result.json'
-	@echo '                            what somebody has handed in: Makefile, manifests'
-	@echo '                            and tests are ours, whatever is in there'
-	@echo '  make grade-all PART=2b SUBMISSIONS=folder OUT=grades'
-	@echo '                            everything in a folder, with a page about everybody;'
-	@echo '                            goes on where it stopped'
+	@echo '                            grades one submission with our tests'
+	@echo '  make grade-all PART=2b SUBMISSIONS=folder OUT=grades ROSTER=roster.csv'
+	@echo '                            grades a folder or a bulk download, and writes the'
+	@echo '                            class page and the gradebook; resumable'
+	@echo '  make gradebook OUT=grades ROSTER=roster.csv'
+	@echo '                            writes the gradebook again, without grading'
 	@echo '  make audit PART=2b SUBMISSIONS=folder OUT=grades SAMPLE=5'
 	@echo '                            has anybody changed a result? Grades 5 % again'
 	@echo '  All of them: KEY=course.key BASE=n JOBS=n COURSE=dir'
 	@echo '  make grade:  FORMAT="gradescope=results.json junit=junit.xml"'
 	@echo '  make attacks              submissions that want more than they deserve;'
-	@echo '                            ATTACKS=name tries some'
+	@echo '                            ATTACKS=name tries some; LEVELS="1 6" chooses'
+	@echo '                            the Landlock levels'
 	@echo '  make class                200 submissions, right, wrong and hostile ones,'
 	@echo '                            graded at once and alone; CLASS=n ALONE=n PART=2aa'
 	@echo '  make why                  fifty planted bugs: is the function to blame found?'
@@ -56,25 +60,34 @@ help-staff:
 	@echo '  make compat               our cluster driven by the published TiKV clients'
 	@echo '  make proof                threads and locks of the store, model checked'
 
-# Whatever was handed in: a folder or an archive, of which only the files count that students write.
-GRADER := labs/run grader grader
-# KEY=course.key hides seeds and seals results; JOBS=n processes at a time; COURSE=dir is another tree to grade by.
-FAIRLY = $(if $(COURSE),--course '$(COURSE)') $(if $(KEY),--key '$(KEY)') $(if $(BASE),--base $(BASE)) $(if $(JOBS),--jobs $(JOBS)) $(FLAGS)
-EVERYBODY = $(or $(wildcard $(SUBMISSIONS)/*),$(error make $@ needs SUBMISSIONS=folder)) --out '$(or $(OUT),grades)'
+GRADER := sh labs/run grader grader
+# KEY=course.key hides the seeds and signs the results. JOBS=n limits the processes. COURSE=dir grades by another tree.
+COURSE_FLAG = $(if $(COURSE),--course="$$COURSE")
+GRADER_FLAGS = $(COURSE_FLAG) $(if $(KEY),--key="$$KEY") $(if $(BASE),--base="$$BASE") $(if $(JOBS),--jobs="$$JOBS") $(FLAGS)
+# The grader lists the folder itself, so the names in it never reach the shell.
+CLASS_FLAGS = --from=$(call need,SUBMISSIONS,make $@ needs SUBMISSIONS=folder) --out="$${OUT:-grades}"
+ROSTER_FLAG = $(if $(ROSTER),--roster="$$ROSTER")
 
+# The shell splits FORMAT into words and does not evaluate them.
 grade:
-	@$(GRADER) grade '$(or $(PART),$(error make grade needs PART=2b))' '$(or $(SUBMISSION),$(error make grade needs SUBMISSION=folder, or an archive))' \
-		$(if $(JSON),--json '$(JSON)') $(foreach output,$(FORMAT),--format '$(output)') $(FAIRLY)
+	@set -f; for output in $$FORMAT; do set -- "$$@" --format="$$output"; done; \
+	$(GRADER) grade "$$@" $(if $(JSON),--json="$$JSON") $(GRADER_FLAGS) -- $(call need,PART,make grade needs PART=2b) \
+		$(call need,SUBMISSION,make grade needs SUBMISSION=folder or archive)
 
-# Many at once: OUT gets a page, a table and the results, and is where a grading goes on that was stopped.
 grade-all:
-	@$(GRADER) grade-all '$(or $(PART),$(error make grade-all needs PART=2b))' $(EVERYBODY) $(FAIRLY)
+	@$(GRADER) grade-all $(call need,PART,make grade-all needs PART=2b) $(CLASS_FLAGS) $(ROSTER_FLAG) $(GRADER_FLAGS)
+
+gradebook:
+	@$(GRADER) gradebook --out="$${OUT:-grades}" $(ROSTER_FLAG) $(COURSE_FLAG)
 
 audit:
-	@$(GRADER) audit '$(or $(PART),$(error make audit needs PART=2b))' $(EVERYBODY) $(if $(SAMPLE),--sample $(SAMPLE)) $(FAIRLY)
+	@$(GRADER) audit $(call need,PART,make audit needs PART=2b) $(CLASS_FLAGS) $(if $(SAMPLE),--sample="$$SAMPLE") $(GRADER_FLAGS)
 
 init-course:
-	@$(GRADER) init-course '$(or $(OUT),$(error make init-course needs OUT=dir))' $(if $(PART),--part '$(PART)') $(if $(LEVEL),--level '$(LEVEL)')
+	@$(GRADER) init-course $(if $(PART),--part="$$PART") $(if $(LEVEL),--level="$$LEVEL") -- $(call need,OUT,make init-course needs OUT=dir)
+
+publish:
+	@$(GRADER) publish $(if $(PART),--part="$$PART") -- $(call need,OUT,make publish needs OUT=dir)
 
 GRADINGS := $(RUN_CARGO) test --no-run -p grader --test grading
 GRADING := cargo test -q -p grader --test grading -- --nocapture
@@ -82,17 +95,17 @@ GRADING := cargo test -q -p grader --test grading -- --nocapture
 # Submissions that want more than they deserve. ATTACKS=name tries some.
 attacks:
 	$(GRADINGS)
-	ATTACKS='$(or $(ATTACKS),all)' $(GRADING) attacks
+	ATTACKS="$${ATTACKS:-all}" $(GRADING) attacks
 
 # A class of students that are made here, graded by a grader that is killed in the middle; and what the jail costs.
 class:
 	$(GRADINGS)
-	CLASS=$(or $(CLASS),200) ALONE=$(or $(ALONE),200) TURNS=$(or $(TURNS),4) PART='$(or $(PART),2aa)' $(GRADING) class
+	CLASS="$${CLASS:-200}" ALONE="$${ALONE:-200}" TURNS="$${TURNS:-4}" PART="$${PART:-2aa}" $(GRADING) class
 
 # Whether `grader why` finds planted bugs.
 why:
 	$(GRADINGS)
-	BLAMED=$(or $(BLAMED),50) $(GRADING) blame
+	BLAMED="$${BLAMED:-50}" $(GRADING) blame
 
 # Whether the commands in the guide, and the files for each platform, do what is said of them.
 guide:
@@ -100,8 +113,8 @@ guide:
 	cargo run -q -p grader --example guide
 
 lab:
-	@$(LAB) stamp --from '$(or $(FROM),$(error make lab needs FROM=part))' $(if $(LEVEL),--level '$(LEVEL)') $(if $(SEALED),--sealed) '$(or $(OUT),$(error make lab needs OUT=dir))'
-	$(if $(GIT),@cd '$(OUT)' && git init -q && git add -A && git commit -q -m 'as handed out')
+	@$(LAB) stamp --from $(call need,FROM,make lab needs FROM=part) $(if $(LEVEL),--level "$$LEVEL") $(if $(SEALED),--sealed) $(call need,OUT,make lab needs OUT=dir)
+	$(if $(GIT),@cd "$$OUT" && git init -q && git add -A && git commit -q -m 'as handed out')
 
 verify:
 	cargo fmt --all --check
@@ -110,7 +123,7 @@ verify:
 	$(RUN_CARGO) test --workspace -- -q
 	$(PROOF)
 	$(LAB) check
-	labs/run book book --phone
+	sh labs/run book book --phone
 
 # Each planted bug is caught by its part; `bugs` tells by which of its tests.
 bugs-caught:
@@ -135,20 +148,20 @@ bugs:
 
 # Goes on where it was stopped.
 mutants:
-	@$(LAB) mutants $(if $(PART),--part $(PART)) $(if $(ONLY),--only '$(ONLY)') $(if $(SURVIVORS),--survivors) $(if $(SEEDS),--seeds $(SEEDS))
+	@$(LAB) mutants $(if $(PART),--part "$$PART") $(if $(ONLY),--only "$$ONLY") $(if $(SURVIVORS),--survivors) $(if $(SEEDS),--seeds "$$SEEDS")
 
 # Another shard every day.
 mutants-shard:
 	@$(LAB) mutants --shard today/14
 
 soak:
-	@$(LAB) soak raft --runs $(or $(RUNS),300000) $(if $(TEST),--test '$(TEST)')
+	@$(LAB) soak raft --runs "$${RUNS:-300000}" $(if $(TEST),--test "$$TEST")
 
 soak-store:
-	@$(LAB) soak cluster --runs $(or $(RUNS),50000) $(if $(TEST),--test '$(TEST)')
+	@$(LAB) soak cluster --runs "$${RUNS:-50000}" $(if $(TEST),--test "$$TEST")
 
 bench-edit:
-	@$(LAB) bench-edit '$(or $(PART),2b)'
+	@$(LAB) bench-edit "$${PART:-2b}"
 
 # raft-proto's build script asks for protoc: it gets a stand-in, which is built first.
 BENCH := tests/bench-raft
@@ -161,16 +174,16 @@ bench-raft:
 # Servers are built as they are shipped. DATA=dir chooses the disk.
 bench-kv:
 	$(RUN_CARGO) build --release -p tinykv-server -p tinyscheduler-server
-	cargo run --release --manifest-path tests/bench-kv/Cargo.toml --target-dir tests/bench-kv/target -- $(if $(DATA),--data '$(DATA)') $(FLAGS)
+	cargo run --release --manifest-path tests/bench-kv/Cargo.toml --target-dir tests/bench-kv/target -- $(if $(DATA),--data "$$DATA") $(FLAGS)
 
 # The same program.
 bench-txn:
-	@$(MAKE) bench-kv FLAGS='--operations transfer,snapshot,txn-put,txn-get,put,get $(FLAGS)' $(if $(DATA),DATA='$(DATA)')
+	@$(MAKE) bench-kv FLAGS='--operations transfer,snapshot,txn-put,txn-get,put,get $(FLAGS)'
 
 # The same servers. ONLY=scan,sigterm chooses scenarios, SCALE=0.1 makes them small, DATA=dir chooses the disk.
 limits:
 	$(RUN_CARGO) build --release -p tinykv-server -p tinyscheduler-server -p limits
-	cargo run -q --release -p limits -- $(if $(ONLY),--only '$(ONLY)') $(if $(SCALE),--scale '$(SCALE)') $(if $(DATA),--data '$(DATA)')
+	cargo run -q --release -p limits -- $(if $(ONLY),--only "$$ONLY") $(if $(SCALE),--scale "$$SCALE") $(if $(DATA),--data "$$DATA")
 
 # The batch system and its threads, step by step in every order that shuttle thinks of.
 PROOF := $(RUN_CARGO) test -p tinykv-kv --lib --features shuttle proof -- -q
@@ -180,15 +193,15 @@ proof:
 
 kill9:
 	$(RUN_CARGO) test --no-run -p tinykv-server --test kill9
-	KILLS=$(or $(KILLS),100) CHANGES=20 RESTART_MS=3000 REPAIR_MS=60000 cargo test -q -p tinykv-server --test kill9 -- --nocapture $(if $(GONE),never_comes_back,$(if $(TXN),money,acknowledged))
+	KILLS="$${KILLS:-100}" CHANGES=20 RESTART_MS=3000 REPAIR_MS=60000 cargo test -q -p tinykv-server --test kill9 -- --nocapture $(if $(GONE),never_comes_back,$(if $(TXN),money,acknowledged))
 
 failover:
 	$(RUN_CARGO) test --no-run -p tinyscheduler-server --test failover
-	KILLS=$(or $(KILLS),30) ANSWER_MS=5000 AWAY_MS=20000 cargo test -q -p tinyscheduler-server --test failover -- --nocapture --test-threads 1
+	KILLS="$${KILLS:-30}" ANSWER_MS=5000 AWAY_MS=20000 cargo test -q -p tinyscheduler-server --test failover -- --nocapture --test-threads 1
 
 placement:
 	$(RUN_CARGO) test --no-run --release -p tinykv-scheduler --test placement
-	STORES=$(or $(STORES),100) REGIONS=$(or $(REGIONS),100000) cargo test -q --release -p tinykv-scheduler --test placement -- --nocapture large
+	STORES="$${STORES:-100}" REGIONS="$${REGIONS:-100000}" cargo test -q --release -p tinykv-scheduler --test placement -- --nocapture large
 
 bench-scheduler:
 	$(RUN_CARGO) build --release -p tinyscheduler-server --example bench
@@ -196,7 +209,7 @@ bench-scheduler:
 
 # Bars and figures: one region, and thousands of them.
 bench-regions:
-	@$(MAKE) limits ONLY=regions $(if $(DATA),DATA='$(DATA)')
+	@$(MAKE) limits ONLY=regions
 
 # The published clients against a cluster of our own. The wheel is optional: not every machine can fetch it.
 COMPAT := tests/compat/target

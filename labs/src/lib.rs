@@ -8,6 +8,8 @@
 //! | [`syntax`] | from an item path to byte ranges of source text |
 //! | [`stamp`] | a student tree: a copy of this one in which those functions say `todo!` |
 //! | [`grade`] | builds the suites around a tree's code and runs each test in processes of its own |
+//! | [`submission`] | the submission rules, which the instructor's grader applies too; `make handin` |
+//! | [`progress`] | the last result of each part, for `make progress` |
 //! | [`report`] | the scorecard, failures in words, and JSON |
 //! | [`trace`] | one run as a picture: an HTML file that opens from disk |
 //! | [`watch`] | grades again whenever a file is saved, what was edited first |
@@ -38,9 +40,11 @@ pub mod config;
 pub mod grade;
 pub mod holes;
 pub mod manifest;
+pub mod progress;
 pub mod report;
 pub mod staff;
 pub mod stamp;
+pub mod submission;
 pub mod syntax;
 pub mod trace;
 pub mod watch;

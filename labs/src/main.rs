@@ -8,12 +8,14 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
 
+use labs::config::CourseConfig;
 use labs::grade::build::CompileErrors;
 use labs::grade::{self, Options};
-use labs::manifest::Course;
+use labs::manifest::{Course, Part};
 use labs::report::text::{say, width};
-use labs::report::{costs, explain, json, scorecard};
+use labs::report::{costs, explain, json, notes, scorecard};
 use labs::staff::Staff;
+use labs::submission::{handin, home};
 
 /// Grades the course's parts, and (in the reference tree) makes and tests the course.
 #[derive(Parser)]
@@ -25,8 +27,8 @@ struct Lab {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Grade targets such as `2aa`, `2a` or `course`. Status 0: full points, 1: points missing, 2: does not compile,
-    /// 3: the grader's own error.
+    /// Grade targets such as `2aa`, `2a` or `course`. Status 0: full points, 1: points missing, 2: does not compile
+    /// or would be rejected by the grader, 3: the grader's own error.
     Grade(Grade),
     /// Grade a target whenever one of its files is saved, beginning with the tests of what was edited. Ctrl-C ends it.
     Watch(Grade),
@@ -38,6 +40,13 @@ enum Command {
         #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..))]
         runs: u64,
     },
+    /// Check this tree against the submission rules, and write handin.zip.
+    Handin {
+        /// The parts to check for. By default, those in the crates that you have changed.
+        target: Option<String>,
+    },
+    /// Show the last result of each part, without running any test.
+    Progress,
     /// List the parts with their points and chapters.
     Parts,
     #[command(flatten)]
@@ -81,6 +90,8 @@ fn main() -> ExitCode {
         Command::Grade(asked) => grade(&root, &asked),
         Command::Watch(asked) => watch(&root, &asked),
         Command::Fixcheck { plan, runs } => fixcheck(&root, &plan, runs),
+        Command::Handin { target } => handin::handin(&root, target.as_deref()),
+        Command::Progress => labs::progress::show(&root).map(|()| 0),
         Command::Parts => parts(&root),
         Command::Staff(command) => labs::staff::run(&root, command),
     });
@@ -100,8 +111,9 @@ fn enter_root() -> Result<PathBuf> {
 }
 
 impl Grade {
-    fn options(&self) -> Result<Options> {
+    fn options(&self, root: &Path, course: &Course) -> Result<Options> {
         Ok(Options {
+            config: CourseConfig::load(root, course)?,
             seeds: self.seeds,
             seed: self.seed,
             base_seed: self.base,
@@ -118,14 +130,14 @@ impl Grade {
 
 fn grade(root: &Path, asked: &Grade) -> Result<u8> {
     let course = Course::load(root)?;
-    let options = asked.options()?;
+    let options = asked.options(root, &course)?;
     // A file that cannot be written is told now, and not after all the work.
     let unwritable = |file: &Path| format!("cannot write {}", file.display());
     let json = match asked.json.as_deref() {
         Some(file) => Some((File::create(file).with_context(|| unwritable(file))?, file)),
         None => None,
     };
-    let graded = grade::grade(root, &course, &asked.target, &options, &scorecard::Scorecard::new())?;
+    let mut graded = grade::grade(root, &course, &asked.target, &options, &scorecard::Scorecard::new())?;
     match &graded.broken {
         Some(errors) => compile_errors(&course, errors),
         None => say(explain::failures(&graded, &options)),
@@ -135,17 +147,23 @@ fn grade(root: &Path, asked: &Grade) -> Result<u8> {
             say(format!("the run as a picture: {}\n", file.display()));
         }
     }
-    let written = json.map_or(Ok(()), |(mut open, file)| {
-        open.write_all(json::render(&graded, &options).as_bytes()).with_context(|| unwritable(file))
-    });
     costs::costs(&graded).into_iter().for_each(say);
     say(scorecard::total(&graded));
-    written?;
+    let (_, parts) = options.config.target(&course, &asked.target)?;
+    graded.notes = home::check(root, &Part::suites(&parts), graded.broken.is_none());
+    notes::print_at_home(&graded.notes);
+    if let Some((mut open, file)) = json {
+        open.write_all(json::render(&graded, &options).as_bytes()).with_context(|| unwritable(file))?;
+    }
+    if options.test.is_none() && options.seed.is_none() && options.plan.is_none() {
+        labs::progress::record(root, &course, &parts, &graded)?;
+    }
     Ok(graded.status())
 }
 
 fn watch(root: &Path, asked: &Grade) -> Result<u8> {
-    labs::watch::watch(root, &Course::load(root)?, &asked.target, &asked.options()?)?;
+    let course = Course::load(root)?;
+    labs::watch::watch(root, &course, &asked.target, &asked.options(root, &course)?)?;
     Ok(0)
 }
 
@@ -181,7 +199,7 @@ fn fixcheck(root: &Path, file: &Path, runs: u64) -> Result<u8> {
 
 fn parts(root: &Path) -> Result<u8> {
     let course = Course::load(root)?;
-    for part in &course.parts {
+    for part in CourseConfig::load(root, &course)?.graded_parts(&course) {
         println!(
             "{:16} {:4} points  {:40} docs/src/{}",
             part.target(),

@@ -9,7 +9,7 @@
 //! suite = "raft"                    # judged by the package raft-tests; the default
 //! # share = true                    # a simulated test gives points for the share of its seeds that pass, and not all or nothing
 //!
-//! # Files without holes: handed out as they are, and put back by a grader before it judges a submission.
+//! # Given files. The grader uses the course's version of each, plus what a student has added to it.
 //! restore = ["raft/src/types.rs"]
 //!
 //! # A function whose body the student writes. Its doc comment is the exercise.
@@ -62,7 +62,7 @@ pub struct Part {
     /// Helpers that disappear.
     #[serde(default, rename = "drop", skip_serializing_if = "Vec::is_empty")]
     pub drops: Vec<Dropped>,
-    /// Files that a grader puts back before it judges a submission.
+    /// Given files. The grader uses the course's version of each, plus what a student has added to it.
     #[serde(default)]
     pub restore: Vec<String>,
 }
@@ -93,6 +93,17 @@ fn raft_suite() -> String {
 }
 
 impl Part {
+    /// Returns the suites that test `parts`, each once, in the order of their first parts.
+    pub fn suites<'a>(parts: &[&'a Part]) -> Vec<&'a str> {
+        let mut suites = Vec::new();
+        for part in parts {
+            if !suites.contains(&part.suite.as_str()) {
+                suites.push(part.suite.as_str());
+            }
+        }
+        suites
+    }
+
     /// Name of the make target that grades this part.
     pub fn target(&self) -> String {
         format!("project{}", self.id)
@@ -161,13 +172,7 @@ impl Course {
 
     /// The suites that judge the course, in the order of their first parts.
     pub fn suites(&self) -> Vec<&str> {
-        let mut suites: Vec<&str> = Vec::new();
-        for part in &self.parts {
-            if !suites.contains(&part.suite.as_str()) {
-                suites.push(&part.suite);
-            }
-        }
-        suites
+        Part::suites(&self.parts.iter().collect::<Vec<_>>())
     }
 
     /// Crates in which students write, by name.

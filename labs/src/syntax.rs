@@ -46,20 +46,7 @@ pub struct Place {
 impl Crates {
     /// Finds the crates of the workspace at `root`.
     pub fn find(root: &Path) -> Result<Crates> {
-        let manifest = read_toml(&root.join("Cargo.toml"))?;
-        let members = manifest
-            .get("workspace")
-            .and_then(|w| w.get("members"))
-            .and_then(|m| m.as_array())
-            .context("Cargo.toml has no workspace members")?;
-        let mut folders = BTreeMap::new();
-        for member in members.iter().filter_map(|m| m.as_str()) {
-            let package = read_toml(&root.join(member).join("Cargo.toml"))?;
-            let name = |table: &str| package.get(table)?.get("name")?.as_str();
-            let name = name("lib").or(name("package")).context("a package without a name")?;
-            folders.insert(name.replace('-', "_"), Path::new(member).join("src"));
-        }
-        Ok(Crates { root: root.into(), folders })
+        Ok(Crates { root: root.into(), folders: crate_folders(&|file| read_toml(&root.join(file)))? })
     }
 
     /// Folder of the crate with this name, relative to the root (`raft/src`).
@@ -156,6 +143,24 @@ impl Crates {
         PARSED.with_borrow_mut(|parsed| parsed.insert(path, (text, items.clone())));
         Ok(items)
     }
+}
+
+/// Returns the source folder of each crate of a workspace, by crate name. `read` parses a manifest of the workspace.
+pub fn crate_folders(read: &dyn Fn(&Path) -> Result<toml::Table>) -> Result<BTreeMap<String, PathBuf>> {
+    let manifest = read(Path::new("Cargo.toml"))?;
+    let members = manifest
+        .get("workspace")
+        .and_then(|w| w.get("members"))
+        .and_then(|m| m.as_array())
+        .context("Cargo.toml has no workspace members")?;
+    let mut folders = BTreeMap::new();
+    for member in members.iter().filter_map(|m| m.as_str()) {
+        let package = read(&Path::new(member).join("Cargo.toml"))?;
+        let name = |table: &str| package.get(table)?.get("name")?.as_str();
+        let name = name("lib").or(name("package")).context("a package without a name")?;
+        folders.insert(name.replace('-', "_"), Path::new(member).join("src"));
+    }
+    Ok(folders)
 }
 
 fn read_toml(file: &Path) -> Result<toml::Table> {

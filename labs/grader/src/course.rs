@@ -1,73 +1,121 @@
-//! The files with which a course begins, for each platform.
+//! The course folder, which `make init-course` creates and `make publish` updates.
 //!
 //! ```text
-//!   students/         what students get, with what makes GitHub or GitLab grade each push
-//!   grader/           what grades on a server: the course without its solutions, and this program
-//!   gradescope.zip    the same for Gradescope
-//!   course.key        for `--key`; goes to nobody
+//!   students/         the student tree, with the files that make GitHub or GitLab grade each push
+//!   grader/           the tree that grades on a server: the course without its solutions, and this program
+//!   gradescope.zip    the same tree for Gradescope
+//!   course.key        the instructor's secret for `--key`
 //! ```
 //!
-//! What stands beside the course's own files is in `labs/grader/platforms`.
+//! The files for each platform come from `labs/grader/platforms`.
 
-use std::io::{Cursor, Write as _};
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use labs::config::CourseConfig;
+use labs::manifest::Course;
 use labs::report::text::say;
-use labs::stamp::tree::{self, Files};
-use labs::stamp::{Level, Open};
-use zip::ZipWriter;
-use zip::write::SimpleFileOptions;
+use labs::stamp::tree::{self, Content, Files};
+use labs::stamp::{Level, MARK, Open};
+use labs::submission::handout::{self, Mark};
 
 use crate::key::Key;
-use crate::seals::Seals;
+use crate::prepare::{self, OPEN_LEVEL_FILE};
+use crate::publish::Repository;
 
-/// Begins a course in the new folder `out`: of the one at `root`, of which `part` is graded first.
+const PLATFORMS: &str = "labs/grader/platforms";
+
+/// Creates the course folder `out` from the course at `root`. The platforms grade `part` first.
 ///
 /// # Errors
-/// A tree without solutions, a part that does not exist, or a folder that is not empty.
+/// The tree has no solutions, the part does not exist, or the folder is not empty.
 pub fn init(root: &Path, part: &str, level: Level, out: &Path) -> Result<()> {
-    let platforms = root.join("labs/grader/platforms");
-    ensure!(platforms.is_dir(), "{} is not the course's own tree", root.display());
-    let stamper = level.stamper(root)?;
-    let (_, first) = stamper.course().target("course")?;
-    let first = first.first().context("a course has parts")?.id.clone();
-    stamper.course().target(part)?;
-    stamper.stamp(&Open::From(first.clone()), &out.join("students"), false)?;
-    add(&platforms.join("students"), part, &out.join("students"))?;
-    let stamper = level
-        .stamper(root)?
-        .with("labs/grader/", &["labs/grader/examples/", "labs/grader/platforms/", "labs/grader/tests/"]);
-    stamper.stamp(&Open::From(first), &out.join("grader"), false)?;
-    Seals::of(&stamper)?.write(&out.join("grader"))?;
-    let grader = add(&platforms.join("grader"), part, &out.join("grader"))?;
-    let archive = out.join("gradescope.zip");
-    std::fs::write(&archive, pack(&grader)?)
-        .with_context(|| format!("cannot write {}", archive.display()))?;
+    let (students, grader) = trees(root, part, level)?;
+    tree::write(&students, &out.join("students"), false)?;
+    tree::write(&grader, &out.join("grader"), false)?;
+    pack_for_gradescope(out)?;
     Key::make(&out.join("course.key"))?;
     say(format!("{} is ready: docs/src/grading.md says how to go on", out.display()));
     Ok(())
 }
 
-/// Adds the files of a platform to a tree, and returns all that is there now. Scripts can be started.
-fn add(platform: &Path, part: &str, tree: &Path) -> Result<Files> {
-    let mut files = tree::files(tree, &[])?;
-    tree::overlay(platform, part, &mut files)?;
-    for content in files.values_mut().filter(|content| content.bytes.starts_with(b"#!")) {
-        content.executable = true;
+/// Publishes the current state of the course at `root` to `out`, which is a course folder or one student tree.
+/// If `part` is given, the platforms grade that part from now on.
+///
+/// # Errors
+/// `out` is neither, one of its repositories has uncommitted changes, or git fails.
+pub fn publish(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
+    ensure!(prepare::has_solutions(root), "{} is not the course's own tree", root.display());
+    let (students, grader) = (out.join("students"), out.join("grader"));
+    let is_course_folder = students.is_dir();
+    let mark = std::fs::read(if is_course_folder { &students } else { out }.join(MARK)).ok();
+    let mark = mark.and_then(|bytes| Mark::parse(&bytes)).with_context(|| {
+        format!("{} was written neither by `make init-course` nor by `make lab`", out.display())
+    })?;
+    ensure!(mark.format <= handout::FORMAT, "{} comes from a newer release than this tree", out.display());
+    let level = if mark.is_open_level() { Level::Open } else { Level::Guided };
+    if !is_course_folder {
+        return Repository::open(out)?.publish(&restamp(root, level, &mark, out)?);
     }
-    tree::write(&files, tree, true)?;
-    Ok(files)
+    let part = part.map_or_else(|| graded_part(&grader), |part| Ok(part.to_owned()))?;
+    let files = trees(root, &part, level)?;
+    let repositories = (Repository::open(&students)?, Repository::open(&grader)?);
+    // The grader goes first, because it accepts older trees but not newer ones.
+    repositories.1.publish(&files.1)?;
+    pack_for_gradescope(out)?;
+    repositories.0.publish(&files.0)?;
+    say("Students take the release with `make update`. On Gradescope, upload gradescope.zip again.");
+    if mark.format == 0 {
+        say(
+            "The trees that you handed out have no `make update` yet. Their students run this once, with the \
+             address of the repository:\n  git fetch URL && git show FETCH_HEAD:labs/update | sh -s URL",
+        );
+    }
+    Ok(())
 }
 
-/// The files as a zip, with no folder around them.
-fn pack(files: &Files) -> Result<Vec<u8>> {
-    let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
-    for (file, content) in files {
-        let mode = if content.executable { 0o755 } else { 0o644 };
-        let name = file.to_str().with_context(|| format!("{} is no text", file.display()))?;
-        archive.start_file(name, SimpleFileOptions::default().unix_permissions(mode))?;
-        archive.write_all(&content.bytes)?;
+/// Stamps a tree like the one in `folder`, which `make lab` wrote.
+fn restamp(root: &Path, level: Level, mark: &Mark, folder: &Path) -> Result<Files> {
+    let stamper = level.stamper(root)?;
+    // Marks without a format do not say whether the tree is sealed.
+    let has_seals = || anyhow::Ok(!labs::stamp::seal::parts(folder, stamper.course())?.is_empty());
+    let is_sealed = mark.sealed || mark.format == 0 && has_seals()?;
+    // A part that was added later must not count as solved.
+    let old = Course::load(folder)?;
+    let solved = old.parts.iter().map(|part| part.id.clone()).filter(|id| !mark.open.contains(id)).collect();
+    let stamper = if is_sealed { stamper.sealed() } else { stamper };
+    handout::add_to(stamper.files(&Open::AllBut(solved))?.0)
+}
+
+/// Returns the files of the student tree and of the grader's tree.
+fn trees(root: &Path, part: &str, level: Level) -> Result<(Files, Files)> {
+    ensure!(root.join(PLATFORMS).is_dir(), "{} is not the course's own tree", root.display());
+    let (stamper, all) = (level.stamper(root)?, Open::AllBut(Vec::new()));
+    CourseConfig::load(root, stamper.course())?.target(stamper.course(), part)?;
+    let mut students = handout::add_to(stamper.files(&all)?.0)?;
+    let staff_only = ["labs/grader/examples/", "labs/grader/platforms/", "labs/grader/tests/"];
+    let mut grader = stamper.with("labs/grader/", &staff_only).files(&all)?.0;
+    if level == Level::Guided {
+        // The reverse would publish the helpers that the open level leaves out.
+        let open_level = prepare::unsolved(Level::Open.stamper(root)?)?;
+        grader.insert(OPEN_LEVEL_FILE.into(), Content::new(handout::pack(&open_level)?));
     }
-    Ok(archive.finish()?.into_inner())
+    for (folder, files) in [("students", &mut students), ("grader", &mut grader)] {
+        tree::overlay(&root.join(PLATFORMS).join(folder), part, files)?;
+        files.values_mut().for_each(|content| content.executable |= content.bytes.starts_with(b"#!/"));
+    }
+    Ok((students, grader))
+}
+
+/// Returns the part that the platforms of a course folder grade now.
+fn graded_part(grader: &Path) -> Result<String> {
+    let script = std::fs::read_to_string(grader.join("run_autograder")).unwrap_or_default();
+    let part = script.lines().find_map(|line| line.strip_prefix("PART="));
+    Ok(part.context("cannot tell which part is graded: add PART=2aa, or another part")?.to_owned())
+}
+
+fn pack_for_gradescope(out: &Path) -> Result<()> {
+    let (archive, files) = (out.join("gradescope.zip"), tree::files(&out.join("grader"), &[])?);
+    std::fs::write(&archive, handout::zip(&files)?)
+        .with_context(|| format!("cannot write {}", archive.display()))
 }

@@ -1,27 +1,30 @@
-//! One submission after the other, each to its result.
+//! Grades one submission at a time.
 
-use std::collections::BTreeSet;
-use std::path::Path;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use labs::config::CourseConfig;
 use labs::grade::build::{self, CompileError, CompileErrors};
+use labs::grade::run::Runner;
 use labs::grade::{self, Graded, Options, Watch};
-use labs::manifest::Course;
+use labs::manifest::{Course, Part};
 use labs::report::json;
 use labs::report::text::width;
-use labs::stamp::seal;
+use labs::stamp::{seal, tree};
+use labs::submission::{Assembly, Effect, Note};
 use tempfile::TempDir;
 
+use crate::jail::Sandbox;
 use crate::key::Seeds;
+use crate::prepare::{HOW_TO_UPDATE, Prepared};
+use crate::releases;
 use crate::workshop::{Digests, Workshop};
-use crate::{Objection, jail};
 
-/// In results, what is refused stands where errors of the compiler do, in a crate of this name.
+/// A result reports rejections as compile errors in a crate of this name.
 pub const SUBMISSION: &str = "submission";
 
-/// How long the tests of a part may take together: some ten times as long as they do.
+/// Time limit for the tests of one part: about ten times what they need.
 const PART_TIME: Duration = Duration::from_secs(600);
 
 /// Grades submissions.
@@ -30,126 +33,265 @@ pub struct Examiner {
     pub course: Course,
     /// The choices in `course.toml`.
     pub config: CourseConfig,
-    /// Where seeds come from.
+    /// The source of seeds.
     pub seeds: Seeds,
-    /// Where submissions are built.
+    /// The folder in which submissions are built.
     pub workshop: Workshop,
     target: String,
     options: Options,
-    /// What student code writes; gone when this is, and before each submission.
+    sandbox: Sandbox,
+    /// The submission of the last [`Examiner::turn_to`].
+    current: Option<(PathBuf, Prepared)>,
+    /// The only folder that student code can write to. It is emptied before each submission.
     scratch: TempDir,
 }
 
 impl Examiner {
-    /// Grades `target` of the course at `root`; `jailed`: student code runs in a [`jail`].
+    /// Prepares to grade `target` of the course at `root`. Without `jailed`, the sandbox does not use Landlock.
     ///
     /// # Errors
-    /// A target that does not exist, a tree that is no course, or a kernel without jails.
+    /// The target does not exist, the tree is not a course, or the kernel has no Landlock.
     pub fn new(root: &Path, target: &str, seeds: Seeds, jailed: bool) -> Result<Examiner> {
         let course = Course::load(root)?;
         let config = CourseConfig::load(root, &course)?;
-        config.target(&course, target)?;
-        let scratch = tempfile::tempdir()?;
+        let (_, parts) = config.target(&course, target)?;
+        let (sandbox, scratch) = (Sandbox::detect(jailed)?, tempfile::tempdir()?);
         let workshop = Workshop::open(root, &course)?;
-        let sandbox = jail::Sandbox::detect(jailed)?;
-        let starter = sandbox.worker_prefix(scratch.path())?;
-        let builder = sandbox.build_prefix(scratch.path(), &workshop.tree())?;
-        let (_, parts) = course.target(target)?;
-        let suites: BTreeSet<&str> = parts.iter().map(|part| part.suite.as_str()).collect();
+        let suites = Part::suites(&parts);
         suites.iter().try_for_each(|suite| build::fetch(root, suite))?;
-        let judges = workshop.judges(&suites.into_iter().collect::<Vec<_>>())?;
-        let judges = judges.into_iter().map(|(suite, worker)| (suite, grade::program(worker)));
+        let judges =
+            workshop.judges(&suites)?.into_iter().map(|(suite, worker)| (suite, grade::program(worker)));
         let options = Options {
-            starter,
-            builder,
+            starter: sandbox.worker_prefix(scratch.path())?,
+            builder: sandbox.build_prefix(scratch.path(), &workshop.tree())?,
+            sandbox: Some(sandbox.level()),
             judges: judges.collect(),
             part_time: Some(PART_TIME),
-            // A run that has failed for one submission is nothing to the next; and its plan stands in the result.
+            // A failing run of one submission says nothing about the next, and the result contains its plan.
             save: false,
             width: width(),
+            config: config.clone(),
             ..Options::default()
         };
-        Ok(Examiner { course, config, seeds, workshop, target: target.to_owned(), options, scratch })
+        // A mistake in `course.toml` is reported now, and not for every submission.
+        for part in parts {
+            let runner = Runner::new(options.judges[&part.suite].clone(), &course, &options, &|_, _, _| {});
+            config.select_tests(part, runner.list(&part.id)?)?;
+        }
+        let target = target.to_owned();
+        Ok(Examiner { course, config, seeds, workshop, target, options, sandbox, current: None, scratch })
     }
 
-    /// What it grades, as in `2b`.
+    /// Returns the target that is graded, such as `2b`.
     pub fn target(&self) -> &str {
         &self.target
     }
 
-    /// How it grades.
+    /// Returns the options of each grading run.
     pub fn options(&self) -> &Options {
         &self.options
     }
 
-    /// Runs so many processes at a time.
+    /// Runs at most `jobs` processes at a time.
     pub fn set_jobs(&mut self, jobs: usize) {
         self.options.jobs = jobs;
     }
 
-    /// Turns to a submission, whose seeds count from now on. Returns its digest, which changes whenever the result could: with it, with the
-    /// course, with the seeds, with the jail and with what is asked for.
+    /// Stops compiling and testing at `deadline`. Tests that have not run by then earn no points.
+    pub fn set_deadline(&mut self, deadline: Instant) {
+        self.options.deadline = Some(deadline);
+    }
+
+    /// Reads the next submission and selects its seeds. Returns a digest that changes whenever the result could:
+    /// with the submission, the course, the seeds, the use of Landlock, or the target.
     ///
     /// # Errors
-    /// A submission that cannot be read.
+    /// The operating system cannot read the submission.
     pub fn turn_to(&mut self, submission: &Path) -> Result<String> {
-        let Digests { source, all } = self.workshop.digests(submission)?;
+        let prepared = self.prepare(submission)?;
+        let Digests { source, all } = self.workshop.digests_of(&prepared);
         self.options.base_seed = self.seeds.base(&source);
-        let jail = if self.options.starter.is_empty() { "-no-jail" } else { "" };
-        Ok(format!("{all}-{}-{}{jail}", self.target, self.options.base_seed))
+        self.current = Some((submission.to_owned(), prepared));
+        let ids: Vec<&str> = self.parts()?.iter().map(|part| part.id.as_str()).collect();
+        let choices =
+            format!("{all}{ids:?}{:?}{}", self.config.dropped_tests, self.config.require_current_tests);
+        let digest = &blake3::hash(choices.as_bytes()).to_hex()[..16];
+        let jail = if self.sandbox.level().starts_with("landlock") { "" } else { "-no-jail" };
+        Ok(format!("{digest}-{}-{}{jail}", self.target, self.options.base_seed))
     }
 
-    /// Grades the submission that it has turned to. One that is refused has no points, and says why where one that does not compile would.
+    /// Grades a submission with the seeds of the last [`Examiner::turn_to`].
     ///
     /// # Errors
-    /// The grader's own: there is no verdict.
+    /// The grader itself has failed, and there is no result.
     pub fn grade(&self, submission: &Path, watch: &dyn Watch) -> Result<Graded> {
-        let tree = match self.workshop.lay_out(submission)? {
-            Ok(tree) => tree,
-            Err(objections) => return self.refuse(objections),
+        let graded = |prepared: &Prepared| {
+            Ok(Graded { release: prepared.release.clone(), ..self.grade_prepared(prepared, watch)? })
         };
-        let (sealed, (_, parts)) = (seal::parts(&tree, &self.course)?, self.course.target(&self.target)?);
-        if parts.iter().all(|part| sealed.contains(&part.id)) {
-            let sealed = parts.iter().map(|part| (part.id.clone(), part.points)).collect();
-            return Ok(Graded { sealed, ..self.blank()? });
+        match &self.current {
+            Some((path, prepared)) if path == submission => graded(prepared),
+            _ => graded(&self.prepare(submission)?),
         }
-        // What a killed process leaves there would fill the disk for those who come later.
-        for left in std::fs::read_dir(self.scratch.path())?.filter_map(Result::ok) {
-            let _ = std::fs::remove_dir_all(left.path());
-        }
-        let unread = self.workshop.unread(submission)?;
-        let has_compiler_ended =
-            |graded: &Graded| graded.broken.as_ref().is_none_or(CompileErrors::has_place);
-        let grade = || grade::grade(&tree, &self.course, &self.target, &self.options, watch);
-        let graded = self.workshop.compile(grade, has_compiler_ended)?;
-        if !has_compiler_ended(&graded) {
-            let Options { judges, builder, .. } = &self.options;
-            judges.keys().try_for_each(|suite| self.workshop.check_builder(suite, builder))?;
-        }
-        if graded.broken.is_none() && !unread.is_empty() { self.refuse(unread) } else { Ok(graded) }
     }
 
-    /// The result as JSON.
+    /// Writes the tree of a submission, and returns its folder.
+    ///
+    /// # Errors
+    /// The submission is rejected or needs the tests of another release, or the tree cannot be written.
+    pub fn lay_out(&self, submission: &Path) -> Result<PathBuf> {
+        let prepared = self.prepare(submission)?;
+        if prepared.assembly.is_rejected() || prepared.uses_first_release() {
+            bail!("this submission was not graded with the current tests: see its result");
+        }
+        tree::write(&prepared.assembly.files, &self.workshop.tree(), true)?;
+        Ok(self.workshop.tree())
+    }
+
+    /// Returns a result as JSON.
     pub fn json(&self, graded: &Graded) -> String {
         json::render(graded, &self.options)
     }
 
-    /// The result before anything has run.
+    /// Returns the result before any test has run.
     ///
     /// # Errors
-    /// None any more: the target was there when this was made.
+    /// None in practice: [`Examiner::new`] has checked the target.
     pub fn blank(&self) -> Result<Graded> {
-        let (name, parts) = self.course.target(&self.target)?;
+        let (name, parts) = self.config.target(&self.course, &self.target)?;
         Ok(Graded { max: parts.iter().map(|part| part.points).sum(), ..Graded::new(&name) })
     }
 
-    fn refuse(&self, objections: Vec<Objection>) -> Result<Graded> {
-        let error = |Objection { at, why }| {
-            let rendered = if at.is_empty() { why.clone() } else { format!("{at}\n    {why}") };
-            CompileError { at, message: why, rendered }
+    fn parts(&self) -> Result<Vec<&Part>> {
+        Ok(self.config.target(&self.course, &self.target)?.1)
+    }
+
+    fn prepare(&self, submission: &Path) -> Result<Prepared> {
+        self.workshop.preparer.prepare(submission, &Part::suites(&self.parts()?))
+    }
+
+    fn grade_prepared(&self, prepared: &Prepared, watch: &dyn Watch) -> Result<Graded> {
+        if prepared.assembly.is_rejected() {
+            return self.reject(&prepared.assembly.notes);
+        }
+        let mut graded = match prepared.uses_first_release() {
+            true => self.grade_first_release(prepared, watch)?,
+            false => self.grade_current(&prepared.assembly, watch)?,
         };
-        let errors = objections.into_iter().map(error).collect();
-        let broken = Some(CompileErrors { crate_name: SUBMISSION.to_owned(), errors });
-        Ok(Graded { broken, ..self.blank()? })
+        if let Some(fallback) = prepared.fallback.as_ref().filter(|_| graded.broken.is_some()) {
+            graded = Some(self.grade_current(fallback, watch)?)
+                .filter(|again| again.broken.is_none())
+                .unwrap_or(graded);
+        }
+        if let Some(broken) = graded.broken.as_mut().filter(|broken| broken.has_place()) {
+            explain_compile_errors(prepared, &mut graded.notes, broken);
+        }
+        Ok(graded)
+    }
+
+    fn grade_current(&self, assembly: &Assembly, watch: &dyn Watch) -> Result<Graded> {
+        let (tree, notes) = (self.workshop.tree(), assembly.notes.clone());
+        tree::write(&assembly.files, &tree, true)?;
+        // The holes depend on the level of the tree.
+        let course = Course::load(&tree)?;
+        let (sealed, parts) = (seal::parts(&tree, &course)?, self.parts()?);
+        if parts.iter().all(|part| sealed.contains(&part.id)) {
+            let sealed = parts.iter().map(|part| (part.id.clone(), part.points)).collect();
+            return Ok(Graded { sealed, notes, ..self.blank()? });
+        }
+        self.empty_scratch()?;
+        let has_compiler_ended =
+            |graded: &Graded| graded.broken.as_ref().is_none_or(CompileErrors::has_place);
+        let grade = || grade::grade(&tree, &course, &self.target, &self.options, watch);
+        let graded = self.workshop.compile(grade, has_compiler_ended)?;
+        if !has_compiler_ended(&graded) && !self.options.within_deadline(PART_TIME).is_zero() {
+            let Options { judges, builder, .. } = &self.options;
+            judges.keys().try_for_each(|suite| self.workshop.check_builder(suite, builder))?;
+        }
+        Ok(Graded { notes, ..graded })
+    }
+
+    /// Grades the Raft parts of a tree of the first release with the tests of that release.
+    fn grade_first_release(&self, prepared: &Prepared, watch: &dyn Watch) -> Result<Graded> {
+        let mut course = self.workshop.preparer.releases.first.course().clone();
+        let (supported, others): (Vec<&Part>, Vec<&Part>) =
+            self.parts()?.into_iter().partition(|part| course.part(&part.id).is_ok());
+        let too_old = |effect, parts: &[&Part]| {
+            let ids = parts.iter().map(|part| part.id.as_str()).collect::<Vec<_>>().join(", ");
+            let release = releases::FIRST;
+            Note::general(
+                effect,
+                format!(
+                    "This tree is from release {release}, which is too old to be graded for {ids}. {HOW_TO_UPDATE}"
+                ),
+            )
+        };
+        if supported.is_empty() || self.config.require_current_tests {
+            return self.reject(&[too_old(Effect::Rejected, &self.parts()?)]);
+        }
+        for part in &mut course.parts {
+            part.points = self.course.part(&part.id)?.points;
+        }
+        let tree = self.workshop.tree_for(prepared);
+        tree::write(&prepared.assembly.files, &tree, true)?;
+        course.suites().iter().try_for_each(|suite| build::fetch(&tree, suite))?;
+        self.empty_scratch()?;
+        let parts = Some(supported.iter().map(|part| part.id.clone()).collect());
+        let options = Options {
+            builder: self.sandbox.build_prefix(self.scratch.path(), &tree)?,
+            // The workers of that release can neither record evidence nor shrink a run within a budget of events.
+            judges: Default::default(),
+            shrink_events: 0,
+            config: CourseConfig { parts, ..CourseConfig::default() },
+            ..self.options.clone()
+        };
+        let graded = grade::grade(&tree, &course, &self.target, &options, watch)?;
+        let mut notes = prepared.assembly.notes.clone();
+        notes.extend((!others.is_empty()).then(|| too_old(Effect::Review, &others)));
+        Ok(Graded { max: self.blank()?.max, notes, ..graded })
+    }
+
+    /// Removes what killed workers have left, which would fill the disk over a class.
+    fn empty_scratch(&self) -> Result<()> {
+        for left in std::fs::read_dir(self.scratch.path())?.filter_map(Result::ok) {
+            let _ = std::fs::remove_dir_all(left.path());
+        }
+        Ok(())
+    }
+
+    fn reject(&self, notes: &[Note]) -> Result<Graded> {
+        let (rejections, notes): (Vec<Note>, Vec<Note>) = notes.iter().cloned().partition(Note::is_rejection);
+        let errors = rejections.into_iter().map(|note| error(note.at, note.message)).collect();
+        Ok(Graded {
+            broken: Some(CompileErrors { crate_name: SUBMISSION.to_owned(), errors }),
+            notes,
+            ..self.blank()?
+        })
+    }
+}
+
+fn error(at: String, message: String) -> CompileError {
+    let rendered = if at.is_empty() { message.clone() } else { format!("{at}\n    {message}") };
+    CompileError { at, message, rendered }
+}
+
+/// Names the possible causes of compile errors that the student may not see at home.
+fn explain_compile_errors(prepared: &Prepared, notes: &mut Vec<Note>, broken: &mut CompileErrors) {
+    let left_out = notes.iter().filter(|note| matches!(note.effect, Effect::Replaced | Effect::Ignored));
+    let places: Vec<&str> = left_out.map(|note| note.at.as_str()).filter(|at| !at.is_empty()).collect();
+    if prepared.assembly.may_break_build && !places.is_empty() {
+        let places = places.join(", ");
+        let message = format!(
+            "The grader did not use your changes to {places}. If your own tree compiles, that is the cause of the \
+             following errors."
+        );
+        broken.errors.insert(0, error(String::new(), message));
+    }
+    if prepared.is_outdated && !prepared.uses_first_release() {
+        let release = prepared.release.as_deref().unwrap_or("unknown");
+        let message = format!(
+            "This tree is from release {release}, and the course has changed since. If your own tree compiles, that \
+             may be the cause of the errors. {HOW_TO_UPDATE}"
+        );
+        notes.push(Note::general(Effect::Review, message));
     }
 }

@@ -1,23 +1,21 @@
-//! Grading what others have handed in.
+//! The instructor's grader.
 //!
-//! `make project2b` believes the tree that it runs in: Makefile, manifests and tests are the student's own. Here nothing of a submission counts
-//! but the files that students write:
+//! `make project2b` trusts the tree that it runs in. The grader trusts nothing in a submission:
 //!
 //! ```text
-//!   submission           [`intake`]: a folder or an archive, read within limits, never unpacked
+//!   submission        [`intake`] reads a folder or an archive into memory and finds the course tree in it
 //!     │
-//!     ├─ what is theirs  [`rules`]: source files of the crates that have holes, but for those that the course gives
-//!     ├─ what they need  [`scan`]: no file, process, network, unsafe block or macro that reads at compile time; no [`shapes`] that only
-//!     │                  seem safe; no [`seals`] but the course's own
+//!     ├─ its release  [`releases`] identifies what the student received
+//!     ├─ the rules    [`prepare`] applies [`labs::submission`], the rules that students also run at home
 //!     ▼
-//!   a clean tree         [`workshop`]: the course's own, with these files in it
+//!   a clean tree      [`workshop`] holds the course's files with the student's code in them
 //!     │
 //!     ▼
-//!   `labs::grade`        as for `make`, but that the compiler and each worker run in a [`jail`], and that runs of the Raft parts are judged
-//!                        again by a process that has no student code in it
+//!   `labs::grade`     as for `make`, but the compiler and the workers run in a sandbox ([`jail`]), and a
+//!                     process without student code verifies the results
 //! ```
 //!
-//! [`examiner`] does that for one submission after the other. What follows is about results:
+//! [`examiner`] does this for one submission at a time. The other modules work with the results:
 //!
 //! | module | what it does |
 //! |---|---|
@@ -30,11 +28,10 @@
 //! | [`audit`] | grades some again, and compares |
 //! | [`blame`] | which function of a student a test fails for |
 //! | [`course`] | the files with which a course begins, for each platform |
-//!
-//! Whatever does not belong is told with what to do about it, all at once, and nothing is built then.
 
 pub mod audit;
 pub mod blame;
+mod compat;
 pub mod course;
 pub mod examiner;
 pub mod formats;
@@ -44,13 +41,18 @@ pub mod jail;
 pub mod key;
 pub mod many;
 pub mod one;
+pub mod prepare;
 pub mod progress;
+pub mod publish;
+pub mod releases;
 pub mod report;
-pub mod rules;
-pub mod scan;
+#[doc(hidden)]
 pub mod seals;
 pub mod shapes;
 pub mod workshop;
+
+#[doc(hidden)]
+pub use compat::{rules, scan};
 
 /// Why a submission is not graded.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,9 +6,9 @@ use std::sync::Mutex;
 use anyhow::Result;
 use labs::grade::{Graded, TestInfo, TestResult, Watch};
 use labs::manifest::Part;
-use labs::report::explain;
 use labs::report::scorecard::{self, Scorecard};
 use labs::report::text::{say, width};
+use labs::report::{explain, notes};
 
 use crate::examiner::{Examiner, SUBMISSION};
 use crate::formats::annotations::Unheard;
@@ -40,7 +40,7 @@ pub fn grade(
 fn tell(examiner: &Examiner, graded: &Graded) {
     match &graded.broken {
         Some(refused) if refused.crate_name == SUBMISSION => {
-            say("This cannot be graded:\n".to_owned());
+            say("The submission is rejected:\n".to_owned());
             refused.errors.iter().for_each(|error| say(format!("  {}", error.rendered)));
         }
         Some(errors) => {
@@ -49,6 +49,7 @@ fn tell(examiner: &Examiner, graded: &Graded) {
         }
         None => say(explain::failures(graded, examiner.options())),
     }
+    notes::print(&graded.notes);
     say(scorecard::total(graded));
 }
 

@@ -1,4 +1,5 @@
-//! Sealed functions in submissions. Nobody reads what is in them, so only the course's own may be there: those of `make lab … SEALED=1`.
+//! The list of known seals that release 50af263 used. The grader now opens and scans each seal instead
+//! ([`labs::submission`]); this type remains for programs that call it.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,16 +1,15 @@
-//! Shapes of code that the compiler accepts although they are unsound: with them, safe code makes a reference live longer than what it points
-//! to, or takes a value for one of another type, and so reaches any memory of its process.
+//! Code patterns that the compiler accepts although they are unsound. With them, safe code can extend a lifetime or
+//! reinterpret a value, and so reach any memory of its process.
 //!
-//! | shape | known as |
+//! | pattern | known as |
 //! |---|---|
-//! | a function pointer, to which a function with other lifetimes is assigned (refused by [`crate::scan`]) | rust-lang/rust 25860 |
-//! | a trait object that fixes an associated type of a trait of one's own | rust-lang/rust 57893 |
-//! | the same with the type fixed in a trait above | |
-//! | a type that has to live for ever, and another one that it speaks of | rust-lang/rust 84366 |
-//! | a trait with parameters, and what follows from the one above it | rust-lang/rust 84591 |
+//! | a function pointer with explicit lifetimes or inferred parameters | rust-lang/rust 25860 |
+//! | a trait object or a supertrait that fixes an associated type of a custom trait | rust-lang/rust 57893 |
+//! | a `'static` bound on a type whose associated type is not `'static` | rust-lang/rust 84366 |
+//! | a generic trait with a custom supertrait | rust-lang/rust 84591 |
 //!
-//! Hardly anybody writes such code with another intent, and none of it is needed here. There may be more such shapes than are known: what
-//! gets through is for the judge who has none of the student's code ([`labs::grade::Options::judges`]).
+//! These patterns are rejected only in trees of release 03cb27d. For later releases, a process without student code
+//! verifies the results ([`labs::grade::Options::judges`]).
 
 use std::collections::BTreeMap;
 
@@ -39,10 +38,11 @@ const ABOVE: [&str; 14] = [
     "Sync",
 ];
 
-const OBJECT: &str = "a trait object that says what an associated type is";
-const NAMESAKE: &str = "a trait of one's own with the name of one of the library";
-const HEIR: &str = "a trait with parameters above which stands another one";
-const FOR_EVER: &str = "a type that has to live for ever (`'static`)";
+const OBJECT: &str = "a trait object that fixes an associated type";
+const NAMESAKE: &str = "a trait with the name of a standard trait";
+const HEIR: &str = "a generic trait with a custom supertrait";
+const FOR_EVER: &str = "a `'static` bound on a type that is not a callback";
+const POINTER: &str = "a function pointer with explicit lifetimes or inferred parameters";
 
 /// A place that has such a shape.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -105,6 +105,15 @@ impl<'ast> Visit<'ast> for Finder<'ast> {
         }
         self.look_at_name(&block.ident);
         visit::visit_item_trait(self, block);
+    }
+
+    fn visit_type_fn_ptr(&mut self, pointer: &'ast syn::TypeFnPtr) {
+        let text = pointer.to_token_stream().to_string();
+        let has_inferred = pointer.inputs.iter().any(|input| matches!(input.ty, syn::Type::Infer(_)));
+        if has_inferred || text.contains('\'') {
+            self.note(POINTER, pointer);
+        }
+        visit::visit_type_fn_ptr(self, pointer);
     }
 
     fn visit_use_rename(&mut self, import: &'ast syn::UseRename) {
@@ -224,6 +233,7 @@ mod tests {
             "trait Fixed<T, U>: Same<U, Output = T> {}",
             "trait Sub<'a, 'b, R>: Super<'a, 'b> {}",
             "trait Sub<'a, 'b, R> where Self: Super<'a, 'b> {}",
+            "fn f() { let g: for<'x> fn(_, &'x u8) -> &'static u8 = h; }",
             "trait Fn { type Of; }",
             "use own::Made as Iterator;",
             "fn keep<R, F: Fn() -> R + 'static>(_: &F) where F: Made {}",
@@ -236,6 +246,7 @@ mod tests {
             "impl<'a, 'b> Writer<'a, 'b> { fn new(txn: &'a mut Txn<'b>) -> Self { Writer(txn) } }",
             "fn reply(done: impl FnOnce(u64) + Send + 'static) {}",
             "fn first<'a>(of: &'a [u8], _: &u8) -> &'a u8 { &of[0] }",
+            "fn apply(step: fn(&mut Raft, u64)) {}",
             "fn name() -> &'static str { \"me\" }",
             "trait Log<T>: Clone + Send { fn last(&self) -> T; }",
             "trait Storage: Log { fn first(&self) -> u64; }",

@@ -1,4 +1,4 @@
-//! The tree in which submissions are built, one after the other. All of it is the course's, but for the files that were taken.
+//! The folder in which submissions are built, one at a time.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -10,138 +10,117 @@ use labs::grade::build::{self, Build};
 use labs::manifest::Course;
 use labs::report::text::say;
 use labs::stamp::tree::{self, Content, Files};
-use labs::stamp::{Open, Stamper};
+use labs::stamp::{MARK, Stamper};
 
-use crate::rules::Rules;
-use crate::seals::Seals;
-use crate::{Objection, intake, scan};
+use crate::prepare::{self, Prepared, Preparer};
+use crate::{Objection, compat};
 
-/// Objections that a student is told of at once.
-const OBJECTIONS_MAX: usize = 50;
-
-/// Names of a submission.
+/// The digests of a submission.
 #[derive(Debug)]
 pub struct Digests {
-    /// Of the files that students write, and nothing else: the same however they are packed, and in whichever tree they are graded.
+    /// Covers only the student's source files, so it does not depend on the archive format or on the course.
     pub source: String,
-    /// Of all that counts of it, and of the course's tree.
+    /// Covers everything that can change the result, including the course's files.
     pub all: String,
 }
 
-/// A place where submissions are graded.
+/// The build folder of a course, with the rules by which submissions are put into it.
 pub struct Workshop {
     folder: PathBuf,
-    clean: Files,
-    rules: Rules,
-    seals: Seals,
+    /// Applies the submission rules.
+    pub preparer: Preparer,
+    suites: Vec<String>,
     solutions: BTreeMap<String, Files>,
-    /// Held as long as this is: another one would build its submissions in the same tree.
+    /// Keeps a second grader from building in the same folder.
     _lock: File,
 }
 
 impl Workshop {
-    /// The workshop of the course at `root`: of the reference, or of a student tree that nobody has touched. Waits until no other program
-    /// grades there.
+    /// Opens the build folder of the course at `root`, which is the course's own tree or an untouched student tree.
+    /// Waits until no other grader uses the folder.
     ///
     /// # Errors
-    /// A tree that is neither, or a folder that cannot be written.
+    /// The tree is neither, or the folder cannot be written.
     pub fn open(root: &Path, course: &Course) -> Result<Workshop> {
         let folder = root.join("target/grader");
         let lock = lock(&folder)?;
-        let (clean, seals, solutions) = if root.join("labs/stamp.toml").is_file() {
-            // As students got it: lints are those of their tree, and of what they write nothing is solved.
-            let (stamped, stamper) = (folder.join("clean"), Stamper::new(root)?.in_one_place("grader"));
-            stamper.stamp(&Open::AllBut(Vec::new()), &stamped, true)?;
-            (tree::files(&stamped, &[])?, Seals::of(&stamper)?, solutions(&stamper)?)
-        } else {
-            (tree::of_course(root, &[])?, Seals::read(root)?, BTreeMap::new())
-        };
-        Ok(Workshop { folder, clean, rules: Rules::new(root, course)?, seals, solutions, _lock: lock })
+        let solutions =
+            if prepare::has_solutions(root) { solutions(&Stamper::new(root)?)? } else { BTreeMap::new() };
+        let suites = course.suites().into_iter().map(str::to_owned).collect();
+        Ok(Workshop { folder, preparer: Preparer::new(root)?, suites, solutions, _lock: lock })
     }
 
-    /// Names a submission.
+    /// Returns the digests of a submission for the whole course.
     ///
     /// # Errors
-    /// A submission that cannot be read.
+    /// The operating system cannot read the submission.
     pub fn digests(&self, submission: &Path) -> Result<Digests> {
-        let intake::Submission { files, objections } = self.take(submission)?;
-        let mut files: Files = files.into_iter().map(|(file, bytes)| (file, Content::new(bytes))).collect();
-        let all = format!("{}{}{objections:?}", digest(&files), digest(&self.clean));
-        let all = blake3::hash(all.as_bytes()).to_hex()[..16].to_owned();
-        files.retain(|file, _| self.rules.is_students(file));
-        Ok(Digests { source: digest(&files), all })
+        Ok(self.digests_of(&self.prepare_whole(submission)?))
     }
 
-    /// What we have written for each part, and nothing around it; none in a tree without solutions.
+    /// Returns the digests of a prepared submission.
+    pub fn digests_of(&self, prepared: &Prepared) -> Digests {
+        let Prepared { assembly, written, release, .. } = prepared;
+        // Additions to given files count, too. Otherwise a student could adapt them to known seeds.
+        let source = digest(&written.clone().into_iter().chain(assembly.own.clone()).collect());
+        let all = format!(
+            "{source}{}{}{:?}{release:?}",
+            digest(&assembly.files),
+            digest(self.clean()),
+            assembly.notes
+        );
+        Digests { source, all: blake3::hash(all.as_bytes()).to_hex()[..16].to_owned() }
+    }
+
+    /// Returns the reference solution of each part, without the code around it. A tree without solutions has none.
     pub fn solutions(&self) -> &BTreeMap<String, Files> {
         &self.solutions
     }
 
-    /// The files in which students write, as they were handed out.
+    /// Returns the unsolved versions of the files that students write.
     pub fn handed_out(&self) -> Files {
-        let files = self.clean.iter().filter(|(file, _)| self.rules.is_students(file));
-        files.map(|(file, content)| (file.clone(), content.clone())).collect()
+        let mut files = self.clean().clone();
+        files.retain(|file, _| self.preparer.rules.is_students(file));
+        files
     }
 
-    /// What a student has written: source files that are not as they were handed out.
+    /// Returns the student's source files that differ from their unsolved versions.
     ///
     /// # Errors
-    /// A submission that cannot be read.
+    /// The operating system cannot read the submission.
     pub fn written(&self, submission: &Path) -> Result<Files> {
-        let files = intake::read(submission, &|file| self.rules.is_students(file))?.files;
-        let files = files.into_iter().map(|(file, bytes)| (file, Content::new(bytes)));
-        Ok(files.filter(|(file, content)| self.clean.get(file) != Some(content)).collect())
+        let mut files = self.preparer.prepare(submission, &[])?.written;
+        files.retain(|file, content| self.clean().get(file) != Some(content));
+        Ok(files)
     }
 
-    /// What is wanted of a submission. One that is no tree, or a damaged archive, is its student's doing: that is an objection, and no error.
-    fn take(&self, submission: &Path) -> Result<intake::Submission> {
-        let by_the_system = |error: &anyhow::Error| {
-            let causes = error.chain().filter_map(|cause| cause.downcast_ref::<std::io::Error>());
-            causes.into_iter().any(|cause| cause.raw_os_error().is_some())
-        };
-        intake::read(submission, &|file| self.rules.is_wanted(file)).or_else(|error| {
-            ensure!(!by_the_system(&error), error.context(format!("cannot take {}", submission.display())));
-            let objections = vec![Objection::new("", format!("{error:#}"))];
-            Ok(intake::Submission { objections, ..Default::default() })
-        })
-    }
-
-    /// Puts a submission into the tree, and returns where that is; or everything that speaks against it.
+    /// Checks a submission for the whole course and writes its tree. Returns the tree, or the reasons for rejection.
     ///
     /// # Errors
-    /// A submission that cannot be read, or a tree that cannot be written.
+    /// The operating system cannot read the submission or write the tree.
     pub fn lay_out(&self, submission: &Path) -> Result<std::result::Result<PathBuf, Vec<Objection>>> {
-        let handed_in = self.take(submission)?;
-        if handed_in.files.is_empty() && !handed_in.objections.is_empty() {
-            return Ok(Err(handed_in.objections));
+        let prepared = self.prepare_whole(submission)?;
+        if prepared.assembly.is_rejected() {
+            return Ok(Err(compat::objections(&prepared.assembly.notes)));
         }
-        let files = handed_in.files.into_iter().map(|(file, bytes)| (file, Content::new(bytes))).collect();
-        let (own, sorted) = self.rules.sort(&files, &self.clean);
-        let mut objections = handed_in.objections;
-        objections.extend(sorted);
-        objections.extend(scan::changed(&own, &self.clean));
-        objections.extend(self.seals.foreign(&own));
-        if !objections.is_empty() {
-            objections.sort();
-            if objections.len() > OBJECTIONS_MAX {
-                objections.truncate(OBJECTIONS_MAX);
-                objections.push(Objection::new("", "and more: see to these first"));
-            }
-            return Ok(Err(objections));
-        }
-        let mut files: Files = self.clean.clone();
-        files.retain(|file, _| !self.rules.is_students(file));
-        files.extend(own);
-        tree::write(&files, &self.tree(), true)?;
-        Ok(Ok(self.tree()))
+        let tree = self.tree_for(&prepared);
+        tree::write(&prepared.assembly.files, &tree, true)?;
+        Ok(Ok(tree))
     }
 
-    /// What speaks against a submission if the compiler takes it.
-    ///
-    /// # Errors
-    /// A submission that cannot be read.
-    pub fn unread(&self, submission: &Path) -> Result<Vec<Objection>> {
-        Ok(scan::unread(&self.written(submission)?, &self.clean))
+    /// Returns nothing: a file that cannot be scanned now fails to compile.
+    #[doc(hidden)]
+    pub fn unread(&self, _: &Path) -> Result<Vec<Objection>> {
+        Ok(Vec::new())
+    }
+
+    fn prepare_whole(&self, submission: &Path) -> Result<Prepared> {
+        self.preparer.prepare(submission, &self.suites.iter().map(String::as_str).collect::<Vec<_>>())
+    }
+
+    /// Returns the course's tree with nothing solved.
+    fn clean(&self) -> &Files {
+        self.preparer.rules.files()
     }
 
     /// Builds the course's own tree with nothing solved, and returns the workers of these suites: what judges runs without any code of
@@ -150,13 +129,13 @@ impl Workshop {
     /// # Errors
     /// A tree that does not compile: there is nothing to grade with.
     pub fn judges(&self, suites: &[&str]) -> Result<BTreeMap<String, PathBuf>> {
-        let digest = &digest(&self.clean)[..16];
+        let digest = &digest(self.clean())[..16];
         let mut judges = BTreeMap::new();
         for suite in suites {
             let judge = self.folder.join(format!("judge-{suite}-{digest}"));
             if !judge.exists() {
                 let tree = self.tree();
-                tree::write(&self.clean, &tree, true)?;
+                tree::write(self.clean(), &tree, true)?;
                 let Build::Done { worker, .. } = build::build(&tree, suite)? else {
                     bail!("the course's own tree does not compile: see `make test`");
                 };
@@ -200,7 +179,7 @@ impl Workshop {
     /// # Errors
     /// It does not.
     pub fn check_builder(&self, suite: &str, builder: &[String]) -> Result<()> {
-        tree::write(&self.clean, &self.tree(), true)?;
+        tree::write(self.clean(), &self.tree(), true)?;
         let is_done = |built: &Build| matches!(built, Build::Done { .. });
         let built =
             self.compile(|| build::build_within(&self.tree(), suite, builder, COMPILING_MAX), is_done)?;
@@ -229,6 +208,11 @@ impl Workshop {
     /// The tree in which submissions are built.
     pub fn tree(&self) -> PathBuf {
         self.folder.join("tree")
+    }
+
+    /// Returns the tree in which `prepared` is built. The first release has its own, which keeps both builds warm.
+    pub fn tree_for(&self, prepared: &Prepared) -> PathBuf {
+        if prepared.uses_first_release() { self.folder.join("first-release") } else { self.tree() }
     }
 }
 
@@ -265,9 +249,14 @@ fn lock(folder: &Path) -> Result<File> {
     locked().with_context(|| format!("cannot lock {}", folder.display()))
 }
 
-/// Names a tree by all that is in it, but for texts: a better handout changes nobody's result.
+/// Returns a digest of `files`. It ignores the book, the name of the release and `course.toml`, so that a new
+/// chapter or a changed weight does not regrade a class.
 fn digest(files: &Files) -> String {
-    let is_text = |file: &Path| file.starts_with("docs") || file.extension().is_some_and(|end| end == "md");
+    let is_text = |file: &Path| {
+        file.starts_with("docs")
+            || file.extension().is_some_and(|end| end == "md")
+            || [MARK, labs::config::FILE].map(Path::new).contains(&file)
+    };
     let mut hasher = blake3::Hasher::new();
     for (file, content) in files.iter().filter(|(file, _)| !is_text(file)) {
         for part in [file.as_os_str().as_encoded_bytes(), &content.bytes] {

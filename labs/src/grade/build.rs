@@ -170,6 +170,16 @@ pub fn build_copy(of: &Path, root: &Path, suite: &str, name: &str) -> Result<Bui
     )
 }
 
+/// Type-checks a suite in the tree at `root`, with that tree's own target folder. Returns the errors, if any.
+pub fn check(root: &Path, suite: &str) -> Result<Option<CompileErrors>> {
+    let mut cargo = cargo(root, &[]);
+    cargo.args(["check", "--message-format=json", "--target-dir=target", "-p", &format!("{suite}-tests")]);
+    let (passed, lines) = messages(&mut cargo, &|| false)?;
+    let errors = errors(&lines, ERRORS_MAX);
+    ensure!(passed || errors.has_place(), "the check failed, as cargo says above");
+    Ok((!passed).then_some(errors))
+}
+
 /// Fetches the packages that a suite is built from, for a compiler that reaches no network.
 pub fn fetch(root: &Path, suite: &str) -> Result<()> {
     // `cargo fetch` would take those of the whole workspace.
@@ -197,12 +207,8 @@ fn build_as(root: &Path, suite: &str, order: Order<'_>) -> Result<Build> {
     // A copy is our own work. Thousands of its mutants are refused, and each error that is not told costs another build.
     let errors_max = if copy_of.is_some() { usize::MAX } else { ERRORS_MAX };
     let loud = std::io::stderr().is_terminal();
-    let shell = "sh".to_owned();
-    let mut words = starter.iter().chain([&shell]);
-    let mut cargo = Command::new(words.next().unwrap_or(&shell));
-    cargo.args(words);
-    cargo.args(["-c", &format!("{UNTIL_CLOSED}{CARGO}"), "cargo", "build"]);
-    cargo.args(["-p", &format!("{suite}-tests"), "--bin", &worker]).current_dir(root);
+    let mut cargo = cargo(root, starter);
+    cargo.args(["build", "-p", &format!("{suite}-tests"), "--bin", &worker]);
     cargo.arg(if loud { "--message-format=json-diagnostic-rendered-ansi" } else { "--message-format=json" });
     cargo.args((effort == Effort::Soak).then_some("--profile=soak"));
     for package in EDITED.iter().filter(|_| effort == Effort::Quick) {
@@ -210,20 +216,11 @@ fn build_as(root: &Path, suite: &str, order: Order<'_>) -> Result<Build> {
             cargo.args(["--config", &format!("profile.dev.package.{package}.{setting}")]);
         }
     }
-    // What `cargo run` set for `lab` itself is not for what it builds.
-    for (name, _) in std::env::vars_os() {
-        if name.to_str().is_some_and(|n| n.starts_with("CARGO_PKG_") || n.starts_with("CARGO_MANIFEST_")) {
-            cargo.env_remove(name);
-        }
-    }
-    // Where the tree is, which cargo is to tell by itself (`.cargo/config.toml`): but a copy passes for what it was made of.
-    cargo.env_remove("TINYKV_TREE");
+    // A copy passes for the tree that it was made of.
     if let Some((of, target)) = copy_of {
         cargo.env("CARGO_TARGET_DIR", target).env("TINYKV_TREE", of.join(""));
     }
-    let (built, said) = run(&mut cargo, cancelled).context("cannot run cargo")?;
-    let lines = said.split(|b| *b == b'\n');
-    let lines: Vec<Line> = lines.filter_map(|line| serde_json::from_slice(line).ok()).collect();
+    let (built, lines) = messages(&mut cargo, cancelled)?;
     if built {
         let warning = |line: &Line| {
             Some(line.message.as_ref()?).filter(|m| m.level == "warning").map(|m| m.message.clone())
@@ -247,6 +244,30 @@ fn build_as(root: &Path, suite: &str, order: Order<'_>) -> Result<Build> {
     }
     ensure!(!starter.is_empty(), "the build failed, as cargo says above");
     Ok(Build::Broken(endless()))
+}
+
+/// Returns a command that runs cargo in `root`, through the program `starter` if that is not empty.
+fn cargo(root: &Path, starter: &[String]) -> Command {
+    let shell = "sh".to_owned();
+    let mut words = starter.iter().chain([&shell]);
+    let mut cargo = Command::new(words.next().unwrap_or(&shell));
+    cargo.args(words).args(["-c", &format!("{UNTIL_CLOSED}{CARGO}"), "cargo"]).current_dir(root);
+    // The variables that `cargo run` set for `lab` itself must not reach the build.
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(|n| n.starts_with("CARGO_PKG_") || n.starts_with("CARGO_MANIFEST_")) {
+            cargo.env_remove(name);
+        }
+    }
+    // Cargo sets this variable for each tree; see `.cargo/config.toml`.
+    cargo.env_remove("TINYKV_TREE");
+    cargo
+}
+
+/// Runs a command from [`cargo`]. Returns whether it succeeded, and its JSON messages.
+fn messages(cargo: &mut Command, cancelled: &(dyn Fn() -> bool + Sync)) -> Result<(bool, Vec<Line>)> {
+    let (succeeded, output) = run(cargo, cancelled).context("cannot run cargo")?;
+    let lines = output.split(|b| *b == b'\n').filter_map(|line| serde_json::from_slice(line).ok());
+    Ok((succeeded, lines.collect()))
 }
 
 /// Runs a script that begins with [`UNTIL_CLOSED`]: whether it succeeded, and what it wrote to standard output.

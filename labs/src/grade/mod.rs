@@ -3,143 +3,32 @@
 pub mod build;
 pub mod confirm;
 mod fixcheck;
+mod options;
 pub mod run;
 pub mod untouched;
 pub mod worker;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 pub use fixcheck::fixcheck;
+pub use options::Options;
+use options::is_named;
 use serde::Serialize;
 pub use verdict::TestInfo;
-use verdict::{Cost, Failure, FailureKind, Layers, Plan, TestKind};
+use verdict::{Cost, Failure, FailureKind, Plan, TestKind};
 
 use crate::manifest::{Course, Part};
-use crate::report::text::WIDEST;
 use crate::stamp::seal;
+use crate::submission::Note;
 use build::{Build, CompileErrors};
 use run::Runner;
 use untouched::Untouched;
 use worker::Program;
-
-/// What was asked for.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// Seeds of each simulation, if not the default number.
-    pub seeds: Option<u64>,
-    /// Only this seed.
-    pub seed: Option<u64>,
-    /// All seeds derive from this one.
-    pub base_seed: u64,
-    /// Only tests of this name, or whose name holds it.
-    pub test: Option<String>,
-    /// Only this run.
-    pub plan: Option<Plan>,
-    /// Where `plan` was read from.
-    pub plan_path: Option<PathBuf>,
-    /// Draw failing runs.
-    pub trace: bool,
-    /// Run every seed twice.
-    pub audit: bool,
-    /// Checks that are on.
-    pub layers: Layers,
-    /// Kinds of tests that run.
-    pub kinds: Vec<TestKind>,
-    /// Processes at a time.
-    pub jobs: usize,
-    /// Where failing runs are saved, and read again by later gradings.
-    pub failures: PathBuf,
-    /// Whether they are.
-    pub save: bool,
-    /// Simulated events that may be played to make the first failing run of a part smaller; 0: none is.
-    pub shrink_events: u64,
-    /// Stop after the first test that does not pass.
-    pub stop_early: bool,
-    /// Program that starts the workers, with its arguments; none: the supervisor itself does.
-    pub starter: Vec<String>,
-    /// Program that starts the compiler, with its arguments; none: it has neither jail nor limits.
-    pub builder: Vec<String>,
-    /// How long the tests of a part may take together; none: the sum of what each may.
-    pub part_time: Option<Duration>,
-    /// Workers without any of the code under test, by suite: they judge what has passed again, by what that code has answered.
-    pub judges: BTreeMap<String, Program>,
-    /// CPU time of one process, if it is to get less than its test allows.
-    pub limit: Option<Duration>,
-    /// Holes that nobody has touched.
-    pub untouched: Untouched,
-    /// Exact tests of these sections of the handout run before the others.
-    pub topics: Vec<String>,
-    /// Set by another thread: nobody waits for the result any more.
-    pub cancelled: Arc<AtomicBool>,
-    /// Columns of what is told.
-    pub width: usize,
-}
-
-impl Default for Options {
-    fn default() -> Options {
-        Options {
-            seeds: None,
-            seed: None,
-            base_seed: 1,
-            test: None,
-            plan: None,
-            plan_path: None,
-            trace: false,
-            audit: false,
-            layers: Layers::ALL,
-            kinds: vec![TestKind::Unit, TestKind::Simulation, TestKind::Search],
-            jobs: std::thread::available_parallelism().map_or(2, usize::from),
-            failures: "failures".into(),
-            save: true,
-            // Three to eight seconds.
-            shrink_events: 2_000_000,
-            stop_early: false,
-            starter: Vec::new(),
-            builder: Vec::new(),
-            part_time: None,
-            judges: BTreeMap::new(),
-            limit: None,
-            untouched: Untouched::default(),
-            topics: Vec::new(),
-            cancelled: Arc::default(),
-            width: WIDEST,
-        }
-    }
-}
-
-impl Options {
-    /// For tests of the grading itself: nothing is saved, nothing is minimised.
-    pub fn bare() -> Options {
-        Options { save: false, shrink_events: 0, ..Options::default() }
-    }
-
-    /// Whether one run is asked for, by its plan or its seed.
-    fn is_one_run(&self) -> bool {
-        self.plan.is_some() || self.seed.is_some()
-    }
-
-    /// Is this test asked for? An exact name leaves out all others.
-    fn wants(&self, info: &TestInfo, exact: bool) -> bool {
-        if self.plan.as_ref().is_some_and(|plan| plan.test != info.name) || !self.kinds.contains(&info.kind) {
-            return false;
-        }
-        match &self.test {
-            None => self.seed.is_none() || info.seeds > 0,
-            Some(name) if exact => is_named(info, name),
-            Some(name) => info.name.contains(name),
-        }
-    }
-}
-
-fn is_named(info: &TestInfo, name: &str) -> bool {
-    info.name == name || info.name.split_once("::").is_some_and(|(_, short)| short == name)
-}
 
 /// How a test ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -310,13 +199,27 @@ pub struct Graded {
     pub sealed: Vec<(String, u32)>,
     /// The tests, in order.
     pub tests: Vec<TestResult>,
+    /// The findings of the submission rules.
+    pub notes: Vec<Note>,
+    /// The release that the graded tree was stamped from, if the grader knows it.
+    pub release: Option<String>,
 }
 
 impl Graded {
     /// A target of which nothing has run yet.
     pub fn new(target: &str) -> Graded {
-        let (broken, sealed, tests) = (None, Vec::new(), Vec::new());
-        Graded { target: target.into(), points: 0, max: 0, whole: true, broken, sealed, tests }
+        let (broken, sealed, tests, notes, release) = Default::default();
+        Graded {
+            target: target.into(),
+            points: 0,
+            max: 0,
+            whole: true,
+            broken,
+            sealed,
+            tests,
+            notes,
+            release,
+        }
     }
 
     /// Adds what came of some tests.
@@ -331,9 +234,9 @@ impl Graded {
         self.sealed.iter().map(|(_, points)| points).sum()
     }
 
-    /// Exit status of the grader: 0 full points, 1 points missing, 2 does not compile, 3 our own bug.
+    /// Exit status of the grader: 0 full points, 1 points missing, 2 does not compile or is rejected, 3 our own bug.
     pub fn status(&self) -> u8 {
-        if self.broken.is_some() {
+        if self.broken.is_some() || self.notes.iter().any(Note::is_rejection) {
             2
         } else if self.tests.iter().any(TestResult::is_ours) {
             3
@@ -371,7 +274,7 @@ pub fn grade(
     options: &Options,
     watch: &dyn Watch,
 ) -> Result<Graded> {
-    let (name, parts) = course.target(target)?;
+    let (name, parts) = options.config.target(course, target)?;
     let untouched = Untouched::find(root, course, parts.iter().copied());
     let options = &Options { untouched, ..options.clone() };
     let mut graded = Graded::new(&name);
@@ -388,7 +291,7 @@ pub fn grade(
         let built = if options.builder.is_empty() {
             build::build(root, &part.suite)?
         } else {
-            build::build_within(root, &part.suite, &options.builder, COMPILING_MAX)?
+            build::build_within(root, &part.suite, &options.builder, options.within_deadline(COMPILING_MAX))?
         };
         match built {
             Build::Done { worker, .. } => programs.push(program(worker).by(&options.starter)),
@@ -401,7 +304,12 @@ pub fn grade(
     }
     graded.max = graded.sealed_points();
     let mut available = 0;
-    for (part, program) in parts.iter().zip(programs) {
+    for (n, (part, program)) in parts.iter().zip(programs).enumerate() {
+        // A part that hangs must leave time for the parts after it.
+        let left = options.within_deadline(Duration::MAX);
+        let share = if n + 1 == parts.len() { left } else { left / 3 * 2 };
+        let options =
+            &Options { part_time: options.part_time.map(|time| time.min(share)), ..options.clone() };
         let (all, results) = run_part(part, program, course, options, watch)?;
         available += all;
         graded.add(results);
@@ -434,6 +342,7 @@ pub fn run_part(
     let runner = Runner::new(program, course, options, &progress);
     let all = runner.list(&part.id)?;
     ensure!(!all.is_empty(), "the suite has no tests for part {}", part.id);
+    let all = options.config.select_tests(part, all)?;
     let exact = options.test.as_ref().is_some_and(|name| all.iter().any(|info| is_named(info, name)));
     let mut wanted: Vec<TestInfo> = all.iter().filter(|info| options.wants(info, exact)).cloned().collect();
     wanted.sort_by_key(|info| info.kind != TestKind::Unit || !options.topics.contains(&info.handout));

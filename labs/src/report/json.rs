@@ -9,6 +9,7 @@ use verdict::{Cost, Failure, Plan, TestKind};
 use super::scorecard::short;
 use crate::grade::build::CompileError;
 use crate::grade::{Graded, Missing, Options, Status, TestResult};
+use crate::submission::Note;
 
 /// Names the format.
 pub const SCHEMA: &str = "tinykv/result/2";
@@ -27,11 +28,17 @@ struct Report<'a> {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     jailed: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
+    sandbox: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    release: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     seeds: Option<u64>,
     parts: Vec<Points<'a>>,
     build: &'a str,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     errors: Vec<CompileError>,
+    #[serde(skip_serializing_if = "<[Note]>::is_empty")]
+    notes: &'a [Note],
     tests: Vec<Test<'a>>,
 }
 
@@ -84,11 +91,17 @@ pub fn render(graded: &Graded, options: &Options) -> String {
         whole: graded.whole,
         base: options.base_seed,
         audit: options.audit,
-        jailed: !options.starter.is_empty(),
+        jailed: options
+            .sandbox
+            .as_ref()
+            .map_or(!options.starter.is_empty(), |level| level.starts_with("landlock")),
+        sandbox: options.sandbox.as_deref(),
+        release: graded.release.as_deref(),
         seeds: options.seeds,
         parts: parts(graded),
         build: if graded.broken.is_some() { "broken" } else { "done" },
         errors: graded.broken.iter().flat_map(|broken| &broken.errors).map(plain).collect(),
+        notes: &graded.notes,
         tests: graded.tests.iter().map(test).collect(),
     };
     serde_json::to_string_pretty(&report).expect("a report has nothing that JSON cannot hold")

@@ -3,5 +3,6 @@
 pub mod costs;
 pub mod explain;
 pub mod json;
+pub mod notes;
 pub mod scorecard;
 pub mod text;

@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use super::{mutants, zoo};
 use crate::manifest::Part;
 use crate::stamp::{MARK, Open, Stamper, edit, tree};
+use crate::submission::handout;
 use crate::syntax::Crates;
 
 /// Checks holes, planted bugs, variants and listed mutants against the source, and stamps every checkpoint.
@@ -68,7 +69,7 @@ pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<Str
     let mut complaints = Vec::new();
     for (file, content) in &stamped {
         let changed = [Path::new("Cargo.toml"), Path::new("Cargo.lock")].contains(&file.as_path())
-            || file == Path::new(MARK)
+            || [MARK, handout::FILE].map(Path::new).contains(&file.as_path())
             || file.extension().is_some_and(|e| e == "md")
             || root.join("labs/overlay").join(file).exists();
         if changed {

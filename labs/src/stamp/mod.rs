@@ -19,8 +19,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
+use crate::config::CourseConfig;
 use crate::holes;
 use crate::manifest::{Course, Hole, Part};
+use crate::submission::handout;
 use crate::syntax::Crates;
 use edit::Edit;
 use level::OpenLevel;
@@ -44,6 +46,9 @@ pub struct Settings {
     /// Files, and folders with a slash at the end, that students do not get.
     #[serde(default)]
     pub leave_out: Vec<String>,
+    /// The ids of all parts. Stamping fails if one has no manifest, because its solution would be handed out.
+    #[serde(default)]
+    pub parts: Vec<String>,
 }
 
 /// How much of the open parts is left in a student tree.
@@ -69,6 +74,7 @@ impl Level {
 pub struct Stamper {
     root: PathBuf,
     course: Course,
+    config: CourseConfig,
     crates: Crates,
     settings: Settings,
     /// Trees of the open level; else of the guided one.
@@ -83,13 +89,21 @@ impl Stamper {
     /// A stamper for the reference tree at `root`.
     pub fn new(root: &Path) -> Result<Stamper> {
         let file = root.join("labs/stamp.toml");
-        let settings = match std::fs::read_to_string(&file) {
+        let settings: Settings = match std::fs::read_to_string(&file) {
             Ok(text) => toml::from_str(&text).with_context(|| format!("in {}", file.display()))?,
             Err(_) => Settings::default(),
         };
         let (course, crates) = (Course::load(root)?, Crates::find(root)?);
+        for id in &settings.parts {
+            ensure!(
+                course.part(id).is_ok(),
+                "labs/parts/{id}.toml is missing, and students would get the solution of that part. Restore the \
+                 file. To leave the part out of the course, remove it from `parts` in course.toml"
+            );
+        }
         Ok(Stamper {
             root: root.into(),
+            config: CourseConfig::load(root, &course)?,
             course,
             crates,
             settings,
@@ -150,15 +164,24 @@ impl Stamper {
     /// Writes a student tree to `out`, which must be new, empty, or (with `again`) an earlier stamp; then only what
     /// differs is written. Returns how many bodies are open.
     pub fn stamp(&self, open: &Open, out: &Path, again: bool) -> Result<usize> {
-        let parts = self.open_parts(open)?;
+        let (files, holes) = self.files(open)?;
+        tree::write(&handout::add_to(files)?, out, again)?;
+        Ok(holes)
+    }
+
+    /// Returns the files of a student tree, without its packed handout, and the number of open bodies.
+    pub fn files(&self, open: &Open) -> Result<(tree::Files, usize)> {
+        let mut parts = self.open_parts(open)?;
+        // The course omits these parts, but later parts are built on them.
+        let last = self.config.graded_parts(&self.course).map(|part| part.order).max();
+        let is_skipped = |part: &Part| !self.config.is_graded(&self.course, part) && Some(part.order) < last;
+        parts.retain(|part| !is_skipped(part));
         let is_open = |part: &Part| parts.iter().any(|open| open.id == part.id);
         let solved: Vec<&Part> = self.course.parts.iter().filter(|part| !is_open(part)).collect();
         let mut edits = self.edits(&parts)?;
-        if self.is_sealed {
-            for part in &solved {
-                for (file, edit) in self.seals(part)? {
-                    edits.entry(file).or_default().push(edit);
-                }
+        for part in solved.iter().filter(|part| self.is_sealed || is_skipped(part)) {
+            for (file, edit) in self.seals(part)? {
+                edits.entry(file).or_default().push(edit);
             }
         }
         let mut files = tree::of_course(&self.root, &self.settings.leave_out)?;
@@ -184,8 +207,7 @@ impl Stamper {
             content.bytes = links::unlink(file, text, &left_out).into_bytes();
         }
         self.finish(&parts, &mut files)?;
-        tree::write(&files, out, again)?;
-        Ok(open.iter().map(|part| part.holes.len()).sum())
+        Ok((files, open.iter().map(|part| part.holes.len()).sum()))
     }
 
     /// Makes a workspace of its own out of the files, and says in it what is open.
@@ -205,8 +227,12 @@ impl Stamper {
         }
         let ids: Vec<_> = parts.iter().map(|part| format!("{:?}", part.id)).collect();
         let mark = format!(
-            "# Written by the stamper: the parts that are yours to write.\nlevel = {level:?}\nopen = [{}]\n",
-            ids.join(", ")
+            "# Describes how this tree was handed out. Do not edit it.\nformat = {}\nrelease = {:?}\n\
+             level = {level:?}\nopen = [{}]\nsealed = {}\n",
+            handout::FORMAT,
+            tree::release(&self.root, files),
+            ids.join(", "),
+            self.is_sealed
         );
         files.insert(MARK.into(), tree::Content::new(mark));
         Ok(())

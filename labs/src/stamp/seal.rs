@@ -28,11 +28,24 @@ pub fn close(part: &str, body: &str) -> String {
         if n.is_multiple_of(LINE) {
             text.push_str("\n    ");
         }
-        // As `labs/sealed` does it.
-        let mask = (n.wrapping_mul(167) + 89) as u8;
-        let _ = write!(text, "{:02x}", byte ^ mask);
+        let _ = write!(text, "{:02x}", byte ^ mask(n));
     }
     text + "\"\n)"
+}
+
+/// Decodes a seal from its [`name`]: returns the id of its part and the function body.
+pub fn open(name: &str) -> Option<(String, Vec<u8>)> {
+    let (part, digits) = name.split_once(' ')?;
+    let byte = |(n, pair): (usize, &[u8])| {
+        let [high, low] = *pair else { return None };
+        Some((char::from(high).to_digit(16)? << 4 | char::from(low).to_digit(16)?) as u8 ^ mask(n))
+    };
+    Some((part.to_owned(), digits.as_bytes().chunks(2).enumerate().map(byte).collect::<Option<_>>()?))
+}
+
+/// Returns the value that the byte at offset `n` is XORed with. `labs/sealed` has the same function.
+fn mask(n: usize) -> u8 {
+    (n.wrapping_mul(167) + 89) as u8
 }
 
 /// What tells a seal from all others: its part and its digits, however they are broken into lines.

@@ -86,6 +86,24 @@ fn tracked(root: &Path) -> Result<Vec<PathBuf>> {
     Ok(listed.map(|name| OsStr::from_bytes(name).into()).collect())
 }
 
+/// Names the release that `files` were stamped from: the commit at `root`, or a digest if there is no commit.
+pub fn release(root: &Path, files: &Files) -> String {
+    let mut git = Command::new("git");
+    git.args(["describe", "--always", "--dirty", "--abbrev=7", "--exclude=*"]).current_dir(root);
+    match root.join(".git").exists().then(|| git.output()) {
+        Some(Ok(output)) if output.status.success() => {
+            String::from_utf8_lossy(&output.stdout).trim().to_owned()
+        }
+        _ => {
+            let mut hasher = blake3::Hasher::new();
+            for content in files.values() {
+                hasher.update(&content.bytes);
+            }
+            hasher.finalize().to_hex()[..7].to_owned()
+        }
+    }
+}
+
 /// Does `leave_out` name this file?
 pub fn left_out(file: &Path, leave_out: &[String]) -> bool {
     leave_out.iter().any(|entry| match entry.strip_suffix('/') {

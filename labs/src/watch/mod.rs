@@ -15,9 +15,10 @@ use crate::grade::build::{self, Build, Effort};
 use crate::grade::untouched::Untouched;
 use crate::grade::{Graded, Options, program, run_part};
 use crate::manifest::{Course, Part};
-use crate::report::explain;
 use crate::report::scorecard::{Scorecard, total};
 use crate::report::text::{FAINT, paint, say};
+use crate::report::{explain, notes};
+use crate::submission::home;
 use edits::Sources;
 
 /// How often the files are looked at.
@@ -28,7 +29,7 @@ const GLANCE: Duration = Duration::from_millis(100);
 /// # Errors
 /// There is no such target, or the tree cannot be read. Whatever goes wrong later is told, and the next save tries again.
 pub fn watch(root: &Path, course: &Course, target: &str, options: &Options) -> Result<()> {
-    let (name, parts) = course.target(target)?;
+    let (name, parts) = options.config.target(course, target)?;
     let mut sources = Sources::read(root, course)?;
     let mut topics = Vec::new();
     loop {
@@ -111,9 +112,13 @@ fn run(root: &Path, course: &Course, name: &str, parts: &[&Part], options: &Opti
             all.add(graded.tests);
         }
         if all.points < all.max {
+            all.whole = !quick;
             break;
         }
     }
     say(total(&all));
-    Ok(())
+    all.notes = home::check(root, &Part::suites(parts), true);
+    notes::print_at_home(&all.notes);
+    all.whole &= options.test.is_none() && options.seeds.is_none() && options.seed.is_none();
+    crate::progress::record(root, course, parts, &all)
 }

@@ -44,9 +44,7 @@ pub fn why(
     let is_meant =
         |name: &str| test.is_none_or(|wanted| name == wanted || name.ends_with(&format!("::{wanted}")));
     let test = failed.into_iter().find(|test| is_meant(&test.name)).context("no such test has failed")?;
-    let Ok(tree) = examiner.workshop.lay_out(submission)? else {
-        bail!("this submission was refused: see its result")
-    };
+    let tree = examiner.lay_out(submission)?;
     let course = &examiner.course;
     let part = course.part(test.part())?;
     let (swap, worker) = build_both(root, &tree, course, part, &examiner.options().builder)?;

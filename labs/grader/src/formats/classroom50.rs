@@ -27,7 +27,7 @@ pub fn render(report: &Report, environment: &dyn Fn(&str) -> Option<String>) -> 
             "output": report.refusal(),
         })],
     };
-    let result = json!({
+    let mut result = json!({
         "schema": "classroom50/result/v1",
         "classroom": get(&["CLASSROOM"])?,
         "assignment": get(&["ASSIGNMENT"])?,
@@ -42,6 +42,9 @@ pub fn render(report: &Report, environment: &dyn Fn(&str) -> Option<String>) -> 
         "max-score": report.max,
         "tests": tests,
     });
+    if !report.notes.is_empty() {
+        result["notes"] = report.remarks().into();
+    }
     Ok(format!("{result:#}\n"))
 }
 

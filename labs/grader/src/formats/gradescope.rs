@@ -15,6 +15,9 @@ pub fn render(report: &Report) -> String {
     } else if !report.caveat().is_empty() {
         output += &format!("\n{}", report.caveat());
     }
+    if !report.notes.is_empty() {
+        output += &format!("\n\n{}", report.remarks());
+    }
     let result = json!({
         // It counts, whatever the tests add up to: without any, Gradescope would have no score.
         "score": report.points,

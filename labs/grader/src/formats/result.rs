@@ -56,7 +56,7 @@ pub struct PartPoints {
 /// A remark about a submission that did not prevent grading.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Note {
-    /// `ignored`, `replaced`, or `review` for something that the instructor should look at.
+    /// `rejected`, `replaced`, `ignored`, `assumed`, or `review` for something that the instructor should look at.
     pub effect: String,
     /// File and line; empty if the note concerns the whole submission.
     pub at: String,
@@ -176,6 +176,13 @@ impl Report {
             (_, false) => "Not all tests have run: this is no grade.",
             (_, true) => "",
         }
+    }
+
+    /// Returns the notes of the submission rules as text, one per line.
+    pub fn remarks(&self) -> String {
+        let line =
+            |note: &Note| format!("{} {}", note.effect, note.at).trim_end().to_owned() + ": " + &note.message;
+        cut(&self.notes.iter().map(line).collect::<Vec<_>>().join("\n"), TEXT_MAX)
     }
 
     /// What was wrong before anything ran, in words; empty if nothing was.

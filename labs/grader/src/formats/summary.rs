@@ -12,6 +12,9 @@ const RESERVE: usize = 4 << 10;
 /// The result as Markdown. It has at most a mebibyte: explanations that do not fit are left out, and counted.
 pub fn render(report: &Report) -> String {
     let mut page = format!("## {}: {}/{} points\n\n", code(&report.target), report.points, report.max);
+    if !report.notes.is_empty() {
+        let _ = writeln!(page, "{}\n", block(&report.remarks()));
+    }
     if !report.errors.is_empty() {
         let _ = writeln!(
             page,

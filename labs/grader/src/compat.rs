@@ -1,0 +1,107 @@
+//! Library items of release 50af263 that the grader no longer uses. They remain for programs that call them.
+//! New code uses [`labs::submission`] and [`crate::intake::open`].
+
+#![allow(missing_docs)]
+
+use std::path::Path;
+
+use labs::stamp::tree::Files;
+use labs::submission::Note;
+
+use crate::Objection;
+
+/// Returns the rejections among `notes`.
+pub fn objections(notes: &[Note]) -> Vec<Objection> {
+    notes
+        .iter()
+        .filter(|note| note.is_rejection())
+        .map(|note| Objection::new(&note.at, &note.message))
+        .collect()
+}
+
+pub mod intake {
+    use std::collections::BTreeMap;
+    use std::path::{Path, PathBuf};
+
+    use anyhow::Result;
+
+    use crate::Objection;
+    use crate::releases::Releases;
+
+    #[derive(Debug, Default, PartialEq, Eq)]
+    pub struct Submission {
+        pub files: BTreeMap<PathBuf, Vec<u8>>,
+        pub objections: Vec<Objection>,
+    }
+
+    /// Reads the `wanted` files of a submission that contains `raft/src`.
+    pub fn read(path: &Path, wanted: &dyn Fn(&Path) -> bool) -> Result<Submission> {
+        let (sources, _) = crate::intake::open(path, &Releases::load()?.first)?;
+        let mut submission = Submission::default();
+        for (file, content) in sources.files.into_iter().filter(|(file, _)| wanted(file)) {
+            match content {
+                Ok(bytes) => drop(submission.files.insert(file, bytes)),
+                Err(why) => submission.objections.push(Objection::new(file.display().to_string(), why)),
+            }
+        }
+        Ok(submission)
+    }
+}
+
+pub mod rules {
+    use labs::manifest::Course;
+    use labs::stamp::tree;
+    use labs::submission::sources;
+
+    use super::{Files, Objection, Path};
+
+    pub struct Rules(labs::submission::Rules);
+
+    impl Rules {
+        pub fn new(root: &Path, _: &Course) -> anyhow::Result<Rules> {
+            labs::submission::Rules::new(tree::of_course(root, &[])?).map(Rules)
+        }
+
+        pub fn is_students(&self, file: &Path) -> bool {
+            self.0.is_students(file) && sources::is_relevant(file)
+        }
+
+        pub fn is_wanted(&self, file: &Path) -> bool {
+            self.is_students(file)
+        }
+
+        /// Returns the student's files. Other files are ignored now, so there are no objections.
+        pub fn sort(&self, handed_in: &Files, _: &Files) -> (Files, Vec<Objection>) {
+            let mut own = handed_in.clone();
+            own.retain(|file, _| self.is_students(file));
+            (own, Vec::new())
+        }
+    }
+}
+
+pub mod scan {
+    use labs::submission::scan::{self, MutableTypes};
+
+    use super::{Files, Objection, Path};
+
+    pub fn scan(file: &Path, text: &[u8]) -> Vec<Objection> {
+        let modules = match scan::check_text(text) {
+            Ok(text) => [text.to_owned()],
+            Err(why) => return vec![Objection::new(file.display().to_string(), why)],
+        };
+        let found = scan::scan_file(&modules[0], &MutableTypes::new(&modules)).into_iter();
+        found
+            .map(|(line, what)| Objection::new(format!("{}:{line}", file.display()), what.message()))
+            .collect()
+    }
+
+    pub fn changed(files: &Files, clean: &Files) -> Vec<Objection> {
+        let changed = files.iter().filter(|(file, content)| clean.get(*file) != Some(*content));
+        changed.flat_map(|(file, content)| scan(file, &content.bytes)).collect()
+    }
+
+    /// Returns nothing: a file that cannot be scanned now fails to compile.
+    pub fn unread(_: &Files, _: &Files) -> Vec<Objection> {
+        Vec::new()
+    }
+}

@@ -1,0 +1,142 @@
+//! Finds the course tree among the files of a submission.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, bail};
+use labs::submission::sources::Sources;
+use labs::submission::{Effect, Note, Rules};
+
+use crate::releases::lines;
+
+/// Percentage of a course file's lines that a loose file must contain to count as a version of it.
+const SIMILAR_PERCENT_MIN: usize = 30;
+
+/// Returns the folders that contain a source folder of the course, such as `raft/src`.
+pub fn roots(listed: &Sources, rules: &Rules) -> BTreeSet<PathBuf> {
+    let sources = listed.files.keys().filter(|file| is_rust(file));
+    let roots = sources.filter_map(|file| {
+        let has_source = |root: &&Path| file.strip_prefix(root).is_ok_and(|inside| rules.is_source(inside));
+        file.ancestors().filter(has_source).last()
+    });
+    // `tests/raft/src` holds the tests of the Raft crate, not a second tree.
+    let is_tests =
+        |root: &Path| root.ends_with("tests") && !listed.files.contains_key(&root.join("raft/src/raft.rs"));
+    roots.filter(|root| !is_tests(root)).map(Path::to_owned).collect()
+}
+
+/// Returns the files of the course tree by their path in it, or `None` if there are no source files.
+///
+/// # Errors
+/// The submission has two different versions of a source file.
+pub fn tree(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<Note>)>> {
+    let roots = roots(listed, rules);
+    if roots.is_empty() {
+        return loose_files(listed, rules);
+    }
+    let outer_of = |root: &PathBuf| roots.iter().find(|outer| *outer != root && root.starts_with(outer));
+    let (mut tree, mut notes, mut origins) = (Sources::default(), Vec::new(), BTreeMap::<_, &Path>::new());
+    // Several trees are combined if they agree: crates are sometimes uploaded as separate archives.
+    for root in roots.iter().filter(|root| outer_of(root).is_none()) {
+        for (file, content) in &listed.files {
+            let Ok(file) = file.strip_prefix(root) else { continue };
+            let earlier = tree.files.insert(file.to_owned(), content.clone());
+            if rules.is_source(file) && earlier.is_some_and(|earlier| earlier != *content) {
+                bail!(two_trees(origins[file], root));
+            }
+            origins.insert(file, root);
+        }
+    }
+    for (inner, outer) in roots.iter().filter_map(|root| Some((root, outer_of(root)?))) {
+        let differs = |(file, bytes): (&Path, &[u8])| {
+            let file = file.strip_prefix(inner).ok().filter(|file| rules.is_source(file));
+            file.is_some_and(|file| tree.get(file) != Some(bytes))
+        };
+        if listed.iter().any(differs) {
+            if listed.get(outer.join("Makefile")).is_none() {
+                bail!(two_trees(outer, inner));
+            }
+            // `make` tests the outer tree, so that one counts. The instructor still sees that there is another.
+            let message = format!(
+                "The submission contains two course trees, {} and {}. The outer one was graded.",
+                describe(outer),
+                describe(inner)
+            );
+            notes.push(Note::general(Effect::Review, message));
+        }
+    }
+    Ok(Some((tree, notes)))
+}
+
+fn two_trees(one: &Path, other: &Path) -> String {
+    let (one, other) = (describe(one), describe(other));
+    format!("it contains two different course trees, {one} and {other}: submit only the one that counts")
+}
+
+fn describe(root: &Path) -> String {
+    if root.as_os_str().is_empty() { "the top folder".to_owned() } else { format!("`{}`", root.display()) }
+}
+
+fn is_rust(file: &Path) -> bool {
+    file.extension().is_some_and(|end| end == "rs")
+}
+
+/// Places source files that were submitted without the course's folders.
+fn loose_files(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<Note>)>> {
+    let files: Vec<(&Path, &[u8])> = listed.iter().filter(|(file, _)| is_rust(file)).collect();
+    let mut places: BTreeMap<&Path, PathBuf> =
+        files.iter().filter_map(|(file, bytes)| Some((*file, counterpart(file, bytes, rules)?))).collect();
+    // A new module belongs below the file that declares it, which may itself be new.
+    while let Some((file, place)) =
+        files.iter().filter(|(file, _)| !places.contains_key(file)).find_map(|(file, _)| {
+            let below = |(parent, place): (&&Path, &PathBuf)| child_module(file, listed.get(parent)?, place);
+            Some((*file, places.iter().find_map(below)?))
+        })
+    {
+        places.insert(file, place);
+    }
+    let (mut tree, mut origins) = (Sources::default(), BTreeMap::<_, &Path>::new());
+    for (file, place) in &places {
+        let earlier = tree.files.insert(place.clone(), listed.files[*file].clone());
+        if earlier.is_some_and(|earlier| earlier != listed.files[*file]) {
+            let (one, other, place) = (describe(origins[place]), describe(file), place.display());
+            bail!("{one} and {other} are different versions of {place}: submit only the one that counts");
+        }
+        origins.insert(place, file);
+    }
+    let message = "The files were submitted without their folders, and were placed by name and content.";
+    Ok((!places.is_empty()).then(|| (tree, vec![Note::general(Effect::Assumed, message)])))
+}
+
+/// Returns the course's source file of which `file` is a version.
+fn counterpart(file: &Path, bytes: &[u8], rules: &Rules) -> Option<PathBuf> {
+    let (name, own) = (module_name(file)?, lines(bytes));
+    let is_namesake =
+        |known: &Path| rules.is_source(known) && known.file_stem().is_some_and(|stem| *stem == *name);
+    let namesakes = rules.files().iter().filter(|(known, _)| is_namesake(known));
+    let scored: Vec<(usize, &PathBuf)> = namesakes
+        .map(|(known, content)| {
+            let theirs = lines(&content.bytes);
+            (theirs.intersection(&own).count() * 100 / theirs.len().max(1), known)
+        })
+        .collect();
+    let (percent, best) = scored.iter().max()?;
+    let is_only_choice = scored.len() == 1 && rules.is_students(best);
+    (*percent >= SIMILAR_PERCENT_MIN || is_only_choice).then(|| (*best).clone())
+}
+
+/// Returns the place of `file` if the module `parent`, which is stored at `place`, declares it.
+fn child_module(file: &Path, parent: &[u8], place: &Path) -> Option<PathBuf> {
+    let name = module_name(file)
+        .and_then(|name| if name == "mod" { module_name(file.parent()?) } else { Some(name) })?;
+    let owns_folder = place.ends_with("lib.rs") || place.ends_with("mod.rs");
+    let folder = if owns_folder { place.parent()?.to_owned() } else { place.with_extension("") };
+    String::from_utf8_lossy(parent)
+        .contains(&format!("mod {name};"))
+        .then(|| folder.join(format!("{name}.rs")))
+}
+
+/// Returns the stem of a file without the counter that a browser or Canvas appends, as in `log (1)` or `log-1`.
+fn module_name(file: &Path) -> Option<&str> {
+    file.file_stem()?.to_str()?.split(['-', ' ', '(']).next()
+}

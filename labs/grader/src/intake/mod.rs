@@ -1,0 +1,106 @@
+//! Reads a submission into memory: a folder, an archive, or archives nested in either.
+//!
+//! Nothing is unpacked to a path that the student chose, and links are never followed.
+
+mod archive;
+mod locate;
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail, ensure};
+use labs::submission::sources::Sources;
+use labs::submission::{Note, Rules};
+
+#[doc(hidden)]
+pub use crate::compat::intake::{Submission, read};
+
+/// Maximum number of archives inside each other.
+const NESTING_MAX: usize = 4;
+/// Maximum number of archives in one submission.
+const ARCHIVES_MAX: usize = 200;
+
+/// Reads the submission at `path` and finds the course tree in it. Returns the files by their path in that tree,
+/// with notes about how the submission was interpreted.
+///
+/// # Errors
+/// The submission is damaged, ambiguous or has no source files, or the operating system cannot read it.
+/// [`is_system_error`] tells the last case from the others.
+pub fn open(path: &Path, rules: &Rules) -> Result<(Sources, Vec<Note>)> {
+    let listing = Listing::read(path, rules)?;
+    match (locate::tree(&listing.sources, rules)?, listing.failure) {
+        (Some(found), None) => Ok(found),
+        // The unreadable archive may hold the real work, and the readable files only an old copy.
+        (_, Some(error)) => Err(error),
+        (None, None) => bail!(
+            "it contains no source file of the course: submit the archive that `make handin` writes, or the \
+             whole tree"
+        ),
+    }
+}
+
+/// Returns whether the operating system caused `error`. Such an error is not the student's fault.
+pub fn is_system_error(error: &anyhow::Error) -> bool {
+    error
+        .chain()
+        .filter_map(|cause| cause.downcast_ref::<std::io::Error>())
+        .any(|io| io.raw_os_error().is_some())
+}
+
+/// The files of a submission. The files of a nested archive are listed as if the archive were a folder.
+#[derive(Default)]
+struct Listing {
+    sources: Sources,
+    /// Nested archives that have not been read yet.
+    archives: Vec<(PathBuf, File)>,
+    /// Why a nested archive could not be read.
+    failure: Option<anyhow::Error>,
+    /// Bytes that have been unpacked, including those that were skipped.
+    unpacked: u64,
+    /// Bytes of nested archives that have been copied to temporary files.
+    copied: u64,
+}
+
+impl Listing {
+    fn read(path: &Path, rules: &Rules) -> Result<Listing> {
+        let mut listing = Listing::default();
+        let kind = path.metadata().with_context(|| format!("cannot open {}", path.display()))?.file_type();
+        if kind.is_dir() {
+            listing.add_folder(path)?;
+        } else {
+            // Opening a pipe would block until another process writes to it.
+            ensure!(kind.is_file(), "it is not a regular file: submit the archive itself");
+            let mut file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
+            match path.file_name().filter(|name| Path::new(name).extension().is_some_and(|end| end == "rs")) {
+                Some(name) => listing.sources.add(Path::new(name), &mut file)?,
+                None => listing.add_archive(Path::new(""), file)?,
+            }
+        }
+        for _ in 0..NESTING_MAX {
+            // An archive inside a course tree is a backup or an earlier `make handin`.
+            let roots = locate::roots(&listing.sources, rules);
+            for (name, file) in std::mem::take(&mut listing.archives) {
+                if !roots.iter().any(|root| name.starts_with(root)) {
+                    let read = listing.add_archive(&name, file);
+                    let failure = read.with_context(|| format!("cannot read {}", name.display())).err();
+                    listing.failure = listing.failure.or(failure);
+                }
+            }
+        }
+        Ok(listing)
+    }
+
+    fn add_folder(&mut self, root: &Path) -> Result<()> {
+        let archives = &mut self.archives;
+        self.sources.add_folder(root, &mut |name| {
+            let path = root.join(name);
+            let mut file = File::open(&path).with_context(|| format!("cannot open {}", path.display()))?;
+            if archives.len() < ARCHIVES_MAX && archive::may_be_archive(name, &archive::head(&mut file)?) {
+                archives.push((name.to_owned(), file));
+            }
+            Ok(())
+        })?;
+        archives.sort_by(|(one, _), (other, _)| one.cmp(other));
+        Ok(())
+    }
+}

@@ -1,0 +1,184 @@
+//! Turns a submission into the tree to build, with the rules of its level and release.
+
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use anyhow::{Context, Result, bail, ensure};
+use labs::manifest::Course;
+use labs::stamp::tree::{self, Content, Files};
+use labs::stamp::{MARK, Open, Stamper};
+use labs::submission::sources::Sources;
+use labs::submission::{Assembly, Base, Effect, Note, Rules, handout};
+
+use crate::releases::{self, Origin, Releases};
+use crate::{intake, shapes};
+
+/// The unsolved tree of the open level, in a grader's tree that has no solutions to stamp it from.
+pub const OPEN_LEVEL_FILE: &str = "labs/grader/releases/open.zip";
+
+/// Tells students how to get the current release.
+pub const HOW_TO_UPDATE: &str = "Run `make update`. If your tree has no such target, run `git fetch URL && git show \
+    FETCH_HEAD:labs/update | sh -s URL` with the address of the course's repository.";
+
+/// A submission that is ready to be built, or rejected.
+#[derive(Default)]
+pub struct Prepared {
+    /// The tree to build, and the findings.
+    pub assembly: Assembly,
+    /// A tree without the student's additions to given files, to try if `assembly` does not compile. It exists only
+    /// if the student's handout is unknown, because an apparent addition may then be code of an older release.
+    pub fallback: Option<Assembly>,
+    /// The release that the submission comes from, if it is known.
+    pub release: Option<String>,
+    /// Whether the course has changed given code since that release.
+    pub is_outdated: bool,
+    /// The submitted files that the student writes, whether they are compiled or not.
+    pub written: Files,
+}
+
+impl Prepared {
+    /// Returns whether the submission is graded with the tests of the first release.
+    pub fn uses_first_release(&self) -> bool {
+        self.release.as_deref() == Some(releases::FIRST)
+    }
+}
+
+/// The rules of each level and release that this grader supports.
+pub struct Preparer {
+    root: PathBuf,
+    /// The rules of the course's own level.
+    pub rules: Rules,
+    open_level: OnceLock<Rules>,
+    /// The stored releases.
+    pub releases: Releases,
+}
+
+/// Returns whether the tree at `root` is the course's own, with its solutions.
+pub fn has_solutions(root: &Path) -> bool {
+    root.join("labs/stamp.toml").is_file()
+}
+
+/// Returns the files of the tree in which nothing is solved. All levels get one version, so they share builds.
+pub fn unsolved(stamper: Stamper) -> Result<Files> {
+    Ok(stamper.in_one_place("grader").files(&Open::AllBut(Vec::new()))?.0)
+}
+
+impl Preparer {
+    /// Loads the rules of the course at `root`, which is the course's own tree or an untouched student tree.
+    ///
+    /// # Errors
+    /// The tree is neither.
+    pub fn new(root: &Path) -> Result<Preparer> {
+        let files =
+            if has_solutions(root) { unsolved(Stamper::new(root)?)? } else { tree::of_course(root, &[])? };
+        let (rules, releases) = (Rules::new(files)?, Releases::load()?);
+        Ok(Preparer { root: root.to_owned(), rules, open_level: OnceLock::new(), releases })
+    }
+
+    /// Reads the submission at `path` and applies the rules to the code that `suites` compile. A submission that is
+    /// damaged or ambiguous is rejected.
+    ///
+    /// # Errors
+    /// The operating system cannot read the submission, or it needs a newer grader.
+    pub fn prepare(&self, path: &Path, suites: &[&str]) -> Result<Prepared> {
+        let (submitted, notes) = match intake::open(path, &self.rules) {
+            Ok(found) => found,
+            Err(error) if intake::is_system_error(&error) => return Err(error),
+            Err(error) => {
+                let notes = vec![Note::general(
+                    Effect::Rejected,
+                    format!("The submission cannot be read: {error:#}."),
+                )];
+                return Ok(Prepared {
+                    assembly: Assembly { notes, ..Assembly::default() },
+                    ..Prepared::default()
+                });
+            }
+        };
+        let origin = self.releases.identify(&submitted, &self.rules);
+        let release = origin.release.as_deref().unwrap_or("unknown");
+        ensure!(
+            !origin.is_too_new,
+            "{MARK} of release {release} has a newer format than this grader reads: update the course's tree"
+        );
+        let mut prepared = match release {
+            releases::FIRST => self.prepare_first_release(&submitted)?,
+            _ => self.prepare_current(&submitted, &origin, suites)?,
+        };
+        for assembly in [&mut prepared.assembly].into_iter().chain(&mut prepared.fallback) {
+            assembly.notes.extend(notes.iter().cloned());
+        }
+        let written = submitted.iter().filter(|(file, _)| self.rules.is_students(file));
+        let written = written.map(|(file, bytes)| (file.to_owned(), Content::new(bytes))).collect();
+        Ok(Prepared { release: origin.release, written, ..prepared })
+    }
+
+    fn prepare_current(&self, submitted: &Sources, origin: &Origin, suites: &[&str]) -> Result<Prepared> {
+        let rules = if origin.is_open_level { self.open_level()? } else { &self.rules };
+        let base = Base { files: origin.base.as_ref().unwrap_or(rules.files()), is_exact: origin.is_exact };
+        let is_given = |file: &Path| rules.is_source(file) && !rules.is_students(file);
+        let mut assembly = rules.assemble(submitted, &base, suites)?;
+        let mut fallback = None;
+        if !origin.is_exact && !origin.is_open_level {
+            let mut without_given = submitted.clone();
+            without_given.files.retain(|file, _| !is_given(file));
+            let has_given = assembly.is_rejected() || assembly.own.keys().any(|file| is_given(file));
+            fallback = has_given.then(|| rules.assemble(&without_given, &base, suites)).transpose()?;
+            fallback = fallback.filter(|fallback| !fallback.is_rejected());
+        }
+        if let Some(fallback) = &mut fallback {
+            let message =
+                "Your versions of the given files could not be used, so the course's versions replaced them.";
+            fallback.notes.insert(0, Note::general(Effect::Replaced, message));
+        }
+        if assembly.is_rejected()
+            && let Some(fallback) = fallback.take()
+        {
+            assembly = fallback;
+        }
+        let mut given = rules.files().iter().filter(|(file, _)| is_given(file));
+        let is_outdated =
+            given.any(|(file, content)| base.files.get(file).is_none_or(|old| old.bytes != content.bytes));
+        Ok(Prepared { assembly, fallback, is_outdated, ..Prepared::default() })
+    }
+
+    fn prepare_first_release(&self, submitted: &Sources) -> Result<Prepared> {
+        let rules = &self.releases.first;
+        let base = Base { files: rules.files(), is_exact: false };
+        let mut assembly = rules.assemble(submitted, &base, &rules.course().suites())?;
+        // The tests of this release cannot verify a result in a second process, so memory safety matters.
+        for (file, content) in &assembly.own {
+            let unsound = shapes::find(&String::from_utf8_lossy(&content.bytes)).into_iter();
+            assembly.notes.extend(unsound.map(|shape| {
+                let message =
+                    format!("Release {} does not allow {}. {HOW_TO_UPDATE}", releases::FIRST, shape.what);
+                Note::new(Effect::Rejected, file, Some(shape.line), message)
+            }));
+        }
+        let message = format!(
+            "This tree is from release {}. It was graded with the older tests of that release, without a second \
+             verification. {HOW_TO_UPDATE}",
+            releases::FIRST
+        );
+        assembly.notes.push(Note::general(Effect::Review, message));
+        Ok(Prepared { assembly, is_outdated: true, ..Prepared::default() })
+    }
+
+    fn open_level(&self) -> Result<&Rules> {
+        if self.rules.mark().is_open_level() {
+            return Ok(&self.rules);
+        }
+        if let Some(rules) = self.open_level.get() {
+            return Ok(rules);
+        }
+        let files = match self.rules.files().get(Path::new(OPEN_LEVEL_FILE)) {
+            _ if has_solutions(&self.root) => unsolved(Stamper::new(&self.root)?.open_level()?)?,
+            Some(packed) => handout::unpack(&packed.bytes).context(OPEN_LEVEL_FILE)?,
+            None => bail!(
+                "the submission is of the open level, and this tree is not: grade it in the course's own tree"
+            ),
+        };
+        let rules = Rules::new(files)?.with_seals_of(&Course::load(&self.root)?);
+        Ok(self.open_level.get_or_init(|| rules))
+    }
+}

@@ -1,0 +1,123 @@
+//! `make publish`: commits a new release of the course to the repositories that students and graders use.
+//!
+//! Each release is a commit on top of the previous release, with exactly the stamped files. That commit is then
+//! merged into the checked-out branch, so the instructor's own commits in the repository are kept.
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use labs::report::text::say;
+use labs::stamp::MARK;
+use labs::stamp::tree::{self, Files};
+use labs::submission::handout::{self, Mark};
+
+/// The subject of a release commit begins with this. The next release finds its parent by it.
+const SUBJECT: &str = "Publish release";
+
+/// The git repository of a stamped tree.
+pub struct Repository<'a>(&'a Path);
+
+impl<'a> Repository<'a> {
+    /// Opens the repository in `folder`. If there is none, it is created with the present files as its first commit.
+    ///
+    /// # Errors
+    /// The repository has uncommitted changes, or git fails.
+    pub fn open(folder: &'a Path) -> Result<Repository<'a>> {
+        let repository = Repository(folder);
+        if !folder.join(".git").exists() {
+            repository.git(&["init", "-q", "--initial-branch=main"])?;
+        }
+        if repository.git(&["rev-parse", "--verify", "HEAD"]).is_err() {
+            repository.git(&["add", "-A"])?;
+            repository.git(&["commit", "-q", "-m", "Hand out the course"])?;
+        }
+        let changes = repository.git(&["status", "--porcelain", "--untracked-files=no"])?;
+        ensure!(
+            changes.is_empty(),
+            "{} has uncommitted changes; commit or discard them first:\n{changes}",
+            folder.display()
+        );
+        Ok(repository)
+    }
+
+    /// Commits `files` as a new release, merges it, and pushes the branch if it tracks a remote one.
+    ///
+    /// # Errors
+    /// The release conflicts with the instructor's own commits, or git fails.
+    pub fn publish(&self, files: &Files) -> Result<()> {
+        let folder = self.0.display();
+        let mark = files.get(Path::new(MARK)).and_then(|mark| Mark::parse(&mark.bytes)).unwrap_or_default();
+        let subject = format!("{SUBJECT} {}", mark.release.unwrap_or_default());
+        let (parent, tree) = (self.previous_release()?, self.write_tree(files)?);
+        let changed = self.git(&["diff", "--name-only", &parent, &tree])?;
+        // These two files name the release, so they differ after every commit to the course.
+        let changed = changed.lines().filter(|file| ![MARK, handout::FILE].contains(file)).count();
+        if changed == 0 {
+            say(format!("{folder} has the current release already."));
+        } else {
+            let commit = self.git(&["commit-tree", &tree, "-p", &parent, "-m", &subject])?;
+            self.git(&["merge", "--ff", "-m", "Merge the new release", &commit]).with_context(|| {
+                format!("the release conflicts with your changes in {folder}: resolve that, commit, and publish again")
+            })?;
+            say(format!("{folder}: committed {changed} changed files."));
+        }
+        match self.git(&["rev-parse", "--abbrev-ref", "@{upstream}"]) {
+            Ok(remote) => {
+                self.git(&["push", "-q"])
+                    .context("the release is committed but not pushed: publish again to retry")?;
+                say(format!("{folder}: pushed to {remote}."));
+            }
+            Err(_) => say(format!("{folder} tracks no remote branch, so nothing was pushed.")),
+        }
+        Ok(())
+    }
+
+    /// Returns the last release commit, or else the first commit, which holds the tree as it was handed out.
+    fn previous_release(&self) -> Result<String> {
+        let releases = self.git(&["rev-list", "--topo-order", &format!("--grep=^{SUBJECT} "), "HEAD"])?;
+        let marks = self.git(&["rev-list", "--reverse", "HEAD", "--", MARK])?;
+        let commit = releases.lines().chain(marks.lines()).next();
+        Ok(commit.with_context(|| format!("{MARK} is not committed in {}", self.0.display()))?.to_owned())
+    }
+
+    /// Stores `files` as a git tree. Top-level entries of the previous release that are not the course's are kept.
+    fn write_tree(&self, files: &Files) -> Result<String> {
+        let place = tempfile::tempdir()?;
+        let (stamped, index) = (place.path().join("tree"), place.path().join("index"));
+        tree::write(files, &stamped, false)?;
+        let git = |arguments: &[&OsStr]| {
+            run(self.command().env("GIT_INDEX_FILE", &index).arg("--work-tree").arg(&stamped).args(arguments))
+        };
+        git(&["read-tree".as_ref(), self.previous_release()?.as_ref()])?;
+        let entries: BTreeSet<&OsStr> = files.keys().filter_map(|file| file.iter().next()).collect();
+        git(&["add", "-A", "-f", "--"].map(OsStr::new).into_iter().chain(entries).collect::<Vec<_>>())?;
+        git(&["write-tree".as_ref()])
+    }
+
+    fn git(&self, arguments: &[&str]) -> Result<String> {
+        run(self.command().args(arguments))
+    }
+
+    /// Returns a git command in the repository. It has an author even if the user has not configured one.
+    fn command(&self) -> Command {
+        let mut git = Command::new("git");
+        git.current_dir(self.0);
+        for (key, default) in [("user.name", "instructor"), ("user.email", "instructor@example.invalid")] {
+            if run(Command::new("git").current_dir(self.0).args(["config", key])).is_err() {
+                git.args(["-c", &format!("{key}={default}")]);
+            }
+        }
+        git
+    }
+}
+
+/// Runs git and returns its output.
+fn run(git: &mut Command) -> Result<String> {
+    let output = git.output().context("cannot run git")?;
+    let [printed, complaint] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
+    ensure!(output.status.success(), "git failed: {}", format!("{printed}{complaint}").trim_end());
+    Ok(printed.trim_end().to_owned())
+}

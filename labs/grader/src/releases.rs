@@ -1,0 +1,116 @@
+//! Earlier releases of the course, and which of them a submission comes from.
+//!
+//! A tree contains the handout that it was stamped as. The two releases from before that rule are stored in
+//! `labs/grader/releases`, which `freeze` in that folder writes.
+
+use std::cmp::Ordering;
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use labs::stamp::tree::Files;
+use labs::submission::Rules;
+use labs::submission::handout::{self, Mark};
+use labs::submission::sources::Sources;
+
+/// The first release. The current tests do not compile against its code, so its own Raft tests are used.
+pub const FIRST: &str = "03cb27d";
+/// The last release whose trees contain no handout. They are graded with the current tests.
+pub const LAST_WITHOUT_HANDOUT: &str = "50af263";
+
+/// A tree of the open level lacks at least this many of the modules that a guided crate declares.
+const OPEN_LEVEL_MISSING_MODULES: usize = 3;
+
+/// The stored releases.
+pub struct Releases {
+    /// The unsolved Raft crate of [`FIRST`], with its tests.
+    pub first: Rules,
+    /// The unsolved crates of [`LAST_WITHOUT_HANDOUT`].
+    last_without_handout: Files,
+}
+
+/// What is known about the tree that a student received.
+pub struct Origin {
+    /// The release, unless the submission fits several.
+    pub release: Option<String>,
+    /// Whether the tree is of the open level.
+    pub is_open_level: bool,
+    /// Whether the tree has a newer format than this program reads.
+    pub is_too_new: bool,
+    /// The files that the student received; `None` if they are assumed to be the current ones.
+    pub base: Option<Files>,
+    /// Whether `base` is the submission's own handout.
+    pub is_exact: bool,
+}
+
+impl Releases {
+    /// Unpacks the stored releases.
+    ///
+    /// # Errors
+    /// An archive is damaged.
+    pub fn load() -> Result<Releases> {
+        Ok(Releases {
+            first: Rules::new(handout::unpack(include_bytes!("../releases/03cb27d.zip"))?)?,
+            last_without_handout: handout::unpack(include_bytes!("../releases/50af263.zip"))?,
+        })
+    }
+
+    /// Identifies a submission by its mark or, if that was not submitted, by its source text.
+    pub fn identify(&self, submitted: &Sources, current: &Rules) -> Origin {
+        let mark = Mark::of(submitted);
+        let is_closer_to = |files: &Files| compare(submitted, files, current.files()).is_gt();
+        let release = match &mark {
+            Some(Mark { release: Some(release), .. }) => Some(release.as_str()),
+            Some(Mark { level: Some(_), .. }) => Some(LAST_WITHOUT_HANDOUT),
+            _ if compare(submitted, self.first.files(), &self.last_without_handout).is_gt() => Some(FIRST),
+            _ => is_closer_to(&self.last_without_handout).then_some(LAST_WITHOUT_HANDOUT),
+        };
+        let own = submitted.get(handout::FILE).and_then(|bytes| handout::unpack(bytes).ok());
+        let stored = match release {
+            Some(FIRST) => Some(self.first.files().clone()),
+            Some(LAST_WITHOUT_HANDOUT) => Some(self.last_without_handout.clone()),
+            _ => None,
+        };
+        Origin {
+            // The name comes from the student and ends up in messages.
+            release: release.map(|name| name.chars().filter(|c| c.is_ascii_graphic()).take(40).collect()),
+            is_open_level: mark
+                .as_ref()
+                .map_or_else(|| self.looks_open(submitted, current), Mark::is_open_level),
+            is_too_new: mark.is_some_and(|mark| mark.format > handout::FORMAT),
+            is_exact: own.is_some(),
+            base: own.or(stored),
+        }
+    }
+
+    /// Returns whether a submitted crate root lacks modules that every guided tree declares.
+    fn looks_open(&self, submitted: &Sources, current: &Rules) -> bool {
+        current.folders().map(|folder| folder.join("lib.rs")).any(|file| {
+            let (Some(own), Some(guided)) = (submitted.get(&file), self.last_without_handout.get(&file))
+            else {
+                return false;
+            };
+            let own = String::from_utf8_lossy(own);
+            let modules = lines(&guided.bytes).into_iter().filter(|line| line.starts_with(b"mod "));
+            modules.filter(|line| !own.contains(&*String::from_utf8_lossy(line))).count()
+                >= OPEN_LEVEL_MISSING_MODULES
+        })
+    }
+}
+
+/// Compares the number of submitted lines that only `one` has with the number that only `other` has.
+fn compare(submitted: &Sources, one: &Files, other: &Files) -> Ordering {
+    let mut counts = (0, 0);
+    for (file, bytes) in submitted.iter().filter(|(file, _)| file.extension().is_some_and(|end| end == "rs"))
+    {
+        let (Some(one), Some(other)) = (one.get(file), other.get(file)) else { continue };
+        let (own, one, other) = (lines(bytes), lines(&one.bytes), lines(&other.bytes));
+        counts.0 += one.difference(&other).filter(|line| own.contains(*line)).count();
+        counts.1 += other.difference(&one).filter(|line| own.contains(*line)).count();
+    }
+    counts.0.cmp(&counts.1)
+}
+
+/// Returns the distinct lines of a text without their indentation. Lines such as `}` are too short to tell texts apart.
+pub(crate) fn lines(text: &[u8]) -> BTreeSet<&[u8]> {
+    text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| line.len() > 7).collect()
+}

@@ -1,0 +1,104 @@
+//! `make progress`: the last complete result of each part, remembered in `target/progress.json`.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
+
+use crate::config::CourseConfig;
+use crate::grade::Graded;
+use crate::manifest::{Course, Part};
+use crate::report::text::say;
+use crate::stamp::tree;
+use crate::submission::Note;
+use crate::syntax::Crates;
+
+/// The file is a cache: if it cannot be read, the parts count as not run.
+const FILE: &str = "target/progress.json";
+
+/// The last result of one part.
+#[derive(Deserialize, Serialize)]
+struct Last {
+    points: u32,
+    /// Why the part has no points, if it was not tested or would be rejected.
+    problem: Option<String>,
+    /// Digest of the students' crates at that time.
+    sources: String,
+}
+
+fn load(root: &Path) -> BTreeMap<String, Last> {
+    let bytes = std::fs::read(root.join(FILE)).unwrap_or_default();
+    serde_json::from_slice(&bytes).unwrap_or_default()
+}
+
+/// Remembers the result of `parts`. A run of only some tests or seeds is not remembered.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn record(root: &Path, course: &Course, parts: &[&Part], graded: &Graded) -> Result<()> {
+    if !graded.whole {
+        return Ok(());
+    }
+    let (mut results, sources) = (load(root), digest(root, course)?);
+    for part in parts {
+        let tests = graded.tests.iter().filter(|test| test.target() == part.target());
+        let problem = if graded.sealed.iter().any(|(id, _)| *id == part.id) {
+            Some("sealed")
+        } else if graded.broken.is_some() {
+            Some("does not compile")
+        } else {
+            graded.notes.iter().any(Note::is_rejection).then_some("the grader would reject the tree")
+        };
+        let points = if problem.is_some() { 0 } else { tests.map(|test| test.points).sum() };
+        results.insert(
+            part.id.clone(),
+            Last { points, problem: problem.map(Into::into), sources: sources.clone() },
+        );
+    }
+    let (file, json) = (root.join(FILE), serde_json::to_vec_pretty(&results)?);
+    let written = std::fs::create_dir_all(root.join("target")).and_then(|()| std::fs::write(file, json));
+    written.with_context(|| format!("cannot write {FILE}"))
+}
+
+/// Prints the last result of each graded part.
+///
+/// # Errors
+/// The tree cannot be read.
+pub fn show(root: &Path) -> Result<()> {
+    let course = Course::load(root)?;
+    let (config, results, sources) = (CourseConfig::load(root, &course)?, load(root), digest(root, &course)?);
+    let (mut points, mut max, mut weighted, mut weights) = (0, 0, 0.0, 0.0);
+    for part in config.graded_parts(&course) {
+        let last = results.get(&part.id);
+        let remarks = match last {
+            None => vec!["not run yet"],
+            Some(last) => {
+                let edited = (last.sources != sources).then_some("code changed since");
+                last.problem.as_deref().into_iter().chain(edited).collect()
+            }
+        };
+        let earned = last.map_or(0, |last| last.points);
+        let score = format!("{}/{}", last.map_or("-".to_owned(), |_| earned.to_string()), part.points);
+        say(format!("{:16}{score:>9}  {:36}{}", part.target(), part.title, remarks.join("; ")).trim_end());
+        (points, max, weights) = (points + earned, max + part.points, weights + config.weight(part));
+        weighted += config.weight(part) * f64::from(earned) / f64::from(part.points.max(1));
+    }
+    say(format!("{:16}{:>9}", "total", format!("{points}/{max}")));
+    if !config.weights.is_empty() {
+        say(format!("With the weights of this course, that is {weighted:.2} of {weights}."));
+    }
+    Ok(())
+}
+
+fn digest(root: &Path, course: &Course) -> Result<String> {
+    let (crates, mut hasher) = (Crates::find(root)?, blake3::Hasher::new());
+    for folder in course.student_crates().into_iter().filter_map(|name| crates.folder(name)) {
+        for (file, content) in tree::files(&root.join(folder), &[])? {
+            if file.extension().is_some_and(|end| end == "rs") {
+                hasher.update(&content.bytes);
+            }
+        }
+    }
+    Ok(hasher.finalize().to_hex()[..16].to_owned())
+}

@@ -1,0 +1,379 @@
+//! Assembles the graded tree from the course's files and a student's.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, anyhow};
+
+use super::handout::{self, Mark};
+use super::merge::{AddedFields, Versions};
+use super::scan::{self, MutableTypes};
+use super::seals::Sealable;
+use super::sources::Sources;
+use super::{Effect, Note, modules, others};
+use crate::grade::build::suite_manifest;
+use crate::manifest::{Course, Part};
+use crate::stamp::tree::{Content, Files};
+use crate::stamp::{MARK, seal};
+use crate::syntax::crate_folders;
+
+/// Maximum number of notes about one submission.
+const NOTES_MAX: usize = 50;
+/// Stack size for parsing, which is recursive. [`scan::check_text`] bounds the depth.
+const STACK_BYTES: usize = 1 << 30;
+/// Appended to a file that cannot be scanned, so that no unscanned file ever compiles.
+const UNSCANNED: &str = "\ncompile_error!(\"the submission rules cannot read this file\");\n";
+
+/// The submission rules of one version of the course.
+pub struct Rules {
+    files: Files,
+    course: Course,
+    /// The source folder of each crate that students edit, by crate name.
+    folders: BTreeMap<String, PathBuf>,
+    /// The source files that the course gives.
+    given: BTreeSet<PathBuf>,
+    sealable: Sealable,
+}
+
+/// The tree that a student received. Comparing with it separates the student's changes from the course's.
+pub struct Base<'a> {
+    /// The files as they were handed out.
+    pub files: &'a Files,
+    /// Whether this is the student's own handout, and not only the closest known release.
+    pub is_exact: bool,
+}
+
+/// The result of applying the rules to a submission.
+#[derive(Debug, Default)]
+pub struct Assembly {
+    /// The whole tree to build.
+    pub files: Files,
+    /// The compiled source files that come from the student, wholly or in part, as they were submitted.
+    pub own: Files,
+    /// Everything that is rejected, replaced or ignored, most serious first.
+    pub notes: Vec<Note>,
+    /// Whether a change was left out on which the student's code may depend to compile.
+    pub may_break_build: bool,
+}
+
+impl Base<'_> {
+    /// Says that `subject` has changed, without blaming the student unless the base is known exactly.
+    pub(super) fn describe_change(&self, subject: &str) -> String {
+        match self.is_exact {
+            true => format!("You changed {subject}"),
+            false => format!("The course's version of {subject} differs from yours"),
+        }
+    }
+}
+
+impl Assembly {
+    /// Returns whether the submission is rejected.
+    pub fn is_rejected(&self) -> bool {
+        self.notes.iter().any(Note::is_rejection)
+    }
+}
+
+impl Rules {
+    /// Derives the rules from the files of an untouched student tree.
+    ///
+    /// # Errors
+    /// The files are not a student tree.
+    pub fn new(mut files: Files) -> Result<Rules> {
+        files.remove(Path::new(handout::FILE));
+        let course =
+            Course::new(manifests(files.iter().map(|(file, content)| (&**file, &*content.bytes))).collect())?;
+        let mut folders = crate_folders(&|file| read_toml(&files, file))?;
+        folders.retain(|name, _| course.student_crates().contains(name.as_str()));
+        let given = course.parts.iter().flat_map(|part| &part.restore).map(PathBuf::from).collect();
+        let mut sealable = Sealable::default();
+        course.parts.iter().for_each(|part| sealable.add(part));
+        if let Some(manifest) = files.get_mut(Path::new("Cargo.toml")) {
+            manifest.bytes = allow_lints(std::str::from_utf8(&manifest.bytes)?).into_bytes();
+        }
+        Ok(Rules { files, course, folders, given, sealable })
+    }
+
+    /// Also accepts seals for the functions of `course`. The open level lists fewer functions than can be sealed.
+    pub fn with_seals_of(mut self, course: &Course) -> Rules {
+        course.parts.iter().for_each(|part| self.sealable.add(part));
+        self
+    }
+
+    /// Returns the course's files.
+    pub fn files(&self) -> &Files {
+        &self.files
+    }
+
+    /// Returns the parts of this version of the course.
+    pub fn course(&self) -> &Course {
+        &self.course
+    }
+
+    /// Returns how the course's files were stamped.
+    pub fn mark(&self) -> Mark {
+        self.files.get(Path::new(MARK)).and_then(|mark| Mark::parse(&mark.bytes)).unwrap_or_default()
+    }
+
+    /// Returns the source folders of the crates that students edit.
+    pub fn folders(&self) -> impl Iterator<Item = &Path> {
+        self.folders.values().map(PathBuf::as_path)
+    }
+
+    /// Returns whether `file` is Rust source in a crate that students edit.
+    pub fn is_source(&self, file: &Path) -> bool {
+        file.extension().is_some_and(|end| end == "rs")
+            && self.folders().any(|folder| file.starts_with(folder))
+    }
+
+    /// Returns whether the student's version of `file` is used as it is.
+    pub fn is_students(&self, file: &Path) -> bool {
+        self.is_source(file) && !self.given.contains(file)
+    }
+
+    /// Returns the source folders of the students' crates that the tests of `suite` compile.
+    ///
+    /// # Errors
+    /// The suite does not exist.
+    pub fn folders_of(&self, suite: &str) -> Result<Vec<&Path>> {
+        let manifest = read_toml(&self.files, &suite_manifest(suite))?;
+        let is_used = |name: &str| manifest.get("dependencies").is_some_and(|used| used.get(name).is_some());
+        Ok(self
+            .folders
+            .iter()
+            .filter(|(name, _)| is_used(name))
+            .map(|(_, folder)| folder.as_path())
+            .collect())
+    }
+
+    /// Applies the rules to the files that the tests of `suites` compile.
+    ///
+    /// # Errors
+    /// A suite does not exist.
+    pub fn assemble(&self, submitted: &Sources, base: &Base<'_>, suites: &[&str]) -> Result<Assembly> {
+        let mut roots = BTreeSet::new();
+        for suite in suites {
+            roots.extend(self.folders_of(suite)?);
+        }
+        let assemble = || {
+            let (notes, may_break_build) = others::ignored(self, base, submitted);
+            let assembly = Assembly { files: self.files.clone(), own: Files::new(), notes, may_break_build };
+            let (added_fields, scanned) = Default::default();
+            let is_open_level = self.mark().is_open_level();
+            Assembler { rules: self, base, submitted, is_open_level, added_fields, scanned, assembly }
+                .run(&roots)
+        };
+        std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, assemble)?;
+            thread.join().map_err(|_| anyhow!("the submission rules panicked"))
+        })
+    }
+}
+
+/// Parses the part manifests among `files`.
+fn manifests<'a>(files: impl Iterator<Item = (&'a Path, &'a [u8])>) -> impl Iterator<Item = Part> {
+    files
+        .filter(|(file, _)| file.starts_with("labs/parts"))
+        .filter_map(|(_, bytes)| toml::from_slice(bytes).ok())
+}
+
+fn read_toml(files: &Files, file: &Path) -> Result<toml::Table> {
+    let content = files.get(file).with_context(|| format!("the course has no {}", file.display()))?;
+    toml::from_slice(&content.bytes).with_context(|| format!("in {}", file.display()))
+}
+
+/// Turns the denied lints of a workspace manifest off: style costs no points. Unsafe code stays forbidden.
+fn allow_lints(manifest: &str) -> String {
+    manifest.replace("= \"deny\"", "= \"allow\"")
+}
+
+/// The state of one [`Rules::assemble`].
+struct Assembler<'a> {
+    rules: &'a Rules,
+    base: &'a Base<'a>,
+    submitted: &'a Sources,
+    /// At the open level, a given file has more helpers if earlier parts are solved. The base may therefore contain
+    /// items that the course's unsolved tree lacks, and they must be kept.
+    is_open_level: bool,
+    added_fields: AddedFields,
+    /// The student's code: each file with its text and the lines that are used.
+    scanned: Vec<(PathBuf, &'a str, Vec<RangeInclusive<usize>>)>,
+    assembly: Assembly,
+}
+
+impl<'a> Assembler<'a> {
+    fn run(mut self, roots: &BTreeSet<&Path>) -> Assembly {
+        // A struct and its constructor may be in different files, so all added fields are needed first.
+        for (file, bytes) in
+            self.submitted.iter().filter(|(file, _)| roots.iter().any(|root| file.starts_with(root)))
+        {
+            let student = self.is_changed_given(file, bytes).then(|| scan::check_text(bytes).ok()).flatten();
+            if let Some(versions) = student.and_then(|student| self.versions(file, student)) {
+                versions.find_added_fields(&mut self.added_fields);
+            }
+        }
+        // Each entry is the folder of a module's children, and the files that may hold the module.
+        let mut pending: Vec<_> =
+            roots.iter().map(|root| (root.to_path_buf(), vec![root.join("lib.rs")])).collect();
+        let (mut seen, mut texts) = (BTreeSet::new(), Vec::new());
+        while let Some((folder, files)) = pending.pop() {
+            let Some(text) = self.add_module(&files) else { continue };
+            // Parsing is slow, and most files declare no module.
+            let may_declare = text.split_whitespace().any(|word| word.ends_with("mod"));
+            let tokens = may_declare.then(|| modules::compiled_tokens(&text)).flatten();
+            let modules = modules::declared(tokens.unwrap_or_default(), &folder);
+            texts.push(text);
+            for module in modules.into_iter().filter(|module| seen.insert(module.clone())) {
+                let files = vec![module.with_extension("rs"), module.join("mod.rs")];
+                pending.push((module, files));
+            }
+        }
+        self.scan(&texts);
+        let notes = &mut self.assembly.notes;
+        notes.sort();
+        notes.dedup();
+        if notes.len() > NOTES_MAX {
+            let more = Note::general(
+                notes[NOTES_MAX].effect,
+                format!("{} more are not shown.", notes.len() - NOTES_MAX),
+            );
+            notes.splice(NOTES_MAX.., [more]);
+        }
+        self.assembly
+    }
+
+    /// Puts the module that is stored in one of `files` into the tree, and returns its text.
+    fn add_module(&mut self, files: &[PathBuf]) -> Option<String> {
+        let (rules, submitted) = (self.rules, self.submitted);
+        // On macOS and Windows, `mod helpers` also finds `Helpers.rs`.
+        let find = |file: &PathBuf| {
+            let mut alike =
+                submitted.files.iter().filter(|(name, _)| name.as_os_str().eq_ignore_ascii_case(file));
+            submitted.files.get(file).or_else(|| Some(alike.next()?.1))
+        };
+        let present: Vec<_> = files.iter().filter_map(|file| Some((file, find(file)?))).collect();
+        let given = files.iter().find(|file| rules.given.contains(*file) && rules.files.contains_key(*file));
+        let (file, content) = match present[..] {
+            [] => return self.add_missing_module(files, given.is_some()),
+            [only] => only,
+            [(file, _), (other, _), ..] => {
+                let message =
+                    format!("The same module is also in {}. Remove one of the files.", other.display());
+                return self.reject(file, &message);
+            }
+        };
+        if let Some(text) = self.current(file).filter(|text| content.as_deref() == Ok(text.as_bytes())) {
+            return Some(text.to_owned());
+        }
+        let text = match content.as_deref().map_err(String::as_str).and_then(|bytes| scan::check_text(bytes))
+        {
+            Ok(text) => text,
+            Err(message) => return self.reject(file, message),
+        };
+        match given {
+            Some(given) if self.is_changed_given(given, text.as_bytes()) => self.add_given(given, file, text),
+            Some(given) => self.current(given).map(str::to_owned),
+            None => Some(self.add_own(files, file, text)),
+        }
+    }
+
+    /// Supplies a module that the submission does not contain.
+    fn add_missing_module(&mut self, files: &[PathBuf], is_given: bool) -> Option<String> {
+        // The handout has the student's own starting point, in which earlier parts may be solved.
+        let base = self.base.files;
+        let handed_out =
+            files.iter().find_map(|file| Some((file, scan::check_text(&base.get(file)?.bytes).ok()?)));
+        if let Some((file, text)) = handed_out.filter(|_| self.base.is_exact && !is_given) {
+            return Some(self.add_own(files, file, text));
+        }
+        if let Some((file, text)) = handed_out.filter(|_| self.base.is_exact && self.is_open_level) {
+            return self.add_given(file, file, text);
+        }
+        let Some(text) = files.iter().find_map(|file| self.current(file)) else {
+            self.assembly.may_break_build = true;
+            return None;
+        };
+        if !is_given {
+            let message = "Some files with holes were not submitted, so their unsolved versions were used. \
+                           `make handin` writes a complete archive.";
+            self.assembly.notes.push(Note::general(Effect::Assumed, message));
+        }
+        Some(text.to_owned())
+    }
+
+    /// Uses the student's `text` as `file`, in place of any of `files` that the course has.
+    fn add_own(&mut self, files: &[PathBuf], file: &Path, text: &'a str) -> String {
+        files.iter().for_each(|file| drop(self.assembly.files.remove(file)));
+        // Seals are located in the syntax tree, so a file with seals must also parse.
+        let is_readable = text.parse::<proc_macro2::TokenStream>().is_ok()
+            && (seal::find(text).is_empty() || syn::parse_file(text).is_ok());
+        let guard = if is_readable { "" } else { UNSCANNED };
+        self.assembly.files.insert(file.to_owned(), Content::new(format!("{text}{guard}")));
+        self.assembly.own.insert(file.to_owned(), Content::new(text));
+        self.scanned.push((file.to_owned(), text, vec![1..=usize::MAX]));
+        text.to_owned()
+    }
+
+    /// Adds the student's additions in `file` to the course's file `given`.
+    fn add_given(&mut self, given: &Path, file: &Path, text: &'a str) -> Option<String> {
+        let merged =
+            self.versions(given, text).map(|versions| versions.merge(&self.added_fields, self.is_open_level));
+        let dropped = merged
+            .as_ref()
+            .map_or_else(|| vec![(1, "this file".to_owned())], |merged| merged.dropped.clone());
+        for (line, item) in dropped {
+            let message = format!(
+                "{}, which is given code. The grader uses the course's version. Additions to this file are kept: \
+                 put your change into a new function, or undo it.",
+                self.base.describe_change(&item)
+            );
+            self.assembly.notes.push(Note::new(Effect::Replaced, file, Some(line), message));
+            self.assembly.may_break_build = true;
+        }
+        let Some(merged) = merged else { return self.current(given).map(str::to_owned) };
+        self.assembly.files.insert(given.to_owned(), Content::new(merged.text.clone()));
+        self.assembly.own.insert(given.to_owned(), Content::new(text));
+        self.scanned.push((file.to_owned(), text, merged.kept_lines));
+        Some(merged.text)
+    }
+
+    /// Rejects the forbidden constructs and the invalid seals in the student's code.
+    /// `modules` holds the text of every compiled module.
+    fn scan(&mut self, modules: &[String]) {
+        let mutable_types = MutableTypes::new(modules);
+        let mut sealable = self.rules.sealable.clone();
+        // A function may have been renamed since the tree was sealed.
+        manifests(self.submitted.iter()).for_each(|part| sealable.add(&part));
+        for (file, text, lines) in &self.scanned {
+            let found = scan::scan_file(text, &mutable_types);
+            let found = found.into_iter().map(|(line, what)| (line, what.message()));
+            let found = found.chain(sealable.check(text, &mutable_types));
+            let used = found.filter(|(line, _)| lines.iter().any(|lines| lines.contains(line)));
+            self.assembly
+                .notes
+                .extend(used.map(|(line, why)| Note::new(Effect::Rejected, file, Some(line), why)));
+        }
+    }
+
+    fn is_changed_given(&self, file: &Path, bytes: &[u8]) -> bool {
+        let differs_from = |files: &Files| files.get(file).is_none_or(|content| content.bytes != bytes);
+        self.rules.given.contains(file)
+            && differs_from(&self.rules.files)
+            && (self.is_open_level || differs_from(self.base.files))
+    }
+
+    fn versions(&self, file: &Path, student: &'a str) -> Option<Versions<'a>> {
+        let current = self.current(file)?;
+        let base = self.base.files.get(file).and_then(|content| scan::check_text(&content.bytes).ok());
+        Versions::parse(base.unwrap_or(current), student, current)
+    }
+
+    fn current(&self, file: &Path) -> Option<&'a str> {
+        std::str::from_utf8(&self.rules.files.get(file)?.bytes).ok()
+    }
+
+    fn reject(&mut self, file: &Path, message: &str) -> Option<String> {
+        self.assembly.notes.push(Note::new(Effect::Rejected, file, Some(1), message));
+        None
+    }
+}

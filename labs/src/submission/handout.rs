@@ -1,0 +1,114 @@
+//! A student tree as it was handed out.
+//!
+//! Every stamped tree contains a packed copy of itself. The copy shows which files the student has changed, also
+//! after the course has moved on, and lets the student's own tree build what the grader would build.
+
+use std::io::{Cursor, Read as _, Write as _};
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+use zip::write::SimpleFileOptions;
+use zip::{ZipArchive, ZipWriter};
+
+use super::sources::Sources;
+use crate::stamp::MARK;
+use crate::stamp::tree::{Content, Files};
+
+/// Path of the packed copy in a student tree.
+pub const FILE: &str = "labs/handout.zip";
+/// The newest format of [`Mark`] and of the packed copy that this program reads.
+pub const FORMAT: u32 = 1;
+/// Maximum unpacked size of a handout: about ten times the course's.
+const BYTES_MAX: u64 = 64 << 20;
+
+/// The contents of `labs/stamped.toml`, which describes how a tree was stamped.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Mark {
+    /// The format version. It is 0 in trees of release 50af263 and earlier, which have no packed copy.
+    pub format: u32,
+    /// The commit of the course, or a digest if the course is not a git repository.
+    pub release: Option<String>,
+    /// `guided` or `open`. Trees of release 03cb27d have no level.
+    pub level: Option<String>,
+    /// The ids of the parts that the student writes.
+    pub open: Vec<String>,
+    /// Whether all solved parts are sealed.
+    pub sealed: bool,
+}
+
+impl Mark {
+    /// Parses a mark. Returns `None` if the text is not one.
+    pub fn parse(bytes: &[u8]) -> Option<Mark> {
+        toml::from_slice(bytes).ok()
+    }
+
+    /// Returns the mark of a submission, if it has a readable one.
+    pub fn of(sources: &Sources) -> Option<Mark> {
+        Mark::parse(sources.get(MARK)?)
+    }
+
+    /// Returns whether the tree is of the open level.
+    pub fn is_open_level(&self) -> bool {
+        self.level.as_deref() == Some("open")
+    }
+}
+
+/// Returns the files of a stamped tree with their packed copy added.
+///
+/// # Errors
+/// A file name is not UTF-8.
+pub fn add_to(mut files: Files) -> Result<Files> {
+    files.insert(FILE.into(), Content::new(pack(&files)?));
+    Ok(files)
+}
+
+/// Packs the files of a tree that a build needs; the book is left out.
+///
+/// # Errors
+/// A file name is not UTF-8.
+pub fn pack(files: &Files) -> Result<Vec<u8>> {
+    let is_book =
+        |file: &Path| file.starts_with("docs/src") || file.extension().is_some_and(|end| end == "md");
+    let mut files = files.clone();
+    files.retain(|file, _| !is_book(file));
+    zip(&files)
+}
+
+/// Writes `files` as a zip archive. The same files always give the same bytes.
+///
+/// # Errors
+/// A file name is not UTF-8.
+pub fn zip(files: &Files) -> Result<Vec<u8>> {
+    let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
+    for (file, content) in files {
+        let name = file.to_str().with_context(|| format!("the name {} is not UTF-8", file.display()))?;
+        let mode = if content.executable { 0o755 } else { 0o644 };
+        archive.start_file(name, SimpleFileOptions::default().unix_permissions(mode))?;
+        archive.write_all(&content.bytes)?;
+    }
+    Ok(archive.finish()?.into_inner())
+}
+
+/// Unpacks a handout into memory.
+///
+/// # Errors
+/// The archive is damaged or too large, or a name leads out of the tree.
+pub fn unpack(bytes: &[u8]) -> Result<Files> {
+    let mut archive = ZipArchive::new(Cursor::new(bytes))?;
+    let (mut files, mut left) = (Files::new(), BYTES_MAX);
+    for index in 0..archive.len() {
+        let entry = archive.by_index(index)?;
+        if entry.is_dir() {
+            continue;
+        }
+        let name = entry.enclosed_name().context("a name leads out of the tree")?;
+        let executable = entry.unix_mode().is_some_and(|mode| mode & 0o111 != 0);
+        let mut bytes = Vec::new();
+        left -= entry.take(left).read_to_end(&mut bytes)? as u64;
+        ensure!(left > 0, "it unpacks to more than {} MiB", BYTES_MAX >> 20);
+        files.insert(name, Content { bytes, executable });
+    }
+    Ok(files)
+}

@@ -1,0 +1,108 @@
+//! Applies the submission rules to a student's own tree, so that the student learns before submitting what the
+//! grader would reject or replace.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use super::sources::Sources;
+use super::{Assembly, Base, Effect, Note, Rules, handout};
+use crate::grade::build;
+use crate::report::text::say;
+use crate::stamp::MARK;
+use crate::stamp::tree::{self, Files};
+
+/// Folder in which the tree that the grader would build is compiled.
+const BUILD_FOLDER: &str = "target/submission";
+/// Number of compiler errors that are reported from that folder.
+const ERRORS_MAX: usize = 3;
+
+/// A student's tree with its handout.
+pub struct StudentTree {
+    root: PathBuf,
+    handout: Files,
+    /// The rules of the release that the tree was stamped from.
+    pub rules: Rules,
+    /// The files as they are now.
+    pub sources: Sources,
+}
+
+impl StudentTree {
+    /// Reads the tree at `root`. Returns `None` for the course's own tree, which has no handout.
+    ///
+    /// # Errors
+    /// The handout is missing or damaged, or the tree cannot be read.
+    pub fn open(root: &Path) -> Result<Option<StudentTree>> {
+        let file = root.join(handout::FILE);
+        if !file.exists() && !root.join(MARK).exists() {
+            return Ok(None);
+        }
+        let handout =
+            std::fs::read(file).map_err(anyhow::Error::from).and_then(|bytes| handout::unpack(&bytes));
+        let handout = handout.with_context(|| {
+            format!(
+                "cannot read {}: restore it from git, or from the tree that you were given",
+                handout::FILE
+            )
+        })?;
+        let (rules, sources) = (Rules::new(handout.clone())?, Sources::read(root)?);
+        Ok(Some(StudentTree { root: root.to_owned(), handout, rules, sources }))
+    }
+
+    /// Returns whether a source file below `folder` differs from the handout.
+    pub fn has_changes_in(&self, folder: &Path) -> bool {
+        let mut files = self.sources.iter().filter(|(file, _)| file.starts_with(folder));
+        files.any(|(file, bytes)| self.handout.get(file).is_none_or(|original| original.bytes != bytes))
+    }
+
+    /// Applies the rules to the code that `suites` compile, without compiling it.
+    ///
+    /// # Errors
+    /// A suite does not exist.
+    pub fn assemble(&self, suites: &[&str]) -> Result<Assembly> {
+        self.rules.assemble(&self.sources, &Base { files: &self.handout, is_exact: true }, suites)
+    }
+
+    /// Returns what the grader would reject, replace or ignore when it runs `suites`.
+    ///
+    /// If the tree `compiles` as it is and the grader would leave out a change, the code may depend on that change.
+    /// The grader's tree is then compiled to find out.
+    ///
+    /// # Errors
+    /// A suite does not exist, or the compiler cannot be run.
+    pub fn check(&self, suites: &[&str], compiles: bool) -> Result<Vec<Note>> {
+        let assembly = self.assemble(suites)?;
+        if !compiles || !assembly.may_break_build || assembly.is_rejected() {
+            return Ok(assembly.notes);
+        }
+        say(
+            "Checking that your code also compiles with the grader's versions of the files that you changed.",
+        );
+        let folder = self.root.join(BUILD_FOLDER);
+        tree::write(&assembly.files, &folder, true)?;
+        for suite in suites {
+            let Some(broken) = build::check(&folder, suite)? else { continue };
+            let rejections = broken.errors.iter().take(ERRORS_MAX).map(|error| {
+                let message = format!(
+                    "This does not compile in the grader ({}), because it depends on a change listed below. \
+                     Undo that change. The grader's tree is in {BUILD_FOLDER}.",
+                    error.message
+                );
+                Note::new(Effect::Rejected, Path::new(&error.at), None, message)
+            });
+            return Ok(rejections.chain(assembly.notes).collect());
+        }
+        Ok(assembly.notes)
+    }
+}
+
+/// Returns the notes of [`StudentTree::check`] for the tree at `root`; none for the course's own tree.
+///
+/// A tree that cannot be checked gets a note that says why, because the grader may still accept it.
+pub fn check(root: &Path, suites: &[&str], compiles: bool) -> Vec<Note> {
+    let notes =
+        StudentTree::open(root).and_then(|tree| tree.map(|tree| tree.check(suites, compiles)).transpose());
+    let unchecked =
+        |error| vec![Note::general(Effect::Assumed, format!("The rules were not checked: {error:#}."))];
+    notes.map_or_else(unchecked, Option::unwrap_or_default)
+}

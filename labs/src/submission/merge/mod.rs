@@ -1,0 +1,329 @@
+//! Carries a student's additions to a given file over to the course's current version of that file.
+//!
+//! Three versions take part: the *base* that the student received, the *student's* version, and the *current* one.
+//! The result starts from the current version, so corrections apply and given code keeps its behavior.
+//!
+//! | the student has | result |
+//! |---|---|
+//! | added an item, import, method, field or variant | it is added |
+//! | changed a visibility or a `derive`, or allowed a lint | the change is kept |
+//! | changed a function that constructs a struct with added fields | the change is kept |
+//! | changed or removed anything else | the current code stays, and the change is reported |
+
+mod outline;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Range, RangeInclusive};
+
+use outline::{Kind, Node, compact};
+use syn::spanned::Spanned;
+
+use super::modules::is_disabled;
+use crate::stamp::edit::{self, Edit};
+
+/// Attributes that may be added to given items, because they do not change behavior.
+const HARMLESS_ATTRIBUTES: [&str; 7] =
+    ["allow", "expect", "warn", "inline", "must_use", "macro_use", "recursion_limit"];
+/// Derives that a student may replace with an implementation. The tests rely on the others.
+const REPLACEABLE_DERIVES: [&str; 3] = ["Debug", "Default", "Copy"];
+
+/// The three versions of one file.
+pub struct Versions<'a> {
+    texts: [&'a str; 3],
+    base: Node,
+    student: Node,
+    current: Node,
+}
+
+/// The names of the fields that the student has added, by struct.
+pub type AddedFields = BTreeMap<String, BTreeSet<String>>;
+
+/// The result of a merge.
+#[derive(Debug, Default)]
+pub struct Merged {
+    /// The current version with the additions.
+    pub text: String,
+    /// The lines of the student's version that were carried over.
+    pub kept_lines: Vec<RangeInclusive<usize>>,
+    /// The changes that were not carried over: the line in the student's version, and the name of the item.
+    pub dropped: Vec<(usize, String)>,
+}
+
+impl<'a> Versions<'a> {
+    /// Parses the versions. Returns `None` if one of them has a syntax error.
+    pub fn parse(base: &'a str, student: &'a str, current: &'a str) -> Option<Versions<'a>> {
+        let texts = [base, student, current];
+        let [base, student, current] = texts.map(outline::parse);
+        Some(Versions { texts, base: base?, student: student?, current: current? })
+    }
+
+    /// Records the fields that the student has added to the structs of this file.
+    pub fn find_added_fields(&self, added: &mut AddedFields) {
+        for node in self.student.nodes() {
+            let Some(name) = node.key.strip_prefix("struct ") else { continue };
+            let known =
+                children(&[self.base.nodes(), self.current.nodes()].map(|nodes| named(nodes, node)).concat());
+            let is_new =
+                |field: &&Node| !known.is_empty() && known.iter().all(|known| known.key != field.key);
+            for field in node.nodes().iter().filter(is_new) {
+                added.entry(name.to_owned()).or_default().insert(field.key.clone());
+            }
+        }
+    }
+
+    /// Merges the versions. With `keeps_removed`, items of the base that the current version lacks are kept.
+    pub fn merge(&self, added_fields: &AddedFields, keeps_removed: bool) -> Merged {
+        let mut merger = Merger {
+            texts: self.texts,
+            added_fields,
+            keeps_removed,
+            edits: Vec::new(),
+            merged: Merged::default(),
+        };
+        merger.merge_node(&[&self.base], &[&self.student], &[&self.current]);
+        let Merger { edits, mut merged, .. } = merger;
+        merged.text = edit::apply(self.texts[2], &edits).unwrap_or_else(|_| {
+            // Edits overlap only if the student's version defines the same item twice.
+            merged.dropped.push((1, "this file".to_owned()));
+            self.texts[2].to_owned()
+        });
+        merged
+    }
+}
+
+/// Returns the nodes that have the key of `like`. There are several for `impl` blocks of the same type.
+fn named<'a>(nodes: impl IntoIterator<Item = &'a Node>, like: &Node) -> Vec<&'a Node> {
+    nodes.into_iter().filter(|node| node.key == like.key).collect()
+}
+
+fn children<'a>(parents: &[&'a Node]) -> Vec<&'a Node> {
+    parents.iter().flat_map(|parent| parent.nodes()).filter(|node| !is_disabled(&node.attributes)).collect()
+}
+
+struct Merger<'a> {
+    /// The base, the student's and the current text.
+    texts: [&'a str; 3],
+    added_fields: &'a AddedFields,
+    keeps_removed: bool,
+    /// Edits of the current text.
+    edits: Vec<Edit>,
+    merged: Merged,
+}
+
+impl Merger<'_> {
+    /// Merges the nodes of one key. `student` and `current` are not empty.
+    fn merge_node(&mut self, base: &[&Node], student: &[&Node], current: &[&Node]) {
+        let (ours, theirs) = (current[0], student[0]);
+        let original = base.first().copied().unwrap_or(ours);
+        if theirs.kind == Kind::Import {
+            // All names of a declaration share one visibility, so a change cannot be applied to one of them.
+            if self.visibility(1, theirs) != self.visibility(0, original) && !base.is_empty() {
+                self.drop_change(theirs);
+            }
+            return;
+        }
+        let original_visibility = self.visibility(if base.is_empty() { 2 } else { 0 }, original).to_owned();
+        self.merge_attributes(original, theirs, ours);
+        if theirs.children.is_none() && !base.iter().chain(current).any(|known| known.code == theirs.code) {
+            if self.merge_constructor(original, theirs, ours) {
+                return;
+            }
+            self.drop_change(theirs);
+        }
+        if self.visibility(1, theirs) != original_visibility {
+            let text = format!("{} ", self.visibility(1, theirs));
+            self.edits.push(Edit { range: ours.visibility.clone(), text });
+        }
+        match (&theirs.children, &ours.children) {
+            (Some(_), Some((start, _))) => self.merge_children(base, student, current, *start),
+            (Some(_), None) => self.drop_change(theirs),
+            (None, _) => {}
+        }
+    }
+
+    /// Merges the children of nodes. An addition is inserted after the child that precedes it in the student's
+    /// version, because the position of a macro definition matters; `start` is the position before all children.
+    fn merge_children(&mut self, base: &[&Node], student: &[&Node], current: &[&Node], start: usize) {
+        let (base, theirs, ours) = (children(base), children(student), children(current));
+        let (mut previous_end, mut merged) = (None, BTreeSet::new());
+        for node in &theirs {
+            let [in_base, in_student, in_current] =
+                [&base, &theirs, &ours].map(|nodes| named(nodes.clone(), node));
+            if let Some(same) = in_current.first() {
+                previous_end = Some(same.range.end);
+                if merged.insert(&node.key) {
+                    self.merge_node(&in_base, &in_student, &in_current);
+                }
+            } else if in_base.is_empty() || self.keeps_removed {
+                let text = match (node.kind, previous_end) {
+                    (Kind::Field, Some(_)) => format!(",\n{}", node.text),
+                    (Kind::Field, None) => format!("\n{},", node.text),
+                    (Kind::Import | Kind::Item, _) => format!("\n{}\n", node.text),
+                };
+                self.insert(previous_end.unwrap_or(start), text, &node.range);
+            } else if in_base.iter().all(|known| known.text != node.text) && node.kind != Kind::Import {
+                // The course has removed an item that the student has changed.
+                self.drop_change(node);
+            }
+        }
+        let line = self.line(student[0].range.start);
+        for node in ours.iter().filter(|node| node.kind != Kind::Import) {
+            if named(theirs.clone(), node).is_empty() && !named(base.clone(), node).is_empty() {
+                self.merged.dropped.push((line, format!("`{}`", node.key)));
+            }
+        }
+    }
+
+    fn merge_attributes(&mut self, original: &Node, theirs: &Node, ours: &Node) {
+        for attribute in &theirs.attributes {
+            let name = compact(attribute.path());
+            let is_known =
+                |node: &Node| node.attributes.iter().any(|known| compact(known) == compact(attribute));
+            if ["doc", "derive"].contains(&name.as_str()) || is_known(original) || is_known(ours) {
+                continue;
+            }
+            let range = attribute.span().byte_range();
+            if HARMLESS_ATTRIBUTES.contains(&name.as_str()) {
+                self.insert(ours.range.start, format!("{}\n", &self.texts[1][range.clone()]), &range);
+            } else if !name.starts_with("rustfmt") && !["deny", "forbid"].contains(&name.as_str()) {
+                self.merged.dropped.push((self.line(range.start), format!("the attribute `{name}`")));
+            }
+        }
+        let (before, after, mut derives) = (original.derives(), theirs.derives(), ours.derives());
+        if before == after {
+            return;
+        }
+        derives.extend(after.difference(&before).cloned());
+        for removed in before.difference(&after) {
+            if REPLACEABLE_DERIVES.contains(&removed.as_str()) {
+                derives.remove(removed);
+            } else {
+                self.merged.dropped.push((self.line(theirs.range.start), format!("`derive({removed})`")));
+            }
+        }
+        let text = format!("#[derive({})]\n", Vec::from_iter(derives).join(", "));
+        self.edits.push(Edit { range: ours.range.start..ours.range.start, text });
+        let lists = ours.attributes.iter().filter(|attribute| attribute.path().is_ident("derive"));
+        self.edits.extend(lists.map(|list| Edit { range: list.span().byte_range(), text: String::new() }));
+    }
+
+    /// Merges a changed function that constructs a struct with added fields. Returns false for other nodes.
+    fn merge_constructor(&mut self, original: &Node, theirs: &Node, ours: &Node) -> bool {
+        let added_fields = self.added_fields;
+        let is_extended = |literal: &&outline::Literal| added_fields.contains_key(&literal.of);
+        if !ours.literals.iter().any(|literal| is_extended(&literal)) {
+            return false;
+        }
+        if original.code == ours.code {
+            let range = theirs.visibility.start..theirs.range.end;
+            let text = self.texts[1][range.clone()].to_owned();
+            self.edits.push(Edit { range: ours.visibility.start..ours.range.end, text });
+            self.keep(&range);
+            return true;
+        }
+        // The course has changed the function as well, so only the new initializers are carried over.
+        let pairs = ours.literals.iter().filter(is_extended).zip(theirs.literals.iter().filter(is_extended));
+        for (ours, theirs) in pairs {
+            for (_, range) in theirs.fields.iter().filter(|(name, _)| added_fields[&theirs.of].contains(name))
+            {
+                self.insert(ours.start, format!(" {},", &self.texts[1][range.clone()]), range);
+            }
+        }
+        true
+    }
+
+    /// Returns the visibility of a node of `self.texts[version]`.
+    fn visibility(&self, version: usize, node: &Node) -> &str {
+        self.texts[version].get(node.visibility.clone()).unwrap_or_default()
+    }
+
+    /// Inserts `text`, which comes from the bytes `source` of the student's version, at the offset `at`.
+    fn insert(&mut self, at: usize, text: String, source: &Range<usize>) {
+        self.edits.push(Edit { range: at..at, text });
+        self.keep(source);
+    }
+
+    fn keep(&mut self, source: &Range<usize>) {
+        self.merged.kept_lines.push(self.line(source.start)..=self.line(source.end));
+    }
+
+    fn drop_change(&mut self, node: &Node) {
+        let name = if node.key == node.code { "a macro call".to_owned() } else { format!("`{}`", node.key) };
+        self.merged.dropped.push((self.line(node.visibility.start), name));
+    }
+
+    /// Returns the line number of an offset in the student's version.
+    fn line(&self, offset: usize) -> usize {
+        self.texts[1][..offset].matches('\n').count() + 1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BASE: &str = "//! Given.
+use a::{B, C};
+mod one;
+#[derive(Clone, Debug, PartialEq)]
+pub struct Peer { id: u64 }
+impl Peer {
+    pub fn new(id: u64) -> Self { Self { id } }
+    fn check(&self) { assert!(self.id > 0); }
+}
+";
+
+    /// Returns the merged tokens without spaces, and the dropped changes.
+    fn merge(student: &str, current: &str) -> (String, Vec<(usize, String)>) {
+        let (versions, mut added) = (Versions::parse(BASE, student, current).unwrap(), AddedFields::new());
+        versions.find_added_fields(&mut added);
+        let merged = versions.merge(&added, false);
+        (tokens(&merged.text), merged.dropped)
+    }
+
+    fn tokens(text: &str) -> String {
+        compact(&syn::parse_file(text).unwrap_or_else(|error| panic!("{error}:\n{text}")))
+    }
+
+    #[test]
+    fn additions_are_kept_where_they_are() {
+        for (old, new) in [
+            ("mod one;", "macro_rules! say { () => {} }\nmod one;\npub mod two;"),
+            ("mod one;", "#[macro_use] pub(crate) mod one;"),
+            ("mod one;", "use d::E as F;\nmod one;"),
+            ("//! Given.", "#![allow(dead_code)]\n//! Given."),
+            ("    fn check", "    fn helper(&self) {}\n    pub(super) fn check"),
+            ("Clone, Debug, PartialEq", "Clone, Hash, PartialEq"),
+            ("{ id: u64 }", "{ first: u8, pub id: u64, last: u8 }"),
+        ] {
+            let student = BASE.replace(old, new);
+            assert_eq!(merge(&student, BASE), (tokens(&student), vec![]), "{new}");
+        }
+    }
+
+    #[test]
+    fn changes_to_given_code_are_dropped_with_their_line() {
+        for (old, new, line, name) in [
+            ("assert!(self.id > 0);", "", 8, "`fn check`"),
+            ("Self { id }", "Self { id: 1 }", 7, "`fn new`"),
+            ("id: u64 }", "id: u32 }", 5, "`id`"),
+            ("mod one;", "", 1, "`mod one`"),
+            ("mod one;", "mod one {}", 3, "`mod one`"),
+            ("mod one;", "#[cfg(unix)] mod one;", 3, "the attribute `cfg`"),
+            (", PartialEq", "", 4, "`derive(PartialEq)`"),
+        ] {
+            assert_eq!(merge(&BASE.replace(old, new), BASE), (tokens(BASE), vec![(line, name.to_owned())]));
+        }
+    }
+
+    #[test]
+    fn a_field_survives_a_correction_of_its_constructor() {
+        let student = BASE.replace("id: u64 }", "id: u64, own: u8 }").replace("{ id }", "{ id, own: 7 }");
+        assert_eq!(merge(&student, BASE), (tokens(&student), vec![]));
+        let current = BASE.replace("id: u64 }", "id: u64, new: u8 }").replace("{ id }", "{ id, new: 0 }");
+        let current = current.replace("mod one;", "").replace("> 0", "> 1");
+        let expected =
+            current.replace("u64, new", "u64, own: u8, new").replace("{ id, new", "{ own: 7, id, new");
+        assert_eq!(merge(&student, &current), (tokens(&expected), vec![]));
+    }
+}

@@ -1,0 +1,262 @@
+//! The outline of a source file: its items, members, fields and imports as a tree of uniform nodes.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use proc_macro2::{TokenStream, TokenTree};
+use quote::ToTokens;
+use syn::parse::{ParseStream, Parser};
+use syn::punctuated::Punctuated;
+use syn::spanned::Spanned;
+use syn::visit::{self, Visit};
+use syn::{Attribute, Token};
+
+/// The kinds of nodes that the merge treats differently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// One name of a `use` declaration.
+    Import,
+    /// A field or an enum variant; siblings are separated by commas.
+    Field,
+    /// Anything else.
+    Item,
+}
+
+/// A named piece of a file.
+pub struct Node {
+    pub kind: Kind,
+    /// Identifies the node among its siblings, such as `fn tick` or `impl Peer`.
+    pub key: String,
+    /// The bytes of the node with its attributes. All imports of one declaration have the same range.
+    pub range: Range<usize>,
+    /// The text to insert if this node is added to another version of the file.
+    pub text: String,
+    pub attributes: Vec<Attribute>,
+    /// The bytes of the visibility; an empty range after the attributes if there is none.
+    pub visibility: Range<usize>,
+    /// The tokens after the visibility, in a form that ignores layout. Empty if the node has children.
+    pub code: String,
+    /// The offset after the opening brace, and the nodes between the braces.
+    pub children: Option<(usize, Vec<Node>)>,
+    /// The struct literals and exhaustive struct patterns in the node.
+    pub literals: Vec<Literal>,
+}
+
+/// A struct literal, or a pattern that names every field of a struct.
+pub struct Literal {
+    /// The name of the struct.
+    pub of: String,
+    /// The offset after the opening brace.
+    pub start: usize,
+    /// The name and the bytes of each field.
+    pub fields: Vec<(String, Range<usize>)>,
+}
+
+/// Returns the outline of a file, or `None` if it does not parse.
+pub fn parse(text: &str) -> Option<Node> {
+    let file: syn::File = syn::parse2(text.parse().ok()?).ok()?;
+    let start = file.attrs.last().map_or(0, |attribute| attribute.span().byte_range().end);
+    let children = Some((start, Outline(text).items(&file.items)));
+    let (key, text, code, literals) = Default::default();
+    let attributes = file.attrs;
+    Some(Node {
+        kind: Kind::Item,
+        key,
+        range: 0..0,
+        text,
+        attributes,
+        visibility: 0..0,
+        code,
+        children,
+        literals,
+    })
+}
+
+impl Node {
+    /// Returns the child nodes.
+    pub fn nodes(&self) -> &[Node] {
+        self.children.as_ref().map_or(&[], |(_, nodes)| nodes)
+    }
+
+    /// Returns the traits in the node's `derive` attributes.
+    pub fn derives(&self) -> BTreeSet<String> {
+        let lists = self.attributes.iter().filter(|attribute| attribute.path().is_ident("derive"));
+        let paths =
+            lists.flat_map(|list| list.parse_args_with(Punctuated::<syn::Path, Token![,]>::parse_terminated));
+        paths.flatten().map(|path| compact(&path)).collect()
+    }
+}
+
+/// Builds the nodes of one text.
+struct Outline<'a>(&'a str);
+
+impl Outline<'_> {
+    fn items(&self, items: &[syn::Item]) -> Vec<Node> {
+        let mut nodes = Vec::new();
+        for item in items {
+            match item {
+                syn::Item::Use(declaration) => self.imports(declaration, &mut nodes),
+                _ => nodes.push(self.item(item)),
+            }
+        }
+        nodes
+    }
+
+    fn item(&self, item: &syn::Item) -> Node {
+        let parent = |key: String, brace: &syn::token::Brace, nodes: Vec<Node>| Node {
+            code: String::new(),
+            children: Some((brace.span.open().byte_range().end, nodes)),
+            ..self.node(Kind::Item, Some(key), item)
+        };
+        match item {
+            syn::Item::Mod(syn::ItemMod { ident, content: Some((brace, items)), .. }) => {
+                parent(format!("mod {ident}"), brace, self.items(items))
+            }
+            syn::Item::Struct(syn::ItemStruct { ident, fields: syn::Fields::Named(fields), .. }) => {
+                let field = |field: &syn::Field| self.node(Kind::Field, Some(compact(&field.ident)), field);
+                parent(
+                    format!("struct {ident}"),
+                    &fields.brace_token,
+                    fields.named.iter().map(field).collect(),
+                )
+            }
+            syn::Item::Enum(syn::ItemEnum { ident, brace_token, variants, .. }) => {
+                let variant =
+                    |variant: &syn::Variant| self.node(Kind::Field, Some(compact(&variant.ident)), variant);
+                parent(format!("enum {ident}"), brace_token, variants.iter().map(variant).collect())
+            }
+            syn::Item::Trait(syn::ItemTrait { ident, brace_token, items, .. }) => {
+                let members = items.iter().map(|member| self.node(Kind::Item, None, member));
+                parent(format!("trait {ident}"), brace_token, members.collect())
+            }
+            syn::Item::Impl(block) => {
+                let own_type = compact(&block.self_ty);
+                let members = block.items.iter().map(|member| Node {
+                    literals: Literals::find(&own_type, |finder| finder.visit_impl_item(member)),
+                    ..self.node(Kind::Item, None, member)
+                });
+                let of =
+                    block.trait_.as_ref().map_or(String::new(), |(of, _)| format!("{} for ", compact(of)));
+                let (generics, bounds) = (compact(&block.generics), compact(&block.generics.where_clause));
+                let key = format!("impl{generics} {of}{own_type} {bounds}");
+                parent(key.trim_end().to_owned(), &block.brace_token, members.collect())
+            }
+            _ => Node {
+                literals: Literals::find("", |finder| finder.visit_item(item)),
+                ..self.node(Kind::Item, None, item)
+            },
+        }
+    }
+
+    /// Adds one node for each name that `declaration` imports.
+    fn imports(&self, declaration: &syn::ItemUse, nodes: &mut Vec<Node>) {
+        let mut trees = vec![(compact(&declaration.leading_colon), &declaration.tree)];
+        while let Some((prefix, tree)) = trees.pop() {
+            let path = match tree {
+                syn::UseTree::Path(path) => {
+                    trees.push((format!("{prefix}{}::", path.ident), &path.tree));
+                    continue;
+                }
+                syn::UseTree::Group(group) => {
+                    trees.extend(group.items.iter().map(|tree| (prefix.clone(), tree)));
+                    continue;
+                }
+                leaf => format!("{prefix}{}", leaf.to_token_stream()).replace("::self", ""),
+            };
+            let node = self.node(Kind::Import, Some(format!("use {path}")), declaration);
+            let head = &self.0[node.range.start..node.visibility.end];
+            nodes.push(Node { text: format!("{head} use {path};"), code: String::new(), ..node });
+        }
+    }
+
+    /// Builds a node without children. Without a `key`, the node is identified by its keyword and name.
+    fn node(&self, kind: Kind, key: Option<String>, syntax: &impl ToTokens) -> Node {
+        let split = |input: ParseStream<'_>| {
+            Ok((
+                Attribute::parse_outer(input)?,
+                input.parse::<syn::Visibility>()?,
+                input.parse::<TokenStream>()?,
+            ))
+        };
+        let tokens = syntax.to_token_stream();
+        let (attributes, visibility, rest) =
+            split.parse2(tokens.clone()).unwrap_or((Vec::new(), syn::Visibility::Inherited, tokens));
+        let range = syntax.span().byte_range();
+        let start = rest.span().byte_range().start;
+        let visibility = match visibility {
+            syn::Visibility::Inherited => start..start,
+            visibility => visibility.span().byte_range(),
+        };
+        let code = without_layout(rest.clone());
+        let key = key.or_else(|| name(rest)).unwrap_or_else(|| code.clone());
+        let text = self.0[range.clone()].to_owned();
+        Node { kind, key, range, text, attributes, visibility, code, children: None, literals: Vec::new() }
+    }
+}
+
+/// Returns the keyword and the name of an item, such as `fn tick`. A macro invocation has none.
+fn name(tokens: TokenStream) -> Option<String> {
+    let words: Vec<String> = tokens.into_iter().take(6).map(|token| token.to_string()).collect();
+    let keywords = ["fn", "struct", "mod", "type", "static", "const", "macro_rules"];
+    let at = keywords.iter().find_map(|keyword| words.iter().position(|word| word == keyword))?;
+    let name = words[at + 1..].iter().find(|word| *word != "!")?;
+    (name != "_").then(|| format!("{} {name}", words[at]))
+}
+
+/// Returns the tokens of `syntax` without spaces.
+pub fn compact(syntax: &impl ToTokens) -> String {
+    syntax.to_token_stream().to_string().replace(' ', "")
+}
+
+/// Prints tokens without the commas, semicolons and braces that rustfmt adds or removes with the line width.
+fn without_layout(tokens: TokenStream) -> String {
+    let print = |token: TokenTree| match token {
+        TokenTree::Group(group) if group.delimiter() == proc_macro2::Delimiter::Brace => {
+            without_layout(group.stream())
+        }
+        TokenTree::Group(group) => format!("({})", without_layout(group.stream())),
+        TokenTree::Punct(sign) if ",;".contains(sign.as_char()) => String::new(),
+        token => format!("{token} "),
+    };
+    tokens.into_iter().map(print).collect()
+}
+
+/// Collects the struct literals and exhaustive struct patterns of a function.
+struct Literals<'a> {
+    /// The type that `Self` refers to.
+    own_type: &'a str,
+    found: Vec<Literal>,
+}
+
+impl Literals<'_> {
+    fn find(own_type: &str, visit: impl FnOnce(&mut Literals<'_>)) -> Vec<Literal> {
+        let own_type =
+            own_type.split('<').next().and_then(|path| path.rsplit("::").next()).unwrap_or_default();
+        let mut finder = Literals { own_type, found: Vec::new() };
+        visit(&mut finder);
+        finder.found
+    }
+
+    fn add(&mut self, path: &syn::Path, brace: &syn::token::Brace, fields: Vec<(String, Range<usize>)>) {
+        let name = path.segments.last().map(|last| last.ident.to_string()).unwrap_or_default();
+        let of = if name == "Self" { self.own_type.to_owned() } else { name };
+        self.found.push(Literal { of, start: brace.span.open().byte_range().end, fields });
+    }
+}
+
+impl<'ast> Visit<'ast> for Literals<'_> {
+    fn visit_expr_struct(&mut self, literal: &'ast syn::ExprStruct) {
+        let fields = literal.fields.iter().map(|field| (compact(&field.member), field.span().byte_range()));
+        self.add(&literal.path, &literal.brace_token, fields.collect());
+        visit::visit_expr_struct(self, literal);
+    }
+
+    fn visit_pat_struct(&mut self, pattern: &'ast syn::PatStruct) {
+        if pattern.rest.is_none() {
+            let fields =
+                pattern.fields.iter().map(|field| (compact(&field.member), field.span().byte_range()));
+            self.add(&pattern.path, &pattern.brace_token, fields.collect());
+        }
+        visit::visit_pat_struct(self, pattern);
+    }
+}

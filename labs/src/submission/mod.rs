@@ -1,0 +1,92 @@
+//! The submission rules, which student trees and the instructor's grader share.
+//!
+//! [`Rules::assemble`] turns the files of a student into the tree that is graded:
+//!
+//! | file | what the graded tree contains |
+//! |---|---|
+//! | a source file with holes, or a new one | the student's file |
+//! | a given source file (`restore` in a part's manifest) | the course's file plus the student's additions |
+//! | a source file that the graded part does not compile | nothing of the student's |
+//! | any other file | the course's file |
+//!
+//! The student's code is then checked for the few forbidden constructs ([`scan`]). Everything that is rejected,
+//! replaced or ignored is reported as a [`Note`].
+//!
+//! `make project2aa` applies these rules to the student's own tree ([`home`]), with the [`handout`] that the tree
+//! contains. The grader applies them to a submission, with the current state of the course.
+
+mod assemble;
+pub mod handin;
+pub mod handout;
+pub mod home;
+mod merge;
+mod modules;
+mod others;
+pub mod scan;
+mod seals;
+pub mod sources;
+
+use std::fmt;
+use std::path::Path;
+
+pub use assemble::{Assembly, Base, Rules};
+use serde::Serialize;
+
+/// What a [`Note`] means for the result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Effect {
+    /// The submission is not graded and gets no points.
+    Rejected,
+    /// A change to given code is undone.
+    Replaced,
+    /// A file is not used.
+    Ignored,
+    /// The submission is incomplete or unusually packed, and the grader says how it read it.
+    Assumed,
+    /// The instructor should look at the submission.
+    Review,
+}
+
+/// One finding about a submission.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Note {
+    /// What the finding means for the result.
+    pub effect: Effect,
+    /// The file, followed by a colon and the line if there is one. Empty for the whole submission.
+    pub at: String,
+    /// What was found, and what to do about it.
+    pub message: String,
+}
+
+impl Note {
+    /// Creates a note about a file. Control characters are replaced, because students choose the file names.
+    pub fn new(effect: Effect, file: &Path, line: Option<usize>, message: impl AsRef<str>) -> Note {
+        let printable = |text: &str| text.replace(|c: char| c.is_control(), "\u{fffd}");
+        let line = line.map_or_else(String::new, |line| format!(":{line}"));
+        let at = printable(&format!("{}{line}", file.display()));
+        Note { effect, at, message: printable(message.as_ref()) }
+    }
+
+    /// Creates a note about the whole submission.
+    pub fn general(effect: Effect, message: impl AsRef<str>) -> Note {
+        Note::new(effect, Path::new(""), None, message)
+    }
+
+    /// Returns whether the submission is rejected for this finding.
+    pub fn is_rejection(&self) -> bool {
+        self.effect == Effect::Rejected
+    }
+}
+
+impl fmt::Display for Effect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Effect::Rejected => "rejected",
+            Effect::Replaced => "replaced",
+            Effect::Ignored => "ignored",
+            Effect::Assumed => "assumed",
+            Effect::Review => "review",
+        })
+    }
+}

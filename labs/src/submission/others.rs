@@ -1,0 +1,70 @@
+//! Changes to files outside the students' source folders. The grader uses none of them.
+
+use std::path::Path;
+
+use super::sources::Sources;
+use super::{Base, Effect, Note, Rules, handout};
+use crate::stamp::MARK;
+
+/// Files that cargo or rustup would obey if the student added them.
+const BUILD_FILES: [&str; 5] =
+    ["build.rs", "rust-toolchain", "rust-toolchain.toml", ".cargo/config", ".cargo/config.toml"];
+
+/// Returns a note for each such file, and whether the student's code may depend on one of them to compile.
+pub fn ignored(rules: &Rules, base: &Base<'_>, submitted: &Sources) -> (Vec<Note>, bool) {
+    let (mut notes, mut may_break_build) = (Vec::new(), false);
+    for (file, bytes) in submitted.iter() {
+        if rules.is_source(file) || file == Path::new(MARK) || file == Path::new(handout::FILE) {
+            continue;
+        }
+        let is_above_crate = || file.iter().count() <= 3 && !rules.files().contains_key(file);
+        let line = match base.files.get(file) {
+            Some(original) if is_same(file, &original.bytes, bytes) => continue,
+            Some(original) => first_difference(&original.bytes, bytes),
+            None if BUILD_FILES.iter().any(|name| file.ends_with(name)) && is_above_crate() => 1,
+            None => continue,
+        };
+        let affects_build = match file.to_str() {
+            Some("Cargo.toml") => base.files.get(file).is_none_or(|original| {
+                settings(&original.bytes, &DEPENDENCIES) != settings(bytes, &DEPENDENCIES)
+            }),
+            _ => file.ends_with("Cargo.toml") || file.ends_with("build.rs") || is_compiled(file),
+        };
+        let consequence = match affects_build {
+            true if file.starts_with("tests") => "The grader runs the course's tests.",
+            true => "The grader uses the course's version, so your code must compile without this change.",
+            false => "The grader does not use it, and the change costs no points.",
+        };
+        may_break_build |= affects_build;
+        let message = format!("{}. {consequence}", base.describe_change("this file"));
+        notes.push(Note::new(Effect::Ignored, file, Some(line), message));
+    }
+    (notes, may_break_build)
+}
+
+/// The tables of the workspace manifest that decide which libraries exist.
+const DEPENDENCIES: [&[&str]; 2] = [&["workspace", "dependencies"], &["patch"]];
+
+fn is_compiled(file: &Path) -> bool {
+    file.starts_with("proto") || file.starts_with("tests")
+}
+
+fn is_same(file: &Path, original: &[u8], submitted: &[u8]) -> bool {
+    // The version and the members of the workspace depend on how a tree was stamped.
+    let tables = [DEPENDENCIES[0], DEPENDENCIES[1], &["workspace", "lints"], &["profile"]];
+    original == submitted
+        || file == Path::new("Cargo.toml") && settings(original, &tables) == settings(submitted, &tables)
+}
+
+/// Returns the values at the key paths `tables` of a TOML file.
+fn settings(bytes: &[u8], tables: &[&[&str]]) -> Vec<Option<toml::Value>> {
+    let root = toml::from_slice::<toml::Table>(bytes).ok().map(toml::Value::Table);
+    let lookup = |keys: &&[&str]| keys.iter().try_fold(root.as_ref()?, |value, key| value.get(key)).cloned();
+    tables.iter().map(lookup).collect()
+}
+
+/// Returns the number of the first line that differs.
+fn first_difference(one: &[u8], other: &[u8]) -> usize {
+    let common = one.iter().zip(other).take_while(|(one, other)| one == other);
+    common.filter(|(byte, _)| **byte == b'\n').count() + 1
+}

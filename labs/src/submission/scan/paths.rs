@@ -1,0 +1,70 @@
+//! Forbidden paths, such as `std::fs::write`, also inside the braces of a `use` declaration.
+
+use proc_macro2::Delimiter;
+
+use super::{Forbidden, Found, Tokens};
+
+/// Forbidden pairs of adjacent path segments. An empty second segment matches any segment.
+const PAIRS: &[(&str, &[&str], Forbidden)] = &[
+    ("std", &["fs"], Forbidden::Files),
+    ("fs", &[""], Forbidden::Files),
+    ("fjall", &[""], Forbidden::Files),
+    ("File", &["create", "create_new", "open", "options"], Forbidden::Files),
+    ("std", &["os"], Forbidden::System),
+    ("rustix", &[""], Forbidden::System),
+    ("io", &["pipe"], Forbidden::System),
+    ("process", &["Command"], Forbidden::System),
+    ("thread", &["spawn", "scope", "Builder"], Forbidden::Threads),
+    ("worker", &["threads"], Forbidden::Threads),
+    ("batch", &["threads"], Forbidden::Threads),
+];
+
+/// Modules that contain both allowed and forbidden items.
+const MIXED: [&str; 3] = ["std", "thread", "process"];
+
+/// Returns the forbidden paths that begin at the bracket level of `tokens`.
+pub(super) fn scan(tokens: &Tokens) -> Found {
+    let mut found = Vec::new();
+    for n in 0..tokens.0.len() {
+        let name = tokens.name(n);
+        if tokens.is(n + 1, "::") {
+            check_segment(&name, tokens, n + 3, &mut found);
+        }
+        // `thread as u64` casts a variable, so a renamed module is recognized by the token before it.
+        let is_import = tokens.follows(n, "::") || n > 0 && ["use", "crate"].contains(&&*tokens.name(n - 1));
+        if is_import && is_renamed(&name, tokens, n) {
+            found.push((tokens.line(n), Forbidden::HiddenImport));
+        }
+    }
+    found
+}
+
+fn is_renamed(module: &str, tokens: &Tokens, n: usize) -> bool {
+    MIXED.contains(&module) && tokens.name(n + 1) == "as"
+}
+
+/// Checks the segment or the list of segments at `n`, which follows `parent::`.
+fn check_segment(parent: &str, tokens: &Tokens, n: usize, found: &mut Found) {
+    if let Some(list) = tokens.group(n).filter(|group| group.delimiter() == Delimiter::Brace) {
+        let list = Tokens::new(list.stream());
+        for start in (0..list.0.len()).filter(|start| *start == 0 || list.follows(*start, ",")) {
+            check_segment(parent, &list, start, found);
+            let name = list.name(start);
+            if is_renamed(if name == "self" { parent } else { &name }, &list, start) {
+                found.push((list.line(start), Forbidden::HiddenImport));
+            }
+        }
+        return;
+    }
+    if n >= tokens.0.len() {
+        return;
+    }
+    // `$` introduces a macro argument, which may be any name.
+    if MIXED.contains(&parent) && (tokens.is(n, "*") || tokens.is(n, "$")) {
+        found.push((tokens.line(n), Forbidden::HiddenImport));
+    }
+    let name = tokens.name(n);
+    let is_match = |children: &[&str]| children.iter().any(|child| child.is_empty() || *child == name);
+    let pair = PAIRS.iter().find(|(first, children, _)| *first == parent && is_match(children));
+    found.extend(pair.map(|(.., what)| (tokens.line(n), *what)));
+}

@@ -1,0 +1,76 @@
+//! Sealed functions in a submission.
+//!
+//! A seal is only an encoding, so its contents are scanned like other code. That makes seals of every release
+//! valid. A sealed part earns no points, so each seal must also carry the id of the part that it solves.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use syn::spanned::Spanned;
+use syn::visit::{self, Visit};
+
+use super::scan::{self, MutableTypes};
+use crate::manifest::Part;
+use crate::stamp::seal;
+
+const MISPLACED: &str = "This seal is damaged, or it does not belong to this function. Copy the function from the \
+                         tree that you were given, or write it yourself.";
+
+/// The names of the functions that may be sealed, by part id.
+#[derive(Clone, Debug, Default)]
+pub struct Sealable(BTreeMap<String, BTreeSet<String>>);
+
+impl Sealable {
+    /// Adds the holes and helpers of `part`.
+    pub fn add(&mut self, part: &Part) {
+        let paths =
+            part.holes.iter().map(|hole| &hole.path).chain(part.drops.iter().map(|helper| &helper.path));
+        let names = paths.filter_map(|path| path.rsplit("::").next()).map(str::to_owned);
+        self.0.entry(part.id.clone()).or_default().extend(names);
+    }
+
+    /// Returns the line and the reason for each seal in `text` that is rejected.
+    pub fn check(&self, text: &str, mutable_types: &MutableTypes<'_>) -> Vec<(usize, &'static str)> {
+        let seals = seal::find(text);
+        // A file that does not parse is left to the compiler.
+        let Some(file) = seals.first().and_then(|_| syn::parse_file(text).ok()) else { return Vec::new() };
+        let mut functions = Functions(Vec::new());
+        functions.visit_file(&file);
+        let check = |line: usize, name: Option<String>| {
+            let (part, body) = name.as_deref().and_then(seal::open).ok_or(MISPLACED)?;
+            let function = functions.0.iter().rfind(|(lines, _)| lines.contains(&line)).ok_or(MISPLACED)?;
+            let belongs = self.0.get(&part).is_some_and(|names| names.contains(&function.1));
+            let body = scan::check_text(&body).ok().filter(|body| belongs && seal::find(body).is_empty());
+            let tokens = body.and_then(|body| body.parse().ok()).ok_or(MISPLACED)?;
+            scan::scan(tokens, mutable_types).first().map_or(Ok(()), |(_, what)| Err(what.message()))
+        };
+        seals.into_iter().filter_map(|(line, name)| Some((line, check(line, name).err()?))).collect()
+    }
+}
+
+/// Collects the lines and the name of each function, outer functions first.
+struct Functions(Vec<(RangeInclusive<usize>, String)>);
+
+impl Functions {
+    fn add(&mut self, signature: &syn::Signature, body: &syn::Block) {
+        let span = body.brace_token.span.span();
+        self.0.push((span.start().line..=span.end().line, signature.ident.to_string()));
+    }
+}
+
+impl<'ast> Visit<'ast> for Functions {
+    fn visit_item_fn(&mut self, function: &'ast syn::ItemFn) {
+        self.add(&function.sig, &function.block);
+        visit::visit_item_fn(self, function);
+    }
+
+    fn visit_impl_item_fn(&mut self, function: &'ast syn::ImplItemFn) {
+        self.add(&function.sig, &function.block);
+        visit::visit_impl_item_fn(self, function);
+    }
+
+    fn visit_trait_item_fn(&mut self, function: &'ast syn::TraitItemFn) {
+        function.default.iter().for_each(|body| self.add(&function.sig, body));
+        visit::visit_trait_item_fn(self, function);
+    }
+}
