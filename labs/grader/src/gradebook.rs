@@ -1,6 +1,6 @@
-//! Results of many submissions in one folder: `grades.csv`, and the whole of each as JSON.
+//! Stores the results of many submissions in one folder: a row in `grades.csv` and a JSON file for each.
 //!
-//! A grading that was stopped goes on where it was: what has a line, and is still the same submission, is not graded again.
+//! A submission has one result per target. A submission whose digest has not changed is not graded again.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -71,10 +71,11 @@ impl Grade {
     }
 }
 
-/// The folder.
+/// An output folder.
 pub struct Gradebook {
     folder: PathBuf,
-    grades: BTreeMap<String, Grade>,
+    /// The rows, by submission and target.
+    grades: BTreeMap<(String, String), Grade>,
 }
 
 impl Gradebook {
@@ -91,7 +92,7 @@ impl Gradebook {
             for grade in reader.deserialize() {
                 let grade: Grade =
                     grade.with_context(|| format!("{} was not written by this program", file.display()))?;
-                grades.insert(grade.submission.clone(), grade);
+                grades.insert((grade.submission.clone(), grade.target.clone()), grade);
             }
             let is_ours = !grades.is_empty() || reader.headers()?.iter().next() == Some("submission");
             ensure!(is_ours, "{} was not written by this program", file.display());
@@ -99,34 +100,53 @@ impl Gradebook {
         Ok(Gradebook { folder: folder.to_owned(), grades })
     }
 
-    /// What stands there about a submission.
+    /// Returns the grade of the submission `name` for the first target that it was graded for.
     pub fn grade(&self, name: &str) -> Option<&Grade> {
-        self.grades.get(&plain(name))
+        self.grades_of(name).min_by_key(|grade| self.is_in_subfolder(grade))
     }
 
-    /// Everything that stands there, by name.
+    /// Returns the grade of the submission `name` for `target`, such as `project2aa`.
+    pub fn grade_for(&self, name: &str, target: &str) -> Option<&Grade> {
+        self.grades.get(&(plain(name), target.to_owned()))
+    }
+
+    /// Returns all grades, ordered by submission and target.
     pub fn grades(&self) -> impl Iterator<Item = &Grade> {
         self.grades.values()
     }
 
-    /// Whether the submission `name` has a result, and is as it was then.
-    pub fn has(&self, name: &str, digest: &str) -> bool {
-        self.grade(name).is_some_and(|grade| grade.digest == digest)
+    fn grades_of(&self, name: &str) -> impl Iterator<Item = &Grade> {
+        let name = plain(name);
+        self.grades().filter(move |grade| grade.submission == name)
     }
 
-    /// The whole result of a submission, as JSON.
+    /// Returns whether the submission `name` has a result with this digest. A digest includes the target.
+    pub fn has(&self, name: &str, digest: &str) -> bool {
+        self.grades_of(name).any(|grade| grade.digest == digest)
+    }
+
+    /// Returns the path of the result that belongs to `grade`, relative to the folder.
+    pub fn file(&self, grade: &Grade) -> String {
+        if self.is_in_subfolder(grade) { subfolder_file(grade) } else { file_of(&grade.submission) }
+    }
+
+    fn is_in_subfolder(&self, grade: &Grade) -> bool {
+        self.folder.join(subfolder_file(grade)).exists()
+    }
+
+    /// Reads the result that belongs to `grade`, as JSON.
     ///
     /// # Errors
-    /// A submission that has none.
+    /// The file cannot be read.
     pub fn result(&self, grade: &Grade) -> Result<String> {
-        let file = self.folder.join(file_of(&grade.submission));
+        let file = self.folder.join(self.file(grade));
         std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))
     }
 
-    /// Writes a result down, and seals it.
+    /// Stores and signs a result. It replaces an earlier result of the same submission and target only.
     ///
     /// # Errors
-    /// A result without a verdict, or a folder that cannot be written any more.
+    /// The result has no verdict, or the folder cannot be written.
     pub fn add(
         &mut self,
         name: &str,
@@ -146,8 +166,13 @@ impl Gradebook {
             seal: String::new(),
         };
         grade.seal = grade.sealed(seeds, json);
-        put(&self.folder.join(file_of(&grade.submission)), json)?;
-        self.grades.insert(grade.submission.clone(), grade);
+        let is_taken =
+            self.grades_of(name).any(|other| other.target != grade.target && !self.is_in_subfolder(other));
+        let file = self.folder.join(if is_taken { subfolder_file(&grade) } else { self.file(&grade) });
+        let parent = file.parent().unwrap_or(&self.folder);
+        std::fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
+        put(&file, json)?;
+        self.grades.insert((grade.submission.clone(), grade.target.clone()), grade);
         let mut table = csv::Writer::from_writer(Vec::new());
         for grade in self.grades.values() {
             table.serialize(grade)?;
@@ -156,12 +181,17 @@ impl Gradebook {
     }
 }
 
-/// File of a submission's result, in the folder.
+/// Returns the path of a result for any target but the submission's first.
+fn subfolder_file(grade: &Grade) -> String {
+    format!("{}/{}", grade.target.replace(['/', '.'], "_"), file_of(&grade.submission))
+}
+
+/// Returns the file name of a submission's result.
 pub fn file_of(submission: &str) -> String {
     format!("{}.json", submission.replace('/', "_"))
 }
 
-/// The name of a submission for a table, or for a terminal. Spreadsheets would compute what begins like a formula.
+/// Makes a name safe for terminals and for spreadsheets, which evaluate cells that start like a formula.
 pub fn plain(name: &str) -> String {
     let name: String = name.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     if name.starts_with(['=', '+', '-', '@']) { format!("'{name}") } else { name }
