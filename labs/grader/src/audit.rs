@@ -1,30 +1,42 @@
-//! Checks results afterwards: that nobody has changed them, and that a second grading says the same.
+//! Verifies stored results: their signatures, and that grading a sample again gives the same results.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use labs::grade::Silent;
 use labs::report::text::say;
 
+use crate::download::Download;
 use crate::examiner::Examiner;
 use crate::gradebook::{Gradebook, plain};
 use crate::key;
-use crate::many::names;
 
-/// Compares the results in the folder `out` with what `submissions` get today: the seals of all, and a second grading of some, at least one,
-/// drawn anew each time. Status 0: all are as they were; 1: some are not.
+/// Checks the signatures of the results in `out` for the examiner's target, and grades a random `percent` of
+/// `submissions` again, at least one. Returns the exit status: 0 if nothing differs, and 1 otherwise.
 ///
 /// # Errors
-/// The grader's own, and a folder without results.
+/// The grader fails, or the folder has no results for the target.
 pub fn audit(examiner: &mut Examiner, submissions: &[PathBuf], out: &Path, percent: u8) -> Result<u8> {
-    let (book, names) = (Gradebook::open(out)?, names(submissions)?);
-    ensure!(book.grades().next().is_some(), "{} holds no results", out.display());
+    audit_download(examiner, &Download::of_paths(submissions)?, out, percent)
+}
+
+/// Audits the submissions of `download` like [`audit`].
+///
+/// # Errors
+/// The grader fails, or the folder has no results for the target.
+pub fn audit_download(examiner: &mut Examiner, download: &Download, out: &Path, percent: u8) -> Result<u8> {
+    let (book, target) = (Gradebook::open(out)?, examiner.blank()?.target);
+    let names: BTreeMap<String, &Path> =
+        download.with_code().map(|(found, path)| (found.name.clone(), path)).collect();
+    let grades: Vec<_> = book.grades().filter(|grade| grade.target == target).collect();
+    ensure!(!grades.is_empty(), "{} holds no results for {target}: run `grade-all` first", out.display());
     let mut wrong = 0;
     let mut complain = |name: &str, what: &str| {
         wrong += 1;
         say(format!("{name}: {what}"));
     };
-    for grade in book.grades() {
+    for grade in &grades {
         if grade.sealed(&examiner.seeds, &book.result(grade)?) != grade.seal {
             complain(&grade.submission, "its line, or its result, was changed, or sealed with another key");
         }
@@ -32,7 +44,7 @@ pub fn audit(examiner: &mut Examiner, submissions: &[PathBuf], out: &Path, perce
     let sample = sample(names.keys().cloned().collect(), percent, &key::random()?);
     for name in &sample {
         let (submission, shown) = (names[name], plain(name));
-        let Some(grade) = book.grade(name) else {
+        let Some(grade) = book.grade_for(name, &target) else {
             complain(&shown, "it has no result: grade it first");
             continue;
         };
@@ -46,7 +58,7 @@ pub fn audit(examiner: &mut Examiner, submissions: &[PathBuf], out: &Path, perce
             Some(what) => complain(&shown, &format!("a second grading differs, first in {what}")),
         }
     }
-    let all = book.grades().count();
+    let all = grades.len();
     say(format!(
         "{all} seals looked at, {} of {} graded again: {wrong} complaints",
         sample.len(),
@@ -55,7 +67,7 @@ pub fn audit(examiner: &mut Examiner, submissions: &[PathBuf], out: &Path, perce
     Ok(u8::from(wrong > 0))
 }
 
-/// So many of the names, one at least, as `chance` has it.
+/// Chooses `percent` of the names, at least one. The random text `chance` decides which.
 fn sample(mut names: Vec<String>, percent: u8, chance: &str) -> Vec<String> {
     let count = (names.len() * usize::from(percent.min(100))).div_ceil(100).max(1);
     names.sort_by_key(|name| *blake3::hash(format!("{chance} {name}").as_bytes()).as_bytes());
@@ -64,11 +76,13 @@ fn sample(mut names: Vec<String>, percent: u8, chance: &str) -> Vec<String> {
     names
 }
 
-/// Where two results differ first, if they do in any byte. Code that was found not to be deterministic fails in another way each time: of its
-/// results, the points are compared.
+/// Describes the first difference between two results. The sandbox level is ignored, because it depends on
+/// the machine. Code that is not deterministic fails differently each time, so only its points are compared.
 pub fn differs(one: &str, other: &str) -> Option<String> {
     let is_by_chance = one.lines().any(|line| line.trim() == r#""kind": "not-deterministic","#);
-    let counts = |line: &&str| !is_by_chance || line.trim().starts_with(r#""points": "#);
+    let is_sandbox = |line: &str| line.starts_with(r#"  "sandbox": "#);
+    let counts =
+        |line: &&str| !is_sandbox(line) && (!is_by_chance || line.trim().starts_with(r#""points": "#));
     let [one, other] = [one, other].map(|text| text.split_inclusive('\n').filter(counts).collect::<String>());
     let line = one.lines().zip(other.lines()).find(|(one, other)| one != other);
     let (was, is) = line.unwrap_or(("its end", "another one"));
@@ -94,6 +108,13 @@ mod tests {
         assert_eq!(differs(one, one), None);
         assert!(differs(one, &one.replace("long", "short")).unwrap().contains("short"));
         assert!(differs(one, &format!("{one}\n")).is_some());
+    }
+
+    #[test]
+    fn only_the_top_level_sandbox_line_is_ignored() {
+        let result = |line: &str| format!("{{\n{line}  \"points\": 7\n}}");
+        assert_eq!(differs(&result(""), &result("  \"sandbox\": \"full\",\n")), None);
+        assert!(differs(&result(""), &result("    \"sandbox\": \"full\",\n")).is_some());
     }
 
     #[test]

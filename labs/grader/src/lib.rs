@@ -26,6 +26,9 @@
 //! | [`one`] | grades one, and tells its student |
 //! | [`gradebook`] | a folder with everybody's results |
 //! | [`many`] | grades everybody, with [`progress`] |
+//! | [`download`] | finds the submissions and their submitters in a bulk download |
+//! | [`roster`] | reads the list of students |
+//! | [`class`] | computes one row per student, and writes the gradebook and its exports |
 //! | [`report`] | one page about everybody |
 //! | [`audit`] | grades some again, and compares |
 //! | [`blame`] | which function of a student a test fails for |
@@ -35,7 +38,9 @@
 
 pub mod audit;
 pub mod blame;
+pub mod class;
 pub mod course;
+pub mod download;
 pub mod examiner;
 pub mod formats;
 pub mod gradebook;
@@ -46,6 +51,7 @@ pub mod many;
 pub mod one;
 pub mod progress;
 pub mod report;
+pub mod roster;
 pub mod rules;
 pub mod scan;
 pub mod seals;

@@ -3,13 +3,18 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
+use grader::class::{self, ledger::Ledger};
+use grader::download::Download;
 use grader::examiner::Examiner;
 use grader::formats::Output;
 use grader::formats::result::Report;
+use grader::gradebook::Gradebook;
 use grader::key::{Key, Seeds};
 use grader::{audit, blame, course, jail, many, one};
+use labs::config::CourseConfig;
+use labs::manifest::Course;
 use labs::stamp::Level;
 
 /// Grades what was handed in. Of it, only the files count that students write; all others are the course's own.
@@ -37,25 +42,39 @@ enum Command {
         #[arg(long, value_name = "FORMAT=FILE")]
         format: Vec<Output>,
     },
-    /// Grade many into a folder, and go on there where an earlier grading was stopped. Status 0: all have a verdict, whatever it is; 3: some
-    /// have none.
+    /// Grade a class into a folder, and write its gradebook. An interrupted run continues where it stopped.
+    /// Status 0: every submission has a result; 3: some have none.
     GradeAll {
         #[command(flatten)]
         how: How,
-        /// Submissions, as for `grade`.
-        #[arg(required = true)]
-        submissions: Vec<PathBuf>,
-        /// The folder.
+        #[command(flatten)]
+        input: Input,
+        /// The output folder. It keeps the results of earlier runs and of other parts.
         #[arg(long, value_name = "FOLDER")]
         out: PathBuf,
+        /// A CSV file that lists the students. The output folder remembers it.
+        #[arg(long, value_name = "FILE")]
+        roster: Option<PathBuf>,
     },
-    /// Check results of `grade-all`: that nobody has changed them, and that grading some again says the same. Status 0: it does; 1: not for all.
+    /// Rewrite the gradebook, the exports and the class pages from stored results, without grading.
+    Gradebook {
+        /// The folder that `grade-all` wrote.
+        #[arg(long, value_name = "FOLDER")]
+        out: PathBuf,
+        /// A CSV file that lists the students. It replaces the remembered roster.
+        #[arg(long, value_name = "FILE")]
+        roster: Option<PathBuf>,
+        /// The course tree, whose course.toml gives the parts and their weights.
+        #[arg(long, value_name = "FOLDER", default_value = ".")]
+        course: PathBuf,
+    },
+    /// Check the signatures of one part's results, and grade a sample again. Status 0: nothing differs; 1:
+    /// something does.
     Audit {
         #[command(flatten)]
         how: How,
-        /// The submissions that were graded.
-        #[arg(required = true)]
-        submissions: Vec<PathBuf>,
+        #[command(flatten)]
+        input: Input,
         /// The folder with the results.
         #[arg(long, value_name = "FOLDER")]
         out: PathBuf,
@@ -111,6 +130,29 @@ enum Command {
 }
 
 #[derive(Args)]
+struct Input {
+    /// The submissions, each as for `grade`.
+    #[arg(required_unless_present = "from", conflicts_with = "from")]
+    submissions: Vec<PathBuf>,
+    /// A folder or zip archive with all submissions, such as a bulk download from Canvas, Moodle, Blackboard,
+    /// Gradescope or GitHub Classroom.
+    #[arg(long, value_name = "FOLDER_OR_ZIP")]
+    from: Option<PathBuf>,
+}
+
+impl Input {
+    /// Finds the submissions. The instructor's own files are left out if they are in the same folder.
+    fn open(&self, how: &How, out: &Path, roster: Option<&Path>) -> Result<Download> {
+        let Some(from) = &self.from else {
+            self.submissions.iter().try_for_each(|submission| must_exist(submission))?;
+            return Download::of_paths(&self.submissions);
+        };
+        let own = [Some(out), roster, how.key.as_deref()];
+        Download::open(from, &own.into_iter().flatten().collect::<Vec<_>>())
+    }
+}
+
+#[derive(Args)]
 struct How {
     /// What to grade, such as `2b` or `course`.
     target: String,
@@ -150,6 +192,15 @@ fn folder(path: &Path) -> Result<PathBuf> {
     path.canonicalize().with_context(|| format!("no {}", path.display()))
 }
 
+fn must_exist(submission: &Path) -> Result<()> {
+    ensure!(
+        submission.symlink_metadata().is_ok(),
+        "the submission {} does not exist: check the path",
+        submission.display()
+    );
+    Ok(())
+}
+
 fn read(file: &Path) -> Result<String> {
     std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
 }
@@ -173,13 +224,32 @@ fn grade() -> ExitCode {
 fn run(command: Command) -> Result<u8> {
     match command {
         Command::Grade { how, submission, json, format } => {
+            must_exist(&submission)?;
             one::grade(&mut how.examiner()?, &submission, json.as_deref(), &format)
         }
-        Command::GradeAll { how, submissions, out } => {
-            many::grade_all(&mut how.examiner()?, &submissions, &out)
+        Command::GradeAll { how, input, out, roster } => {
+            // All input is checked first, because creating the examiner builds the course.
+            let students = roster.as_ref().map(|file| class::read_roster(file, &out)).transpose()?;
+            let download = input.open(&how, &out, roster.as_deref())?;
+            if out.exists() {
+                Ledger::open(&out, &Gradebook::open(&out)?)?;
+            }
+            many::grade_download(&mut how.examiner()?, &download, students, &out)
         }
-        Command::Audit { how, submissions, out, sample } => {
-            audit::audit(&mut how.examiner()?, &submissions, &out, sample)
+        Command::Gradebook { out, roster, course } => {
+            let roster = roster.map(|file| class::read_roster(&file, &out)).transpose()?;
+            let root = folder(&course)?;
+            let course = Course::load(&root)?;
+            many::summarize(
+                &class::rewrite(&out, roster, &course, &CourseConfig::load(&root, &course)?)?,
+                &out,
+            );
+            Ok(0)
+        }
+        Command::Audit { how, input, out, sample } => {
+            ensure!(out.is_dir(), "{} holds no results: run `grade-all` first", out.display());
+            let download = input.open(&how, &out, None)?;
+            audit::audit_download(&mut how.examiner()?, &download, &out, sample)
         }
         Command::Convert { result, outputs } => {
             let json = read(&result)?;
@@ -187,6 +257,7 @@ fn run(command: Command) -> Result<u8> {
             Ok(0)
         }
         Command::Why { result, submission, test, course, no_jail } => {
+            must_exist(&submission)?;
             let report = Report::read(&read(&result)?)?;
             let root = folder(&course)?;
             let examiner = Examiner::new(&root, &report.target, Seeds::Open(report.base), !no_jail)?;

@@ -1,114 +1,148 @@
-//! Grades everybody, and goes on where it was stopped.
+//! Grades all submissions of a class. An interrupted run continues where it stopped.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use labs::report::text::say;
 
+use crate::class::ledger::Ledger;
+use crate::class::{self, scores::Scores};
+use crate::download::{Download, Submission};
 use crate::examiner::Examiner;
-use crate::formats::put;
-use crate::formats::result::Report;
 use crate::gradebook::{Gradebook, Standing, plain};
 use crate::progress::Progress;
-use crate::report::{self, Entry, similar};
+use crate::report::similar::{self, Alike};
+use crate::roster::Roster;
 
-/// Grades `submissions` into the folder `out`. Status 0: every submission has its verdict, whatever that is; 3: some have none.
+/// Grades `submissions` into the folder `out`. Returns status 0 if all have a result, and 3 otherwise.
 ///
 /// # Errors
-/// A folder that cannot be written, or two submissions of one name.
+/// The folder cannot be written, or two submissions have the same name.
 pub fn grade_all(examiner: &mut Examiner, submissions: &[PathBuf], out: &Path) -> Result<u8> {
-    let names = names(submissions)?;
-    let (mut book, progress) = (Gradebook::open(out)?, Progress::new(names.len()));
-    let mut without = BTreeMap::new();
-    for (name, submission) in &names {
-        progress.begin(&plain(name));
-        match grade(examiner, &mut book, name, submission, &progress) {
-            Ok(Done::Before) => progress.end("graded before", false),
-            Ok(Done::Now(what)) => progress.end(&what, true),
-            Err(error) => {
-                progress.end(&format!("no verdict: {error:#}"), false);
-                without.insert(name.clone(), format!("{error:#}"));
-            }
-        }
-    }
-    put(&out.join("index.html"), &page(examiner, &book, &names, &without)?)?;
-    let (graded, rate) = progress.rate();
-    say(format!(
-        "{graded} graded, {rate:.0} an hour; {} without a verdict; open {} in a browser",
-        without.len(),
-        out.join("index.html").display()
-    ));
-    Ok(if without.is_empty() { 0 } else { 3 })
+    grade_download(examiner, &Download::of_paths(submissions)?, None, out)
 }
 
-/// Submissions by the names of their files, which name their results.
+/// Grades `download` like [`grade_all`]. `roster` replaces the roster that is stored in `out`.
 ///
 /// # Errors
-/// Two of one name.
+/// The folder cannot be read or written.
+pub fn grade_download(
+    examiner: &mut Examiner,
+    download: &Download,
+    roster: Option<Roster>,
+    out: &Path,
+) -> Result<u8> {
+    let (mut book, target) = (Gradebook::open(out)?, examiner.blank()?.target);
+    let mut ledger = Ledger::open(out, &book)?;
+    ledger.update_roster(roster);
+    ledger.begin(&target, download);
+    ledger.save(out)?;
+    download.skipped.iter().for_each(|(name, why)| say(format!("skipped {}: {why}", plain(name))));
+    let (progress, mut failed) = (Progress::new(download.with_code().count()), 0);
+    for (submission, path) in download.with_code() {
+        progress.begin(&submission.name);
+        let outcome =
+            grade(examiner, &mut book, submission, path, &progress).map_err(|error| format!("{error:#}"));
+        match &outcome {
+            Ok(None) => progress.end("graded before", false),
+            Ok(Some(points)) => progress.end(points, true),
+            Err(error) => progress.end(&format!("not graded: {}", plain(error)), false),
+        }
+        failed += usize::from(outcome.is_err());
+        let is_new = outcome != Ok(None);
+        ledger.finish(&submission.name, &download.source, outcome.map(|_| is_new));
+        if is_new {
+            ledger.save(out)?;
+        }
+    }
+    let pairs = &mut ledger.targets.entry(target.clone()).or_default().similar;
+    // Pairs from earlier downloads stay, because this run cannot compare them again.
+    pairs
+        .retain(|pair| !pair.names.iter().any(|name| download.with_code().any(|(new, _)| new.name == *name)));
+    pairs.extend(compare(examiner, &book, download, &target)?);
+    pairs.sort_by_key(|pair| std::cmp::Reverse(pair.percent));
+    ledger.save(out)?;
+    let scores = class::write(out, &book, &ledger, &examiner.course, &examiner.config)?;
+    let (graded, rate) = progress.rate();
+    say(format!("{graded} graded, {rate:.0} an hour; {failed} without a verdict"));
+    summarize(&scores, out);
+    Ok(if failed == 0 { 0 } else { 3 })
+}
+
+/// Prints the number of problems of each kind, and the paths of the gradebook and the class page.
+pub fn summarize(scores: &Scores, out: &Path) {
+    for sheet in scores.targets.iter().filter(|sheet| !sheet.actions.is_empty()) {
+        let mut counts = BTreeMap::new();
+        sheet.actions.iter().for_each(|action| *counts.entry(action.problem).or_insert(0) += 1);
+        let counts: Vec<_> =
+            counts.iter().map(|(kind, n)| format!("{}: {n}", kind.title().to_lowercase())).collect();
+        say(format!("{} needs action ({})", plain(&sheet.target), counts.join(", ")));
+    }
+    let [table, page] = ["gradebook.csv", "index.html"].map(|file| out.join(file));
+    say(format!(
+        "{} students are in {}; open {} in a browser",
+        scores.rows.len(),
+        table.display(),
+        page.display()
+    ));
+}
+
+/// Returns the submissions by their file names, which are also the names of their results.
+///
+/// # Errors
+/// Two submissions have the same name.
 pub fn names(submissions: &[PathBuf]) -> Result<BTreeMap<String, &Path>> {
     let mut names = BTreeMap::new();
     for submission in submissions {
-        let name = submission.file_name().and_then(|name| name.to_str());
+        let name = submission.file_name().map(crate::download::names::text);
         let name = name.with_context(|| format!("{} has no name", submission.display()))?;
-        let before = names.insert(name.to_owned(), submission.as_path());
+        let before = names.insert(name.clone(), submission.as_path());
         ensure!(before.is_none(), "two submissions are called {name}: rename one of them");
     }
     Ok(names)
 }
 
-enum Done {
-    Before,
-    Now(String),
-}
-
+/// Grades one submission and returns its points as text, or `None` if its stored result is still current.
 fn grade(
     examiner: &mut Examiner,
     book: &mut Gradebook,
-    name: &str,
-    submission: &Path,
+    submission: &Submission,
+    path: &Path,
     progress: &Progress,
-) -> Result<Done> {
-    let digest = examiner.turn_to(submission)?;
-    if book.has(name, &digest) {
-        return Ok(Done::Before);
+) -> Result<Option<String>> {
+    if let Some(error) = &submission.error {
+        bail!("{error}");
     }
-    // What failed for want of memory or disk may well work a moment later.
-    let graded = examiner.grade(submission, progress).or_else(|_| examiner.grade(submission, progress))?;
-    book.add(name, &digest, &graded, &examiner.json(&graded), &examiner.seeds)?;
-    Ok(Done::Now(format!("{}/{}", graded.points, graded.max)))
+    let digest = examiner.turn_to(path)?;
+    if book.has(&submission.name, &digest) {
+        return Ok(None);
+    }
+    // A failure for lack of memory or disk space may be temporary, so it is retried once.
+    let graded = examiner.grade(path, progress).or_else(|_| examiner.grade(path, progress))?;
+    book.add(&submission.name, &digest, &graded, &examiner.json(&graded), &examiner.seeds)?;
+    Ok(Some(format!("{}/{}", graded.points, graded.max)))
 }
 
-/// The page about everybody.
-fn page(
-    examiner: &Examiner,
-    book: &Gradebook,
-    names: &BTreeMap<String, &Path>,
-    without: &BTreeMap<String, String>,
-) -> Result<String> {
-    let (mut entries, mut written) = (Vec::new(), Vec::new());
-    for (name, submission) in names {
-        let graded = book.grade(name).filter(|_| !without.contains_key(name));
-        let Some(grade) = graded else {
-            let why = without.get(name).cloned().unwrap_or_default();
-            entries.push(Entry { name: plain(name), graded: Err(why) });
-            continue;
-        };
-        let report =
-            Report::read(&book.result(grade)?).with_context(|| format!("in the result of {name}"))?;
-        // What was refused may be refused because nobody can read it.
-        if grade.status != Standing::Refused {
-            written.push((plain(name), similar::prints(&examiner.workshop.written(submission)?)));
+/// Compares the submissions of `download` with each other and with the reference solution.
+fn compare(examiner: &Examiner, book: &Gradebook, download: &Download, target: &str) -> Result<Vec<Alike>> {
+    let mut written = Vec::new();
+    for (submission, path) in download.with_code() {
+        // A rejected submission may be unreadable, or unsafe to parse.
+        let is_accepted =
+            book.grade_for(&submission.name, target).is_some_and(|grade| grade.status != Standing::Refused);
+        if let Some(Ok(files)) = is_accepted.then(|| examiner.workshop.written(path)) {
+            written.push((submission.name.clone(), similar::prints(&files)));
         }
-        entries.push(Entry { name: plain(name), graded: Ok((grade.clone(), report)) });
     }
-    // Seals can be opened, and solutions get about.
+    // Students can decode sealed parts, and solutions are passed around.
     for part in examiner.course.target(examiner.target())?.1 {
         let ours = examiner.workshop.solutions().get(&part.id);
         written.extend(ours.map(|ours| (format!("our solution of {}", part.id), similar::prints(ours))));
     }
-    let given = similar::prints(&examiner.workshop.handed_out());
-    Ok(report::render(&entries, &similar::pairs(&written, &given)))
+    let mut pairs = similar::pairs(&written, &similar::prints(&examiner.workshop.handed_out()));
+    pairs.retain(|pair| download.with_code().any(|(submission, _)| pair.names.contains(&submission.name)));
+    Ok(pairs)
 }
 
 #[cfg(test)]

@@ -14,8 +14,13 @@ struct Column<'a> {
     passed: usize,
 }
 
-/// The table.
+/// Renders the table, for results that are stored beside the page.
 pub fn table(entries: &[Entry], causes: &[Cause]) -> Markup {
+    table_with_files(entries, causes, &file_of)
+}
+
+/// Renders the table. `file` returns the path of a submission's result.
+pub(super) fn table_with_files(entries: &[Entry], causes: &[Cause], file: &dyn Fn(&str) -> String) -> Markup {
     let mut rows: Vec<&Entry> = entries.iter().filter(|entry| entry.grade().is_some()).collect();
     rows.sort_by_key(|entry| std::cmp::Reverse(entry.grade().map(|(grade, _)| grade.points)));
     let columns = columns(&rows);
@@ -43,18 +48,18 @@ pub fn table(entries: &[Entry], causes: &[Cause]) -> Markup {
                             }
                         }
                     }
-                    tbody { @for entry in &rows { (row(entry, &columns, causes)) } }
+                    tbody { @for entry in &rows { (row(entry, &file(&entry.name), &columns, causes)) } }
                 }
             }
         }
     }
 }
 
-fn row(entry: &Entry, columns: &[Column<'_>], causes: &[Cause]) -> Markup {
+fn row(entry: &Entry, file: &str, columns: &[Column<'_>], causes: &[Cause]) -> Markup {
     let Some((grade, report)) = entry.grade() else { return html! {} };
     html! {
         tr id=(row_id(&entry.name)) {
-            th.name { a href=(href(&file_of(&entry.name))) { (entry.name) } }
+            th.name { a href=(href(file)) { (entry.name) } }
             td.sum { (grade.points) }
             @if report.tests.is_empty() {
                 td.none colspan=(columns.len().max(1)) { (report.errors.first().map_or("nothing was run", |error| &error.message)) }
@@ -102,12 +107,14 @@ fn begins(columns: &[Column<'_>], test: &Test) -> bool {
         .is_some_and(|first| first.test.name == test.name)
 }
 
-/// The address of a file beside the page. Names may hold signs that have a meaning in addresses.
-fn href(file: &str) -> String {
+/// Returns the URL of a path relative to the page, with special characters percent-encoded.
+pub(super) fn href(file: &str) -> String {
     let mut address = String::from("./");
     for byte in file.bytes() {
         match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' => address.push(char::from(byte)),
+            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'/' => {
+                address.push(char::from(byte))
+            }
             byte => address.push_str(&format!("%{byte:02X}")),
         }
     }

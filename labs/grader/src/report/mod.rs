@@ -1,22 +1,26 @@
-//! One page about everybody's results, for those who teach: an HTML file that opens from disk, loads nothing and runs nothing.
+//! The class page: an HTML file for instructors that opens from disk, loads nothing and runs no scripts.
 //!
 //! | file | what it shows |
 //! |---|---|
-//! | [`causes`] | what went wrong, and for how many |
-//! | [`heat`] | every test of everybody |
-//! | [`similar`] | who has written the same |
+//! | `class` | the problems that need action, and the points of each student |
+//! | [`heat`] | the outcome of each test for each submission |
+//! | [`causes`] | the causes of failures, and how many submissions have each |
+//! | [`similar`] | pairs of similar submissions |
 //!
-//! All texts go through a template that takes the meaning of markup from them: a result holds what student code printed.
+//! The template escapes all text, because results contain the output of student code.
 
 pub mod causes;
+mod class;
 pub mod heat;
 pub mod similar;
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
+use crate::class::scores::{Scores, Sheet, actions_of};
 use crate::formats::result::Report;
-use crate::gradebook::{Grade, Standing};
+use crate::gradebook::{Grade, Standing, file_of};
 use causes::Cause;
+pub use class::{Action, Problem};
 use similar::Alike;
 
 const CSS: &str = include_str!("page.css");
@@ -52,10 +56,38 @@ fn percent(part: u32, whole: u32) -> u32 {
     (u64::from(part) * 100).checked_div(u64::from(whole)).unwrap_or(0) as u32
 }
 
-/// The page. The same results give the same page.
+/// Renders a page about submissions, without a gradebook. The same results give the same page.
 pub fn render(entries: &[Entry], alike: &[Alike]) -> String {
-    let causes = causes::causes(entries);
     let target = entries.iter().find_map(Entry::grade).map_or("results", |(grade, _)| &grade.target);
+    page(target, entries, alike, &class::actions(&actions_of(entries)), &file_of)
+}
+
+/// Renders the page of the target of `sheet`, with the gradebook of the class.
+pub fn render_class(scores: &Scores, sheet: &Sheet) -> String {
+    let top = html! {
+        (class::links(scores, sheet)) (class::actions(&sheet.actions)) (class::students(scores, sheet))
+    };
+    let file = |name: &str| {
+        let at = sheet.entries.iter().position(|entry| entry.name == name);
+        at.map_or(String::new(), |at| sheet.files[at].clone())
+    };
+    page(&sheet.target, &sheet.entries, &sheet.similar, &top, &file)
+}
+
+/// Returns the file name of the page of `target`.
+pub fn page_of(target: &str) -> String {
+    format!("{}.html", target.replace('/', "_"))
+}
+
+/// Renders a page that starts with `top`. `file` returns the path of a submission's result.
+fn page(
+    target: &str,
+    entries: &[Entry],
+    alike: &[Alike],
+    top: &Markup,
+    file: &dyn Fn(&str) -> String,
+) -> String {
+    let causes = causes::causes(entries);
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -67,11 +99,12 @@ pub fn render(entries: &[Entry], alike: &[Alike]) -> String {
                 style { (PreEscaped(CSS)) }
             }
             body {
-                header { h1 { (target) } (overview(entries)) }
+                header { h1 { (target) } }
                 main {
-                    (without(entries))
+                    (top)
+                    section { h2 { "Submissions" } (overview(entries)) }
+                    (heat::table_with_files(entries, &causes, file))
                     (wrong(&causes, entries.len()))
-                    (heat::table(entries, &causes))
                     (same(alike))
                 }
             }
@@ -93,8 +126,8 @@ fn overview(entries: &[Entry]) -> Markup {
         (count(Standing::Full), "full points", "good"),
         (count(Standing::Partial), "points missing", "mild"),
         (count(Standing::Broken), "do not compile", "bad"),
-        (count(Standing::Refused), "refused", "bad"),
-        (entries.len() - shares.len(), "without a verdict", "bad"),
+        (count(Standing::Refused), "rejected", "bad"),
+        (entries.len() - shares.len(), "not graded", "bad"),
     ];
     let bars: Vec<usize> =
         (0..=BARS).map(|n| shares.iter().filter(|share| **share * BARS / 100 == n).count()).collect();
@@ -117,21 +150,6 @@ fn overview(entries: &[Entry]) -> Markup {
                 }
             }
             figcaption { "submissions by percent of the points; the last bar has all of them" }
-        }
-    }
-}
-
-/// Who has no verdict: the first thing to know.
-fn without(entries: &[Entry]) -> Markup {
-    let without: Vec<_> =
-        entries.iter().filter_map(|entry| Some((&entry.name, entry.graded.as_ref().err()?))).collect();
-    html! {
-        @if !without.is_empty() {
-            section.without {
-                h2 { "Without a verdict" }
-                p { "See to it and grade again: whoever has a verdict keeps it." }
-                dl { @for (name, why) in without { dt { (name) } dd { (why) } } }
-            }
         }
     }
 }

@@ -11,6 +11,7 @@ use std::str::FromStr as _;
 
 use labs::stamp::tree::Files;
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
+use serde::{Deserialize, Serialize};
 
 /// Words of a stretch: two or three lines.
 const GRAM: usize = 28;
@@ -42,7 +43,7 @@ pub type Place = (PathBuf, usize);
 pub type Prints = BTreeMap<u64, Place>;
 
 /// Two submissions that are alike.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alike {
     /// Their names.
     pub names: [String; 2],

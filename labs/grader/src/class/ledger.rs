@@ -1,0 +1,168 @@
+//! `class.toml`: the roster, the submitters of each submission, and the order of attempts.
+//!
+//! This is separate from `grades.csv`, so that the columns and signatures of that file stay as released.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use serde::{Deserialize, Serialize};
+
+use crate::download::names::split_copy;
+use crate::download::{Download, Origin, Platform};
+use crate::formats::put;
+use crate::gradebook::Gradebook;
+use crate::report::similar::Alike;
+use crate::roster::Roster;
+
+/// Name of the file in the output folder.
+pub const FILE: &str = "class.toml";
+/// The newest version of the format that this grader reads.
+const VERSION: i64 = 1;
+
+/// The contents of the file.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Ledger {
+    version: i64,
+    /// The number of `grade-all` runs so far.
+    pub runs: u32,
+    /// The target of the last run, such as `project2aa`.
+    pub latest: String,
+    /// The last roster that was given.
+    pub roster: Option<Roster>,
+    /// The records of each target.
+    pub targets: BTreeMap<String, Target>,
+}
+
+/// The records of one target.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Target {
+    /// The entries that the last run skipped, each with the reason.
+    pub skipped: Vec<(String, String)>,
+    /// Pairs of similar submissions.
+    pub similar: Vec<Alike>,
+    /// The submissions, by their names in `grades.csv`.
+    pub submissions: BTreeMap<String, Record>,
+}
+
+/// The facts about a submission that are not in its result.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Record {
+    /// The run in which the submission arrived.
+    pub run: u32,
+    /// The download that it last came from.
+    pub source: String,
+    /// Whether it contains anything but documents.
+    pub has_code: bool,
+    /// The reason why the last run produced no result.
+    pub error: Option<String>,
+    /// A warning for the instructor; usually empty.
+    pub remark: String,
+    /// Its submitters.
+    pub origin: Origin,
+}
+
+impl Record {
+    fn new(run: u32, source: &str, origin: Origin) -> Record {
+        Record { run, source: source.to_owned(), has_code: true, error: None, remark: String::new(), origin }
+    }
+
+    /// Returns whether this submission is known to be later than `other`.
+    pub fn is_later_than(&self, other: &Record) -> bool {
+        let [one, two] = [&self.origin, &other.origin];
+        let is_comparable = one.platform == two.platform && one.position.is_some() && two.position.is_some();
+        let is_copy = || {
+            let [one, two] =
+                [one, two].map(|origin| origin.submitters.first().map(|by| split_copy(&by.label).0));
+            one == two
+        };
+        if is_comparable && (one.platform != Platform::Plain || (self.run == other.run && is_copy())) {
+            one.position > two.position
+        } else {
+            self.run > other.run
+        }
+    }
+}
+
+impl Ledger {
+    /// Reads the file in `out`, if there is one, and adds records for the grades that an older grader wrote.
+    ///
+    /// # Errors
+    /// The file is damaged, or a newer grader wrote it.
+    pub fn open(out: &Path, book: &Gradebook) -> Result<Ledger> {
+        let file = out.join(FILE);
+        let mut ledger = Ledger::default();
+        if file.exists() {
+            let damaged =
+                || format!("cannot read {}: restore it, or delete it and grade again", file.display());
+            let table: toml::Table =
+                std::fs::read_to_string(&file).with_context(damaged)?.parse().with_context(damaged)?;
+            let version = table.get("version").and_then(toml::Value::as_integer).with_context(damaged)?;
+            ensure!(
+                version <= VERSION,
+                "{} has version {version}, but this grader reads up to version {VERSION}: use a newer grader",
+                file.display()
+            );
+            ledger = table.try_into().with_context(damaged)?;
+            let students = ledger.roster.as_ref().map_or(&[][..], |roster| &roster.students);
+            ensure!(students.iter().flat_map(|s| &s.partners).all(|n| *n < students.len()), damaged());
+        }
+        ledger.version = VERSION;
+        for grade in book.grades() {
+            let records = &mut ledger.targets.entry(grade.target.clone()).or_default().submissions;
+            let name = &grade.submission;
+            records.entry(name.clone()).or_insert_with(|| Record::new(0, "", Origin::plain(name)));
+            if ledger.latest.is_empty() {
+                ledger.latest.clone_from(&grade.target);
+            }
+        }
+        Ok(ledger)
+    }
+
+    /// Replaces the stored roster, if `roster` is given.
+    pub fn update_roster(&mut self, roster: Option<Roster>) {
+        let Some(mut roster) = roster else { return };
+        roster.inherit(&self.roster.take().unwrap_or_default());
+        self.roster = Some(roster);
+    }
+
+    /// Starts a run that grades `download` for `target`, and adds a record for each new submission.
+    pub fn begin(&mut self, target: &str, download: &Download) {
+        self.runs += 1;
+        self.latest = target.to_owned();
+        let Target { skipped, submissions, .. } = self.targets.entry(target.to_owned()).or_default();
+        skipped.clone_from(&download.skipped);
+        for found in &download.submissions {
+            let new = || Record {
+                has_code: false,
+                ..Record::new(self.runs, &download.source, found.origin.clone())
+            };
+            let record = submissions.entry(found.name.clone()).or_insert_with(new);
+            // A report that arrives later under the same name does not replace the code.
+            record.has_code |= found.path.is_some();
+            record.origin = found.origin.clone();
+            record.remark.clone_from(&found.remark);
+        }
+    }
+
+    /// Records the outcome for a submission of this run: whether it was graded again, or why that failed.
+    pub fn finish(&mut self, name: &str, source: &str, outcome: Result<bool, String>) {
+        let target = self.targets.get_mut(&self.latest);
+        let Some(record) = target.and_then(|target| target.submissions.get_mut(name)) else { return };
+        // Other contents from another download are a new attempt, even though the name is the same.
+        if outcome != Ok(false) && record.source != source {
+            record.run = self.runs;
+        }
+        (record.source, record.error) = (source.to_owned(), outcome.err());
+    }
+
+    /// Writes the file into `out`.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn save(&self, out: &Path) -> Result<()> {
+        put(&out.join(FILE), &toml::to_string(self)?)
+    }
+}

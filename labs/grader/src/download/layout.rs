@@ -1,0 +1,86 @@
+//! Lists folders, and tells a folder of submissions from a wrapper folder and from one student's tree.
+
+use std::collections::BTreeMap;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use super::{Platform, gradescope, names};
+
+/// An entry of a folder.
+pub struct Item {
+    pub name: String,
+    pub path: PathBuf,
+}
+
+impl Item {
+    /// Returns whether the entry may be a submission, or may contain submissions.
+    pub fn is_candidate(&self) -> bool {
+        !names::is_hidden(&self.name) && (self.path.is_dir() || !names::is_document(&self.name))
+    }
+}
+
+/// Lists `folder` in the order of names, without the canonical paths in `ignored`.
+pub fn list(folder: &Path, ignored: &[PathBuf]) -> Result<Vec<Item>> {
+    let unreadable = || format!("cannot list {}", folder.display());
+    let mut items = Vec::new();
+    for entry in std::fs::read_dir(folder).with_context(unreadable)? {
+        let entry = entry.with_context(unreadable)?;
+        let path = entry.path().canonicalize().unwrap_or_else(|_| entry.path());
+        // A folder that contains nothing but the output folder is not a submission either.
+        let is_parent = !entry.path().is_symlink() && ignored.iter().any(|own| own.starts_with(&path));
+        if !(ignored.contains(&path) || (is_parent && list(&path, ignored)?.is_empty())) {
+            items.push(Item { name: names::text(&entry.file_name()), path: entry.path() });
+        }
+    }
+    items.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(items)
+}
+
+/// Returns whether the names show that a platform generated `folder`, whose entries are `items`.
+pub fn is_generated(folder: &Path, items: &[Item]) -> bool {
+    classroom_prefix(folder, items).is_some()
+        || items.iter().any(|item| item.name == gradescope::FILE || names::parse(&item.name).is_some())
+}
+
+/// Returns whether different files share a user id and an attachment id, which never happens in Canvas. Such
+/// names were typed by a person, as in `raft_2026_12_alice.zip` and `raft_2026_12_bob.zip`.
+pub fn only_resembles_canvas(items: &[Item]) -> bool {
+    let mut files = BTreeMap::new();
+    let parsed = items.iter().filter(|item| item.is_candidate()).filter_map(|item| names::parse(&item.name));
+    parsed.filter(|parsed| parsed.platform == Platform::Canvas).any(|parsed| {
+        let stem = names::stem(&parsed.file).to_owned();
+        *files.entry((parsed.who, parsed.id, parsed.position)).or_insert(stem.clone()) != stem
+    })
+}
+
+/// Returns `assignment-` if `folder` is GitHub Classroom's `assignment-submissions`.
+pub fn classroom_prefix(folder: &Path, items: &[Item]) -> Option<String> {
+    let prefix = folder.file_name()?.to_str()?.strip_suffix("submissions")?;
+    let is_used = prefix.ends_with('-') && items.iter().any(|item| item.name.starts_with(prefix));
+    is_used.then(|| prefix.to_owned())
+}
+
+/// Returns whether `folder`, whose entries are `items`, is a course tree or a part of one.
+pub fn is_tree(folder: &Path, items: &[Item]) -> bool {
+    let mut candidates = items.iter().filter(|item| item.is_candidate()).peekable();
+    let is_loose = |item: &Item| names::is_source(&item.name) && names::parse(&item.name).is_none();
+    ["raft/src", "kv/src", "scheduler/src", "src"].iter().any(|sources| folder.join(sources).is_dir())
+        || (candidates.peek().is_some() && candidates.all(is_loose))
+}
+
+/// Returns whether `path` is a file that starts like a zip archive.
+pub fn is_zip(path: &Path) -> bool {
+    let mut magic = [0; 2];
+    path.is_file()
+        && std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut magic)).is_ok()
+        && magic == *b"PK"
+}
+
+/// Returns whether `folder` contains anything but documents. An unreadable folder is left to the grader.
+pub fn has_code(folder: &Path) -> bool {
+    let Ok(items) = list(folder, &[]) else { return true };
+    let is_code = |item: &Item| item.path.is_symlink() || !item.path.is_dir() || has_code(&item.path);
+    items.iter().filter(|item| item.is_candidate()).any(is_code)
+}

@@ -1,0 +1,273 @@
+//! Finds the submissions in a folder or in a platform's bulk download, and the students who submitted them.
+
+mod gradescope;
+mod group;
+mod layout;
+pub(crate) mod names;
+mod unpack;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use labs::report::text::say;
+use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
+
+use crate::gradebook::plain;
+use layout::Item;
+
+/// Maximum number of wrapper folders and archives around the submissions.
+const WRAPPERS_MAX: usize = 4;
+
+/// The source of a submission's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Platform {
+    /// A file or folder that a person named, or a clone from GitHub Classroom.
+    Plain,
+    /// Canvas.
+    Canvas,
+    /// Moodle.
+    Moodle,
+    /// Blackboard.
+    Blackboard,
+    /// Gradescope.
+    Gradescope,
+}
+
+/// The facts that a download gives about a student. Unknown fields are empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Submitter {
+    /// The name, as the platform writes it.
+    pub name: String,
+    /// Canvas's user id, Moodle's participant number, or the student id in Gradescope.
+    pub id: String,
+    /// The username.
+    pub login: String,
+    /// The email address.
+    pub email: String,
+    /// A part of a file name that may be any of the above.
+    pub label: String,
+}
+
+/// The submitters of a submission, and its place among their attempts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// The source of the name.
+    pub platform: Platform,
+    /// A number that is greater for later attempts on the same platform, if the download gives one.
+    pub position: Option<u64>,
+    /// The submitters.
+    pub submitters: Vec<Submitter>,
+}
+
+impl Origin {
+    /// Returns the origin of a file or folder whose name is all that is known.
+    pub fn plain(name: &str) -> Origin {
+        let label = names::stem(name).to_owned();
+        let position = Some(names::split_copy(&label).1);
+        Origin {
+            platform: Platform::Plain,
+            position,
+            submitters: vec![Submitter { label, ..Submitter::default() }],
+        }
+    }
+}
+
+/// One submission in a download.
+#[derive(Clone, Debug)]
+pub struct Submission {
+    /// The name of its result, which is unique in the download.
+    pub name: String,
+    /// The file or folder to grade; `None` if the student submitted only documents.
+    pub path: Option<PathBuf>,
+    /// The reason why its files could not be extracted from the download.
+    pub error: Option<String>,
+    /// A warning for the instructor; usually empty.
+    pub remark: String,
+    /// Its submitters.
+    pub origin: Origin,
+}
+
+/// The submissions to grade. Unpacked files are deleted when this value is dropped.
+#[derive(Default)]
+pub struct Download {
+    /// The submissions, in the order of their names.
+    pub submissions: Vec<Submission>,
+    /// The entries that are not graded, each with the reason.
+    pub skipped: Vec<(String, String)>,
+    /// The canonical path of the folder or archive; empty for submissions that were named one by one.
+    pub source: String,
+    failed: Vec<(PathBuf, String)>,
+    temporary: Vec<TempDir>,
+}
+
+impl Download {
+    /// Takes each of `paths` as one submission, named after its file.
+    ///
+    /// # Errors
+    /// Two paths have the same file name.
+    pub fn of_paths(paths: &[PathBuf]) -> Result<Download> {
+        let mut download = Download::default();
+        for (name, path) in crate::many::names(paths)? {
+            let (origin, path) = (Origin::plain(&name), Some(path.to_owned()));
+            download.add(Submission { name, path, error: None, remark: String::new(), origin });
+        }
+        Ok(download)
+    }
+
+    /// Finds the submissions in the folder or zip archive `from`. The paths `ignored` are left out.
+    ///
+    /// # Errors
+    /// `from` does not exist, cannot be unpacked, is a single course tree, or contains no submission.
+    pub fn open(from: &Path, ignored: &[&Path]) -> Result<Download> {
+        let shown = from.display();
+        let source = from.canonicalize().with_context(|| {
+            format!("cannot open {shown}: give the folder or zip archive that contains the submissions")
+        })?;
+        let ignored: Vec<PathBuf> = ignored.iter().filter_map(|path| path.canonicalize().ok()).collect();
+        ensure!(!ignored.contains(&source), "{shown} is also the output folder: choose another for --out");
+        let mut download = Download { source: source.display().to_string(), ..Download::default() };
+        let top = if source.is_dir() {
+            source.clone()
+        } else {
+            ensure!(layout::is_zip(&source), "{shown} is not a folder or a zip archive: unpack it first");
+            let unpacked = download.unpack(&source);
+            unpacked
+                .with_context(|| format!("cannot unpack {shown}: download it again, or unpack it first"))?
+        };
+        let folder = download.find_class(&top, &ignored, WRAPPERS_MAX)?.unwrap_or(top);
+        let items = layout::list(&folder, &ignored)?;
+        let is_tree =
+            |item: &Item| layout::list(&item.path, &[]).is_ok_and(|all| layout::is_tree(&item.path, &all));
+        let is_packed_tree = !source.is_dir()
+            && !layout::is_generated(&folder, &items)
+            && only_candidate(&items).is_some_and(is_tree);
+        ensure!(
+            !layout::is_tree(&folder, &items) && !is_packed_tree,
+            "{shown} is one course tree, not a set of submissions: use `grade` for one submission, or give \
+             the folder that contains all of them"
+        );
+        download.add_items(&folder, items)?;
+        ensure!(
+            download
+                .submissions
+                .iter()
+                .any(|found| found.path.is_some() || found.origin.platform != Platform::Plain),
+            "{shown} contains no submissions ({} entries were skipped): give the folder or zip archive \
+             with one entry per student",
+            download.skipped.len()
+        );
+        download.submissions.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(download)
+    }
+
+    /// Returns the submissions that can be graded, each with its path.
+    pub fn with_code(&self) -> impl Iterator<Item = (&Submission, &Path)> {
+        self.submissions.iter().filter_map(|submission| Some((submission, submission.path.as_deref()?)))
+    }
+
+    /// Descends through wrappers to a folder with several submissions. Returns `None` if there is none.
+    fn find_class(&mut self, folder: &Path, ignored: &[PathBuf], wrappers: usize) -> Result<Option<PathBuf>> {
+        let items = layout::list(folder, ignored)?;
+        if layout::is_tree(folder, &items) {
+            return Ok(None);
+        }
+        if layout::is_generated(folder, &items) || items.iter().filter(|item| item.is_candidate()).count() > 1
+        {
+            return Ok(Some(folder.to_owned()));
+        }
+        let Some(only) = only_candidate(&items).filter(|_| wrappers > 0) else { return Ok(None) };
+        if only.path.is_dir() {
+            return self.find_class(&only.path, ignored, wrappers - 1);
+        }
+        // An archive that cannot be unpacked is graded as a submission, and its result names the cause.
+        let skipped = self.skipped.len();
+        let inside = layout::is_zip(&only.path).then(|| self.unpack(&only.path).ok()).flatten();
+        let found = inside.map_or(Ok(None), |inside| self.find_class(&inside, ignored, wrappers - 1))?;
+        if found.is_none() {
+            self.skipped.truncate(skipped);
+        }
+        Ok(found)
+    }
+
+    fn add_items(&mut self, folder: &Path, items: Vec<Item>) -> Result<()> {
+        let mut metadata = gradescope::read(folder)?;
+        let prefix = layout::classroom_prefix(folder, &items);
+        let (mut uploads, mut reports) = (Vec::new(), Vec::new());
+        let is_plain = prefix.is_some() || layout::only_resembles_canvas(&items);
+        for item in items {
+            let parsed = names::parse(&item.name).filter(|_| !is_plain);
+            if names::is_hidden(&item.name) {
+                self.skip(&item.name, "a hidden or system file");
+            } else if let Some(parsed) = parsed {
+                uploads.push((parsed, item));
+            } else if item.is_candidate() {
+                let login = prefix.as_ref().and_then(|prefix| item.name.strip_prefix(prefix));
+                let origin = metadata.remove(&item.name);
+                let origin = origin.unwrap_or_else(|| Origin::plain(login.unwrap_or(&item.name)));
+                let error = self.failure(&item.path);
+                let has_code = !item.path.is_dir() || error.is_some() || layout::has_code(&item.path);
+                let path = has_code.then_some(item.path);
+                self.add(Submission { name: item.name, path, error, remark: String::new(), origin });
+            } else {
+                self.skip(&item.name, "a document or metadata");
+                reports.extend(names::is_report(&item.name).then_some(item.name));
+            }
+        }
+        self.add_uploads(uploads)?;
+        // A report may be all that a student submitted, unless its name contains that of a submission.
+        reports
+            .retain(|report| !self.submissions.iter().any(|found| report.contains(names::stem(&found.name))));
+        let reports = reports.into_iter().map(|name| (Origin::plain(&name), name));
+        for (origin, name) in reports.chain(metadata.into_iter().map(|(name, origin)| (origin, name))) {
+            self.add(Submission { name, path: None, error: None, remark: String::new(), origin });
+        }
+        Ok(())
+    }
+
+    /// Adds `submission` under a name that fits into a file name and that no other submission has.
+    fn add(&mut self, mut submission: Submission) {
+        let mut name = names::shorten(&plain(&submission.name));
+        while self.submissions.iter().any(|other| other.name == name) {
+            name = names::shorten(&format!("{name}~{}", names::tag(submission.name.as_bytes())));
+        }
+        submission.name = name;
+        self.submissions.push(submission);
+    }
+
+    fn skip(&mut self, name: &str, why: &str) {
+        self.skipped.push((name.to_owned(), why.to_owned()));
+    }
+
+    /// Returns the reason why a file at or below `path` could not be unpacked.
+    fn failure(&self, path: &Path) -> Option<String> {
+        self.failed.iter().find(|(file, _)| file.starts_with(path)).map(|(_, why)| why.clone())
+    }
+
+    fn temporary_folder(&mut self) -> Result<PathBuf> {
+        let folder = tempfile::tempdir().context("cannot create a temporary folder")?;
+        let path = folder.path().to_owned();
+        self.temporary.push(folder);
+        Ok(path)
+    }
+
+    fn unpack(&mut self, archive: &Path) -> Result<PathBuf> {
+        say(format!("unpacking {}", plain(&archive.file_name().unwrap_or_default().to_string_lossy())));
+        // The folder is named after the archive, because GitHub Classroom's folder name gives the assignment.
+        let name = names::text(archive.file_stem().unwrap_or_default());
+        let folder =
+            self.temporary_folder()?.join(if name.ends_with("-submissions") { &name } else { "files" });
+        std::fs::create_dir(&folder)?;
+        let losses = unpack::unpack(archive, &folder)?;
+        self.skipped.extend(losses.skipped);
+        self.failed.extend(losses.failed);
+        Ok(folder)
+    }
+}
+
+fn only_candidate(items: &[Item]) -> Option<&Item> {
+    let mut candidates = items.iter().filter(|item| item.is_candidate());
+    candidates.next().filter(|_| candidates.next().is_none())
+}

@@ -1,0 +1,143 @@
+//! Unpacks a zipped bulk download. A broken or oversized entry affects only the student who submitted it.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, IsTerminal as _, Read};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use zip::ZipArchive;
+
+use super::names::{is_document, is_hidden, shorten};
+use crate::gradebook::plain;
+
+/// Maximum unpacked size of one student's files, in bytes.
+const STUDENT_BYTES_MAX: u64 = 512 << 20;
+/// Maximum number of files of one student.
+const STUDENT_FILES_MAX: usize = 50_000;
+/// Maximum unpacked size of a download, in bytes.
+const TOTAL_BYTES_MAX: u64 = 32 << 30;
+/// Maximum number of files that are unpacked from a download.
+const TOTAL_FILES_MAX: usize = 2_000_000;
+
+/// The entries that were not unpacked.
+#[derive(Default)]
+pub struct Losses {
+    /// Unsafe entries, each with the reason.
+    pub skipped: Vec<(String, String)>,
+    /// Files that were left empty, each with the cause.
+    pub failed: Vec<(PathBuf, String)>,
+}
+
+/// Unpacks `archive` into the empty folder `into`, without links, `.git` folders and build output.
+pub fn unpack(archive: &Path, into: &Path) -> Result<Losses> {
+    unpack_within(archive, into, STUDENT_BYTES_MAX)
+}
+
+fn unpack_within(archive: &Path, into: &Path, student_bytes_max: u64) -> Result<Losses> {
+    let mut zip = ZipArchive::new(io::BufReader::new(File::open(archive)?))?;
+    let mut losses = Losses::default();
+    let mut files = Vec::new();
+    for index in 0..zip.len() {
+        let listed = zip.name_for_index(index).unwrap_or_default().to_owned();
+        // Many programs store UTF-8 names without setting the flag for them.
+        let raw = zip.by_index_raw(index).map(|entry| (entry.name_raw().to_vec(), entry.is_symlink()));
+        let (raw, is_link) = raw.unwrap_or_else(|_| (listed.clone().into_bytes(), false));
+        let name = String::from_utf8(raw).unwrap_or(listed);
+        match components(&name) {
+            None => losses.skipped.push((name, "its path leaves the download".into())),
+            Some(path) if name.ends_with(['/', '\\']) || is_unwanted(&path) => {}
+            Some(_) if is_link => losses.skipped.push((name, "a symbolic link".into())),
+            Some(path) => files.push((index, path)),
+        }
+    }
+    ensure!(files.len() <= TOTAL_FILES_MAX, "it has more than {TOTAL_FILES_MAX} files");
+    let depth = wrapper_depth(&files);
+    let (mut used, mut total) = (BTreeMap::<&str, (u64, usize)>::new(), 0);
+    let is_live = io::stderr().is_terminal();
+    for (done, (index, path)) in files.iter().enumerate() {
+        if is_live && done % 100 == 0 {
+            eprint!("\r\x1b[Kunpacking file {done} of {}\r", files.len());
+        }
+        let (bytes, count) = used.entry(&path[depth]).or_default();
+        let file = into.join(path.iter().collect::<PathBuf>());
+        *count += 1;
+        if *count > STUDENT_FILES_MAX {
+            let why = format!("the submission has more than {STUDENT_FILES_MAX} files");
+            losses.failed.extend((*count == STUDENT_FILES_MAX + 1).then_some((file, why)));
+            continue;
+        }
+        let room = student_bytes_max - *bytes;
+        match create(&file).and_then(|out| copy(zip.by_index(*index)?, out, room)) {
+            Ok(written) => (*bytes, total) = (*bytes + written, total + written),
+            Err(error) => {
+                // The empty file keeps the student in the listing.
+                let _ = File::create(&file);
+                let name = plain(&path.join("/"));
+                let why = format!("cannot unpack {name}: {error:#}. Unpack the download yourself");
+                losses.failed.extend((!is_document(&name)).then_some((file, why)));
+            }
+        }
+        ensure!(total <= TOTAL_BYTES_MAX, "it unpacks to more than {} GiB", TOTAL_BYTES_MAX >> 30);
+    }
+    if is_live {
+        eprint!("\x1b[K");
+    }
+    Ok(losses)
+}
+
+fn create(file: &Path) -> Result<File> {
+    fs::create_dir_all(file.parent().context("it has no name")?)?;
+    Ok(File::create(file)?)
+}
+
+fn copy(entry: impl Read, mut out: File, room: u64) -> Result<u64> {
+    let written = io::copy(&mut entry.take(room + 1), &mut out)?;
+    ensure!(written <= room, "the submission is larger than {} MiB", STUDENT_BYTES_MAX >> 20);
+    Ok(written)
+}
+
+/// Splits an entry's name at both kinds of slash. Returns `None` for a path that leaves the download.
+fn components(name: &str) -> Option<Vec<String>> {
+    let parts = name.split(['/', '\\']).filter(|part| !matches!(*part, "" | "."));
+    parts.map(|part| (part != "..").then(|| shorten(&part.replace('\0', " ")))).collect()
+}
+
+fn is_unwanted(path: &[String]) -> bool {
+    let Some((_, folders)) = path.split_last() else { return true };
+    // A top folder may be a student's name, and a folder below `src` may be a module.
+    let mut outside_sources = folders.iter().skip(1).take_while(|name| *name != "src");
+    folders.iter().any(|name| name == ".git" || name == "__MACOSX")
+        || outside_sources.any(|name| name == "target")
+        || (folders.is_empty() && is_hidden(&path[0]))
+}
+
+/// Counts the leading folders that all files share. The next component of a path identifies the student.
+fn wrapper_depth(files: &[(usize, Vec<String>)]) -> usize {
+    let Some((_, first)) = files.first() else { return 0 };
+    let is_shared = |n: &usize| files.iter().all(|(_, path)| path.len() > n + 1 && path[*n] == first[*n]);
+    (0..first.len()).take_while(is_shared).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+
+    #[test]
+    fn an_oversized_entry_affects_only_its_student() {
+        let dir = tempfile::tempdir().unwrap();
+        let (archive, into) = (dir.path().join("all.zip"), dir.path().join("out"));
+        let mut zip = zip::ZipWriter::new(File::create(&archive).unwrap());
+        for (name, size) in [("all/alice/a.rs", 60), ("all/alice/b.rs", 60), ("all/bob/a.rs", 100)] {
+            zip.start_file(name, zip::write::SimpleFileOptions::default()).unwrap();
+            zip.write_all(&vec![b'x'; size]).unwrap();
+        }
+        zip.finish().unwrap();
+        let losses = unpack_within(&archive, &into, 100).unwrap();
+        let failed: Vec<_> = losses.failed.into_iter().map(|(file, _)| file).collect();
+        assert_eq!(failed, [into.join("all/alice/b.rs")]);
+        assert_eq!(fs::read(into.join("all/bob/a.rs")).unwrap().len(), 100);
+    }
+}

@@ -1,0 +1,76 @@
+//! Reading rosters, and finding submitters in them.
+
+use grader::download::{Platform, Submitter};
+use grader::roster::Roster;
+
+/// Returns `name|id|login|email` for each student.
+fn read(text: impl AsRef<[u8]>) -> Vec<String> {
+    let students = Roster::parse(text.as_ref()).unwrap().students;
+    students.into_iter().map(|s| [s.name, s.id, s.login, s.email].join("|")).collect()
+}
+
+#[test]
+fn spreadsheet_dialects_give_the_same_students() {
+    let plain = "Name,ID\n\"Šik, Zoë\",007\nBo Li,8\n";
+    let utf16 = format!("\u{feff}{}", plain.replace(",I", "\tI").replace("\",", "\"\t").replace("i,", "i\t"));
+    for bytes in [
+        plain.as_bytes().to_vec(),
+        "\u{feff}sep=;\r\nStudents;\r\n;\r\n Name ; ID \r\nŠik, Zoë;=\"007\"\r\n\r\nBo  Li;8.0\r\n".into(),
+        "ID, Name\r007, \"Šik, Zoë\"\r8, Bo Li\rTotal,2\r```".into(),
+        b"name;id\n\x8aik, Zo\xeb;007\nBo Li;8".to_vec(),
+        utf16.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+    ] {
+        assert_eq!(read(&bytes), ["Šik, Zoë|007||", "Bo Li|8||"]);
+    }
+}
+
+#[test]
+fn the_exports_of_platforms_are_understood() {
+    let canvas = "Student,ID,SIS User ID,SIS Login ID,Section,Lab (7)\n,,,,,Manual Posting\n\
+                  \x20   Points Possible,,,,,9\n\
+                  \"Li, Bo\",11,s1,bo,A,\n\"Student, Test\",12,,f00,A,\n";
+    assert_eq!(read(canvas), ["Li, Bo|s1|bo|"]);
+    assert_eq!(read("First name,Surname,ID number,Email address\nBo,Li,1,b@x"), ["Bo Li|1||b@x"]);
+    assert_eq!(read("Last Name,First Name,Username,Student ID\nLi,Bo,bo,1"), ["Bo Li|1|bo|"]);
+    assert_eq!(read("identifier,github_username,github_id,name\nb@x,bo-gh,5,Bo"), ["Bo|||b@x"]);
+    assert_eq!(
+        Roster::parse(b"Identifier,Full name\nParticipant 12,Bo Li").unwrap().students[0].moodle_id,
+        "12"
+    );
+}
+
+#[test]
+fn mistakes_name_the_line() {
+    for (text, expected) in [
+        ("name,id\nA,1\n\nB,01\n", "line 4: B has the same id, login or email address as line 2"),
+        ("name,id\nLi, Bo,1\n", "line 2: the row has more cells"),
+        ("name,id\nA,1.2E+11\n", "line 2: the spreadsheet has rounded"),
+        ("name,id\n\"A,1\nB,2\n", "line 2: a cell continues"),
+        ("name,partner\nA,Z\n", "line 2: the partner `Z` is not in the roster"),
+        ("name,group\na,1\nb,1\nc,1\nd,1\ne,1\nf,1\ng,1\n", "line 2: 7 students would share"),
+        ("name,id\n", "lists no students"),
+    ] {
+        let error = format!("{:#}", Roster::parse(text.as_bytes()).unwrap_err());
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn submitters_are_found_by_id_login_email_and_name() {
+    let text = "name,id,login,email,github\n\"Núñez, José\",007,jn,jose@x.edu,j-gh\nAl Kim,8,,,\nAl Kim,9,,,";
+    let roster = Roster::parse(text.as_bytes()).unwrap();
+    for label in ["7", "JN", "jose@x.edu", "jose", "Jose_Nunez (2)", "lab-2-j-gh"] {
+        let by = Submitter { label: label.into(), ..Submitter::default() };
+        assert_eq!(roster.find(Platform::Plain, &by).students, [0], "{label}");
+    }
+    let find = |platform, name: &str, id: &str| {
+        roster
+            .find(platform, &Submitter { name: name.into(), id: id.into(), ..Submitter::default() })
+            .students
+    };
+    assert_eq!(find(Platform::Canvas, "nunezjose", "500"), [0]);
+    assert_eq!(find(Platform::Moodle, "Group A-José Núñez", "8"), [0]);
+    assert_eq!(find(Platform::Moodle, "Al Kim", "500"), [1, 2]);
+    assert_eq!(find(Platform::Canvas, "kimal", "9"), [2]);
+    assert!(find(Platform::Moodle, "Another Person", "8").is_empty());
+}
