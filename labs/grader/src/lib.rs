@@ -24,6 +24,9 @@
 //! | [`one`] | grades one, and tells its student |
 //! | [`gradebook`] | a folder with everybody's results |
 //! | [`many`] | grades everybody, with [`progress`] |
+//! | [`download`] | finds the submissions and their submitters in a bulk download |
+//! | [`roster`] | reads the list of students |
+//! | [`class`] | computes one row per student, and writes the gradebook and its exports |
 //! | [`report`] | one page about everybody |
 //! | [`audit`] | grades some again, and compares |
 //! | [`blame`] | which function of a student a test fails for |
@@ -31,8 +34,10 @@
 
 pub mod audit;
 pub mod blame;
+pub mod class;
 mod compat;
 pub mod course;
+pub mod download;
 pub mod examiner;
 pub mod formats;
 pub mod gradebook;
@@ -46,6 +51,7 @@ pub mod progress;
 pub mod publish;
 pub mod releases;
 pub mod report;
+pub mod roster;
 #[doc(hidden)]
 pub mod seals;
 pub mod shapes;
