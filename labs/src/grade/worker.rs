@@ -3,12 +3,14 @@
 //! Verdicts are the records that come over the channel, nothing else: what student code prints is kept only to be shown,
 //! and how the process ends is looked at only if it ends without [`Record::End`].
 
+mod limits;
+
 use std::io::Read;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
@@ -18,6 +20,8 @@ use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process_group};
 use verdict::channel::{Channel, Error, Key};
 use verdict::{Job, Record};
+
+use self::limits::{MemoryWatch, Method};
 
 /// The program that runs tests.
 #[derive(Clone, Debug)]
@@ -47,7 +51,7 @@ pub struct Limits {
     pub cpu: Duration,
     /// Wall-clock time: a backstop for code that waits.
     pub wall: Duration,
-    /// Address space, in bytes.
+    /// Memory in bytes: address space on Linux, resident memory elsewhere.
     pub memory: u64,
     /// Bytes printed.
     pub output: u64,
@@ -95,9 +99,20 @@ enum News {
     Closed(Error),
 }
 
-/// Runs one job, until `cancelled` says that nobody waits for it; `on_record` sees every record but the end. An error is
-/// the supervisor's own.
+/// Runs one job until it ends or `cancelled` returns true. `on_record` sees every record except the last. An
+/// error is the supervisor's fault, not the worker's.
 pub fn run(
+    program: &Program,
+    job: &Job,
+    limits: Limits,
+    cancelled: &dyn Fn() -> bool,
+    on_record: impl FnMut(Record),
+) -> Result<Outcome> {
+    run_with(Method::NATIVE, program, job, limits, cancelled, on_record)
+}
+
+fn run_with(
+    method: Method,
     program: &Program,
     job: &Job,
     limits: Limits,
@@ -105,7 +120,8 @@ pub fn run(
     mut on_record: impl FnMut(Record),
 ) -> Result<Outcome> {
     let (ours, theirs) = UnixStream::pair().context("cannot make a socketpair")?;
-    let mut child = Command::new(&program.path)
+    let mut child = method
+        .command(program, limits)
         .args(&program.args)
         .env_clear()
         .envs(program.env.iter().cloned())
@@ -116,7 +132,7 @@ pub fn run(
         .spawn()
         .with_context(|| format!("cannot start {}", program.path.display()))?;
     let guard = Guard(Pid::from_child(&child));
-    confine(guard.0, limits);
+    let memory = method.apply(guard.0, limits);
     let printed = Arc::new(Printed::default());
     let readers = [
         printed.clone().follow(child.stdout.take().context("no stdout")?),
@@ -128,7 +144,7 @@ pub fn run(
         move || listen(ours, key, &job, &sender)
     });
     let mut in_flight = None;
-    let ending = watch(&news, limits, cancelled, &printed, |record| {
+    let ending = watch(&news, limits, memory, cancelled, &printed, |record| {
         if let Record::Seed(seed) = record {
             in_flight = Some(seed);
         }
@@ -156,26 +172,6 @@ impl Drop for Guard {
         let _ = kill_process_group(self.0, Signal::KILL);
     }
 }
-
-/// Limits of the operating system. The worker waits for its job meanwhile, so no student code has run yet.
-#[cfg(target_os = "linux")]
-fn confine(pid: Pid, limits: Limits) {
-    use rustix::process::{Resource, Rlimit, prlimit};
-    let seconds = limits.cpu.as_secs() + u64::from(limits.cpu.subsec_nanos() > 0);
-    let set = |resource, soft, hard| {
-        // A worker that cannot be confined is still watched by the clock.
-        let _ = prlimit(Some(pid), resource, Rlimit { current: Some(soft), maximum: Some(hard) });
-    };
-    // The soft limit ends a process with a signal that says why, the hard one with an unspecific kill.
-    set(Resource::Cpu, seconds, seconds + 1);
-    set(Resource::As, limits.memory, limits.memory);
-    set(Resource::Core, 0, 0);
-    set(Resource::Fsize, limits.file, limits.file);
-}
-
-/// Other systems have no call that limits another process: there the clock alone watches.
-#[cfg(not(target_os = "linux"))]
-fn confine(_: Pid, _: Limits) {}
 
 fn random_key() -> Result<Key> {
     let mut bytes = [0; 32];
@@ -206,6 +202,7 @@ fn listen(stream: UnixStream, key: Key, job: &Job, news: &Sender<News>) {
 fn watch(
     news: &Receiver<News>,
     limits: Limits,
+    mut memory: MemoryWatch,
     cancelled: &dyn Fn() -> bool,
     printed: &Printed,
     mut on_record: impl FnMut(Record),
@@ -235,6 +232,9 @@ fn watch(
         }
         if printed.length() > limits.output {
             return Ending::Died(too_much(limits));
+        }
+        if memory.is_exceeded() {
+            return Ending::Died(format!("ran out of memory: it used more than {} MiB", limits.memory >> 20));
         }
         if started.elapsed() > limits.wall {
             return Ending::Died(format!(

@@ -1,0 +1,133 @@
+//! Enforces a worker's limits on CPU time, memory and file size.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use rustix::process::Pid;
+
+use super::{Limits, Program};
+
+/// The time between two measurements of a worker's resident memory.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The way in which limits are enforced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    /// `prlimit` on the started process. Only Linux has that call.
+    Prlimit,
+    /// `ulimit` in a shell that executes the worker, and `ps` for memory: macOS does not enforce `RLIMIT_AS`.
+    Portable,
+}
+
+impl Method {
+    /// The method for this operating system.
+    pub const NATIVE: Method = if cfg!(target_os = "linux") { Method::Prlimit } else { Method::Portable };
+
+    /// Returns the command that starts `program`, without its arguments.
+    pub fn command(self, program: &Program, limits: Limits) -> Command {
+        if self == Method::Prlimit {
+            return Command::new(&program.path);
+        }
+        // A `ulimit` fails if a stricter limit is inherited, which then stays. Files are measured in blocks of
+        // 512 bytes; a shell that uses 1024 allows twice the size.
+        let (seconds, blocks) = (cpu_seconds(limits), limits.file / 512);
+        let cpu = format!("ulimit -t {}; ulimit -S -t {seconds}", seconds + 1);
+        let script = format!("{{ {cpu}; ulimit -c 0; ulimit -f {blocks}; }} 2>/dev/null; exec \"$0\" \"$@\"");
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", &script]).arg(&program.path);
+        shell
+    }
+
+    /// Limits a started worker. It is still waiting for its job, so no student code has run yet.
+    pub fn apply(self, pid: Pid, limits: Limits) -> MemoryWatch {
+        #[cfg(target_os = "linux")]
+        if self == Method::Prlimit {
+            set_limits(pid, limits);
+        }
+        let pid = (self == Method::Portable).then_some(pid);
+        MemoryWatch { pid, bytes_max: limits.memory, measured: Instant::now() }
+    }
+}
+
+/// Polls a worker's resident memory, if the kernel does not limit it.
+pub struct MemoryWatch {
+    pid: Option<Pid>,
+    bytes_max: u64,
+    measured: Instant,
+}
+
+impl MemoryWatch {
+    /// Returns whether a measurement is due and finds the worker over its limit.
+    pub fn is_exceeded(&mut self) -> bool {
+        let Some(pid) = self.pid.filter(|_| self.measured.elapsed() >= POLL_INTERVAL) else { return false };
+        let bytes = resident_bytes(pid);
+        self.measured = Instant::now();
+        bytes.is_some_and(|bytes| bytes > self.bytes_max)
+    }
+}
+
+fn resident_bytes(pid: Pid) -> Option<u64> {
+    let ps =
+        Command::new("ps").args(["-o", "rss=", "-p", &pid.as_raw_nonzero().to_string()]).output().ok()?;
+    let kibibytes: u64 = String::from_utf8_lossy(&ps.stdout).trim().parse().ok()?;
+    Some(kibibytes << 10)
+}
+
+/// Returns the soft CPU limit. It ends a process with `SIGXCPU`, which names the cause. The hard limit is one
+/// second later, and ends it with `SIGKILL`.
+fn cpu_seconds(limits: Limits) -> u64 {
+    limits.cpu.as_secs() + u64::from(limits.cpu.subsec_nanos() > 0)
+}
+
+#[cfg(target_os = "linux")]
+fn set_limits(pid: Pid, limits: Limits) {
+    use rustix::process::{Resource, Rlimit, prlimit};
+    let set = |resource, soft, hard| {
+        // If this fails, the wall-clock limit still applies.
+        let _ = prlimit(Some(pid), resource, Rlimit { current: Some(soft), maximum: Some(hard) });
+    };
+    set(Resource::Cpu, cpu_seconds(limits), cpu_seconds(limits) + 1);
+    set(Resource::As, limits.memory, limits.memory);
+    set(Resource::Core, 0, 0);
+    set(Resource::Fsize, limits.file, limits.file);
+}
+
+#[cfg(test)]
+mod tests {
+    use verdict::Job;
+
+    use super::super::{Ending, run_with};
+    use super::*;
+
+    /// Runs a shell script as a worker, with one second of CPU time and 32 MiB of memory.
+    fn ending(method: Method, script: &str) -> Ending {
+        let program = Program { path: "/bin/sh".into(), args: vec!["-c".into(), script.into()], env: vec![] };
+        let wall = Duration::from_secs(60);
+        let limits = Limits { wall, memory: 32 << 20, ..Limits::lasting(Duration::from_secs(1)) };
+        let job = Job::List { part: "1".into() };
+        run_with(method, &program, &job, limits, &|| false, drop).unwrap().ending
+    }
+
+    #[test]
+    fn an_endless_loop_is_stopped_by_the_cpu_limit() {
+        for method in [Method::Portable, Method::NATIVE] {
+            let expected = "did not finish within 1 s of CPU time: an endless loop?";
+            assert_eq!(ending(method, "while :; do :; done"), Ending::Died(expected.into()), "{method:?}");
+        }
+    }
+
+    #[test]
+    fn polling_stops_a_worker_over_the_memory_limit() {
+        let script = "exec awk 'BEGIN { s = \"x\"; for (i = 0; i < 26; i++) s = s s; system(\"sleep 30\") }'";
+        let expected = "ran out of memory: it used more than 32 MiB";
+        assert_eq!(ending(Method::Portable, script), Ending::Died(expected.into()));
+    }
+
+    #[test]
+    fn polling_leaves_a_worker_within_its_limits_alone() {
+        assert_eq!(
+            ending(Method::Portable, "sleep 1; exit 7"),
+            Ending::Died("exited early with status 7".into())
+        );
+    }
+}
