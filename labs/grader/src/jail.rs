@@ -1,104 +1,119 @@
-//! The jails in which student code runs, and is compiled: this program gives up what a worker, or the compiler, does not need, and becomes
-//! it. A worker:
+//! The sandbox in which student code is compiled and run.
 //!
-//! | what | by | student code can |
+//! The grader starts itself with [`ARGUMENT`] or [`BUILD_ARGUMENT`]. That process gives up the rights that a
+//! worker or the compiler does not need, and then executes it. None of this needs root.
+//!
+//! | restricted | by | module |
 //! |---|---|---|
-//! | files | Landlock | read the libraries of the system, and read and write an empty folder of its own |
-//! | other processes | Landlock, seccomp | neither start, signal nor look at one; threads are fine |
-//! | the network | seccomp | open no socket |
-//! | memory, time, output | the supervisor (`labs::grade::worker`) | use so much |
+//! | reading and writing files | Landlock | `files` |
+//! | other processes, the network, file metadata | seccomp | `syscalls` |
+//! | the environment, the compiler's time and memory | `exec`, resource limits | `launch` |
+//! | a worker's time, memory and output | the supervisor | `labs::grade::worker` |
 //!
-//! The compiler reads the system, the toolchain, the packages of others and the tree, writes what it makes, and reaches no network; each of
-//! its processes has limits of time, memory and the length of a file. None of what is compiled runs then, but constants are computed, and
-//! macros write text.
-//!
-//! None of it needs rights that an ordinary user lacks. Whatever a kernel does not know is an error, and not left out.
+//! A process applies exactly the level that its command line names, or fails. `docs/src/sandbox.md` lists what
+//! each level enforces.
 
-use std::collections::BTreeMap;
-use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+#[cfg(target_os = "linux")]
+mod files;
+mod launch;
+mod rustc_wrapper;
+#[cfg(target_os = "linux")]
+mod syscalls;
+#[cfg(not(target_os = "linux"))]
+mod unsupported;
 
-use anyhow::{Context, Result, anyhow, ensure};
-use landlock::{
-    ABI, Access, AccessFs, AccessNet, BitFlags, CompatLevel, Compatible, RestrictionStatus, Ruleset,
-    RulesetAttr, RulesetCreated, RulesetCreatedAttr, RulesetStatus, Scope, path_beneath_rules,
-};
-use rustix::process::{Resource, Rlimit};
-use seccompiler::{
-    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule,
-};
+use std::ffi::OsString;
+use std::fmt;
+use std::iter::Peekable;
+use std::path::Path;
 
-/// First argument of this program when it is to be a jail. Behind it: the folder for what a worker writes, the worker, its arguments.
+use anyhow::{Context, Result, ensure};
+#[cfg(not(target_os = "linux"))]
+use unsupported::{files, syscalls};
+
+/// The first argument that starts a worker in the sandbox. It is followed by an optional `--level=LEVEL`, the
+/// scratch directory, the worker and the worker's arguments.
 pub const ARGUMENT: &str = "--jailed";
 
-/// The same for the compiler. Behind it: the folder for what it writes, the tree that it builds, the program, its arguments.
+/// The first argument that starts a build in the sandbox. It is followed by an optional `--level=LEVEL`, the
+/// scratch directory, the tree to build, the program and the program's arguments.
 pub const BUILD_ARGUMENT: &str = "--jailed-build";
 
-/// What the kernel must know: files since 3, signals to others since 6.
-const KERNEL: ABI = ABI::V6;
-/// Where libraries are, and who finds them.
-const LIBRARIES: [&str; 5] = ["/lib", "/lib64", "/usr/lib", "/usr/lib64", "/etc/ld.so.cache"];
-/// Where the system's programs are, and what they read.
-const SYSTEM: [&str; 8] = ["/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc", "/opt", "/nix"];
-/// What each process of the compiler may use, in seconds and bytes: several times as much as it needs for the course's own code.
-const COMPILER_MAX: [(Resource, u64); 4] =
-    [(Resource::Cpu, 300), (Resource::As, 8 << 30), (Resource::Fsize, 256 << 20), (Resource::Core, 0)];
-/// Devices that every program may use.
-const DEVICES: [&str; 3] = ["/dev/null", "/dev/zero", "/dev/urandom"];
+/// The Landlock ABI versions that the sandbox uses. A kernel's version is rounded down to one of them.
+pub const LANDLOCK_LEVELS: [u8; 4] = [1, 2, 4, 6];
 
-/// Calls that answer as if they were forbidden.
-const FORBIDDEN: [i64; 24] = [
-    libc::SYS_socket,
-    libc::SYS_connect,
-    libc::SYS_bind,
-    libc::SYS_kill,
-    libc::SYS_tkill,
-    libc::SYS_ptrace,
-    libc::SYS_process_vm_readv,
-    libc::SYS_process_vm_writev,
-    libc::SYS_pidfd_open,
-    libc::SYS_pidfd_getfd,
-    libc::SYS_pidfd_send_signal,
-    libc::SYS_setsid,
-    libc::SYS_setpgid,
-    libc::SYS_prlimit64,
-    libc::SYS_mount,
-    libc::SYS_unshare,
-    libc::SYS_setns,
-    libc::SYS_bpf,
-    libc::SYS_perf_event_open,
-    libc::SYS_userfaultfd,
-    libc::SYS_keyctl,
-    libc::SYS_add_key,
-    // Does what others do, past these rules.
-    libc::SYS_io_uring_setup,
-    libc::SYS_io_uring_enter,
-];
+/// The environment variable that caps the Landlock ABI version. With 0, the kernel appears to have no Landlock.
+pub const ABI_VARIABLE: &str = "TINYKV_LANDLOCK_ABI";
+
+const LEVEL_OPTION: &str = "--level=";
+
+/// The mechanisms in use. Each variant includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Level {
+    /// Resource limits and a cleared environment.
+    Limits,
+    /// A seccomp filter.
+    Seccomp,
+    /// Landlock, at one of [`LANDLOCK_LEVELS`].
+    Landlock(u8),
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Level::Limits => f.write_str("limits"),
+            Level::Seccomp => f.write_str("seccomp"),
+            Level::Landlock(abi) => write!(f, "landlock-{abi}"),
+        }
+    }
+}
+
+/// The kind of process that is confined.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    /// Runs student code.
+    Worker,
+    /// Reads student code but does not run it: cargo, rustc, the linker and the shell around them.
+    Compiler,
+}
 
 /// The confinement that this machine applies to student code and to the compiler.
 #[derive(Clone, Debug)]
 pub struct Sandbox {
-    has_landlock: bool,
+    level: Level,
 }
 
 impl Sandbox {
-    /// Selects the strongest sandbox that this machine offers. Without `use_landlock`, Landlock is left out.
+    /// Selects the strongest sandbox that this machine offers, up to the cap in [`ABI_VARIABLE`]. Without
+    /// `use_landlock`, Landlock is left out.
     ///
     /// # Errors
-    /// Landlock is requested, but the kernel does not have it.
+    /// Landlock is requested but not available, or the cap is not a number.
     pub fn detect(use_landlock: bool) -> Result<Sandbox> {
-        if use_landlock {
-            check()?;
+        let (cap, has_seccomp) = (abi_cap()?, syscalls::is_available());
+        if !use_landlock {
+            return Ok(Sandbox { level: if has_seccomp { Level::Seccomp } else { Level::Limits } });
         }
-        Ok(Sandbox { has_landlock: use_landlock })
+        let remedy = "Grade on Linux 5.13 or later with Landlock enabled, or pass --no-jail, which lets student \
+                      code read and write your files (see docs/src/sandbox.md)";
+        ensure!(cap > 0, "{ABI_VARIABLE}=0 turns Landlock off. {remedy}");
+        let abi = LANDLOCK_LEVELS.into_iter().rfind(|&abi| u32::from(abi) <= cap && files::is_available(abi));
+        let abi = abi.with_context(|| format!("this system does not offer Landlock. {remedy}"))?;
+        ensure!(
+            has_seccomp,
+            "this system does not accept seccomp filters, which the sandbox needs. {remedy}"
+        );
+        Ok(Sandbox { level: Level::Landlock(abi) })
     }
 
-    /// Returns the level as results record it, such as `landlock-6`.
+    /// Returns the level as results record it: `landlock-N`, `seccomp` or `limits`.
     pub fn level(&self) -> String {
-        if self.has_landlock { "landlock-6" } else { "limits" }.to_owned()
+        self.level.to_string()
+    }
+
+    /// Returns whether Landlock restricts access to files.
+    pub fn has_landlock(&self) -> bool {
+        matches!(self.level, Level::Landlock(_))
     }
 
     /// Returns the command prefix that starts a worker in the sandbox. The worker may write below `scratch`.
@@ -106,9 +121,7 @@ impl Sandbox {
     /// # Errors
     /// The path of this program is unknown.
     pub fn worker_prefix(&self, scratch: &Path) -> Result<Vec<String>> {
-        let program = std::env::current_exe()?.display().to_string();
-        let prefix = vec![program, ARGUMENT.to_owned(), scratch.display().to_string()];
-        Ok(if self.has_landlock { prefix } else { Vec::new() })
+        self.prefix(ARGUMENT, &[scratch])
     }
 
     /// Returns the command prefix that starts a build of `tree` in the sandbox.
@@ -116,167 +129,66 @@ impl Sandbox {
     /// # Errors
     /// The path of this program is unknown.
     pub fn build_prefix(&self, scratch: &Path, tree: &Path) -> Result<Vec<String>> {
-        let program = std::env::current_exe()?.display().to_string();
-        let folders = [scratch, tree].map(|folder| folder.display().to_string());
-        let prefix = [[program, BUILD_ARGUMENT.to_owned()], folders].concat();
-        Ok(if self.has_landlock { prefix } else { Vec::new() })
+        self.prefix(BUILD_ARGUMENT, &[scratch, tree])
     }
+
+    fn prefix(&self, argument: &str, directories: &[&Path]) -> Result<Vec<String>> {
+        let program = std::env::current_exe()?.display().to_string();
+        let mut prefix = vec![program, argument.to_owned(), format!("{LEVEL_OPTION}{}", self.level)];
+        prefix.extend(directories.iter().map(|directory| directory.display().to_string()));
+        Ok(prefix)
+    }
+}
+
+fn abi_cap() -> Result<u32> {
+    let Some(value) = std::env::var_os(ABI_VARIABLE).filter(|value| !value.is_empty()) else {
+        return Ok(u32::MAX);
+    };
+    let cap = value.to_str().and_then(|value| value.parse().ok());
+    cap.with_context(|| {
+        format!("{ABI_VARIABLE} is {value:?}: set it to a whole number such as 4, or unset it")
+    })
 }
 
 /// If this process was started to confine another program, confines it and becomes that program; the error says
 /// why that failed. Returns `None` for an ordinary command line.
 pub fn enter_if_asked() -> Option<anyhow::Error> {
     let mut arguments = std::env::args_os().skip(1);
-    match arguments.next() {
-        Some(first) if first == ARGUMENT => Some(enter(arguments)),
-        Some(first) if first == BUILD_ARGUMENT => Some(enter_build(arguments)),
-        _ => None,
+    match arguments.next()? {
+        first if first == ARGUMENT => Some(enter(arguments)),
+        first if first == BUILD_ARGUMENT => Some(enter_build(arguments)),
+        first => rustc_wrapper::run_if_asked(&first, arguments),
     }
 }
 
-/// Whether this kernel can do it.
+/// Checks that this machine offers a sandbox with Landlock.
 ///
 /// # Errors
-/// What it lacks.
+/// Those of [`Sandbox::detect`].
 pub fn check() -> Result<()> {
-    ruleset()
-        .map(drop)
-        .context("this kernel has no Landlock, or an old one: Linux 6.12 or later has what is needed")
+    Sandbox::detect(true).map(drop)
 }
 
-/// Goes to jail, and becomes the worker that `arguments` name. Returns only if that fails.
-pub fn enter(mut arguments: impl Iterator<Item = OsString>) -> anyhow::Error {
-    let (Some(scratch), Some(worker)) = (arguments.next(), arguments.next()) else {
-        return anyhow!("a jail needs a folder and a program");
+/// Enters the sandbox and executes a worker; see [`ARGUMENT`]. Returns only if that fails.
+pub fn enter(arguments: impl Iterator<Item = OsString>) -> anyhow::Error {
+    let mut arguments = arguments.peekable();
+    let Err(error) = take_level(&mut arguments).and_then(|level| launch::worker(level, arguments));
+    error
+}
+
+/// Enters the compiler's sandbox and executes a program; see [`BUILD_ARGUMENT`]. Returns only if that fails.
+pub fn enter_build(arguments: impl Iterator<Item = OsString>) -> anyhow::Error {
+    let mut arguments = arguments.peekable();
+    let Err(error) = take_level(&mut arguments).and_then(|level| launch::compiler(level, arguments));
+    error
+}
+
+/// Consumes a leading `--level=LEVEL`. The default is the strongest level, which must include Landlock.
+fn take_level(arguments: &mut Peekable<impl Iterator<Item = OsString>>) -> Result<Level> {
+    let Some(option) = arguments.next_if(|word| word.to_string_lossy().starts_with(LEVEL_OPTION)) else {
+        return Ok(Sandbox::detect(true)?.level);
     };
-    // Of each worker alone, so that none finds what another has left.
-    let own = Path::new(&scratch).join(std::process::id().to_string());
-    match confine(&own, Path::new(&worker)) {
-        Ok(()) => {
-            let mut command = Command::new(worker);
-            command.args(arguments).env_clear().envs(harmless()).env("TMPDIR", own).exec().into()
-        }
-        Err(error) => error,
-    }
-}
-
-/// Goes to the compiler's jail, and becomes the program that `arguments` name. Returns only if that fails.
-pub fn enter_build(mut arguments: impl Iterator<Item = OsString>) -> anyhow::Error {
-    let (Some(scratch), Some(tree), Some(program)) = (arguments.next(), arguments.next(), arguments.next())
-    else {
-        return anyhow!("a compiler's jail needs two folders and a program");
-    };
-    match confine_build(Path::new(&scratch), Path::new(&tree)) {
-        // What it makes lies in the tree, wherever that of others does.
-        Ok(()) => {
-            let mut program = Command::new(program);
-            program.args(arguments).env_clear().envs(harmless()).env("TMPDIR", scratch);
-            // One submission after the other is built here, and most of each is as in the one before.
-            program.env_remove("CARGO_TARGET_DIR").env("CARGO_INCREMENTAL", "1").exec().into()
-        }
-        Err(error) => error,
-    }
-}
-
-/// What of this process's environment others may know: not its secrets, which a platform puts there as well.
-fn harmless() -> impl Iterator<Item = (OsString, OsString)> {
-    std::env::vars_os().filter(|(name, _)| {
-        let name = name.to_string_lossy();
-        let is_known = ["PATH", "HOME", "LANG", "LC_ALL", "LD_LIBRARY_PATH", "CC", "AR"].contains(&&*name);
-        let is_ours = ["CARGO", "RUST", "TINYKV"].iter().any(|start| name.starts_with(start));
-        is_known
-            || is_ours
-                && !["TOKEN", "SECRET", "PASSWORD", "CREDENTIAL"].iter().any(|word| name.contains(word))
-    })
-}
-
-fn confine_build(scratch: &Path, tree: &Path) -> Result<()> {
-    let made = tree.join("target");
-    std::fs::create_dir_all(&made).with_context(|| format!("cannot make {}", made.display()))?;
-    for (resource, most) in COMPILER_MAX {
-        let limit = Rlimit { current: Some(most), maximum: Some(most) };
-        rustix::process::setrlimit(resource, limit).context("cannot limit the compiler")?;
-    }
-    let home = |variable: &str, folder: &str| {
-        let home = std::env::var_os("HOME").map(|home| Path::new(&home).join(folder));
-        std::env::var_os(variable).map(PathBuf::from).or(home)
-    };
-    let mut read: Vec<PathBuf> = SYSTEM.iter().map(PathBuf::from).collect();
-    read.extend(home("CARGO_HOME", ".cargo"));
-    read.extend(home("RUSTUP_HOME", ".rustup"));
-    read.push(toolchain(tree)?);
-    // Cargo looks for its configuration in all folders above.
-    read.extend(tree.ancestors().map(|above| above.join(".cargo")));
-    read.push(tree.to_owned());
-    let (reading, all) = (AccessFs::from_read(KERNEL), AccessFs::from_all(KERNEL));
-    let status = ruleset_without(AccessNet::from_all(KERNEL))?
-        .add_rules(path_beneath_rules(read.iter().filter(|path| path.exists()), reading))?
-        .add_rules(path_beneath_rules(DEVICES, AccessFs::ReadFile | AccessFs::WriteFile))?
-        .add_rules(path_beneath_rules([scratch, &made], all))?
-        .restrict_self()?;
-    ensure!(status.ruleset == RulesetStatus::FullyEnforced, "the kernel does not enforce all rules");
-    Ok(())
-}
-
-/// Where the compiler of a tree is installed: not every one is rustup's, or the system's.
-fn toolchain(tree: &Path) -> Result<PathBuf> {
-    let asked = Command::new("rustc").args(["--print", "sysroot"]).current_dir(tree).output();
-    Ok(OsStr::from_bytes(asked.context("cannot run rustc")?.stdout.trim_ascii_end()).into())
-}
-
-fn confine(scratch: &Path, worker: &Path) -> Result<()> {
-    // An earlier process of the same number may have left something.
-    let _ = std::fs::remove_dir_all(scratch);
-    std::fs::create_dir_all(scratch).with_context(|| format!("cannot make {}", scratch.display()))?;
-    let read = AccessFs::from_read(KERNEL);
-    let write = AccessFs::from_all(KERNEL) & !AccessFs::Execute;
-    let status: RestrictionStatus = ruleset()?
-        .add_rules(path_beneath_rules(LIBRARIES.iter().filter(|path| Path::new(path).exists()), read))?
-        .add_rules(path_beneath_rules(DEVICES, AccessFs::ReadFile | AccessFs::WriteFile))?
-        .add_rules(path_beneath_rules([worker], AccessFs::ReadFile | AccessFs::Execute))?
-        .add_rules(path_beneath_rules([scratch], write))?
-        .restrict_self()?;
-    ensure!(status.ruleset == RulesetStatus::FullyEnforced, "the kernel does not enforce all rules");
-    for filter in filters()? {
-        seccompiler::apply_filter(&filter)?;
-    }
-    Ok(())
-}
-
-fn ruleset() -> Result<RulesetCreated> {
-    ruleset_without(BitFlags::EMPTY)
-}
-
-/// Rules that forbid all but what is added to them; of the network, only this.
-fn ruleset_without(network: BitFlags<AccessNet>) -> Result<RulesetCreated> {
-    let mut ruleset = Ruleset::default()
-        .set_compatibility(CompatLevel::HardRequirement)
-        .handle_access(AccessFs::from_all(KERNEL))?
-        .scope(Scope::from_all(KERNEL))?;
-    if !network.is_empty() {
-        ruleset = ruleset.handle_access(network)?;
-    }
-    Ok(ruleset.create()?)
-}
-
-/// Forbidden calls, and those that must seem not to exist, so that libraries take another way.
-fn filters() -> Result<[BpfProgram; 2]> {
-    let mut forbidden: BTreeMap<i64, Vec<SeccompRule>> = FORBIDDEN.map(|call| (call, Vec::new())).into();
-    // A thread is fine, a process is not.
-    let is_process = SeccompCondition::new(
-        0,
-        SeccompCmpArgLen::Qword,
-        SeccompCmpOp::MaskedEq(libc::CLONE_THREAD as u64),
-        0,
-    )?;
-    forbidden.insert(libc::SYS_clone, vec![SeccompRule::new(vec![is_process])?]);
-    #[cfg(target_arch = "x86_64")]
-    forbidden.extend([libc::SYS_fork, libc::SYS_vfork].map(|call| (call, Vec::new())));
-    let missing = BTreeMap::from([(libc::SYS_clone3, Vec::new())]);
-    let filter = |calls, error: i32| -> Result<BpfProgram> {
-        let architecture = std::env::consts::ARCH.try_into()?;
-        let (otherwise, then) = (SeccompAction::Allow, SeccompAction::Errno(error as u32));
-        Ok(SeccompFilter::new(calls, otherwise, then, architecture)?.try_into()?)
-    };
-    Ok([filter(missing, libc::ENOSYS)?, filter(forbidden, libc::EPERM)?])
+    let mut levels = [Level::Limits, Level::Seccomp].into_iter().chain(LANDLOCK_LEVELS.map(Level::Landlock));
+    let level = levels.find(|level| option == *format!("{LEVEL_OPTION}{level}"));
+    level.with_context(|| format!("{} does not name a sandbox level", option.display()))
 }

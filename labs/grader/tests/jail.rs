@@ -1,61 +1,171 @@
-//! What a program can do in the jail. This test starts itself there, once more.
+//! What a worker and the compiler can do in the sandbox, at every level that this machine offers.
+//!
+//! Every target is a file, a child process or a loopback socket that the test has created.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
+
+#[path = "jail/compiler.rs"]
+mod compiler;
+#[cfg(target_os = "linux")]
+#[path = "jail/syscalls.rs"]
+mod syscalls;
 
 use std::fs;
 use std::io::{ErrorKind, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
-use std::process::{Command, Stdio};
+use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+use std::time::{Duration, Instant};
 
-use grader::jail;
+use grader::jail::{self, Sandbox};
 
-/// Set in the jail.
-const INSIDE: &str = "TINYKV_IN_JAIL";
+/// Set when a test starts itself again, to a value that the inner run needs.
+const INNER: &str = "TINYKV_TEST_INNER";
 
-#[test]
-fn student_code_reaches_nothing_but_a_folder_of_its_own() {
-    if std::env::var_os(INSIDE).is_some() {
-        return try_everything();
+/// Returns the levels that this machine offers, weakest first, and reports the others as skipped.
+fn levels() -> Vec<String> {
+    let mut all = vec!["limits".to_owned(), "seccomp".to_owned()];
+    all.extend(jail::LANDLOCK_LEVELS.map(|abi| format!("landlock-{abi}")));
+    let best = Sandbox::detect(true).or_else(|_| Sandbox::detect(false)).unwrap().level();
+    let skipped = all.split_off(all.iter().position(|level| *level == best).unwrap() + 1);
+    if !skipped.is_empty() {
+        // The test runner would capture `eprintln!`.
+        writeln!(std::io::stderr(), "SKIPPED: this system lacks the sandbox levels {skipped:?}").unwrap();
     }
-    if let Err(why) = jail::check() {
-        // Not by a macro, whose words the test runner would keep to itself.
-        writeln!(std::io::stderr(), "SKIPPED: the jail was not tried: {why:#}").unwrap();
-        return;
-    }
-    let scratch = tempfile::tempdir().unwrap();
-    let mut jailed = Command::new(env!("CARGO_BIN_EXE_grader"));
-    jailed.arg(jail::ARGUMENT).arg(scratch.path()).arg(std::env::current_exe().unwrap());
-    let output = jailed.arg("--nocapture").env(INSIDE, "1").stdin(Stdio::null()).output().unwrap();
-    let said =
-        format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success() && said.contains("everything was tried"), "{said}");
-    let left = fs::read_dir(scratch.path()).unwrap().count();
-    assert_eq!(left, 1, "each worker has a folder of its own");
+    all
 }
 
-/// Runs in the jail.
-fn try_everything() {
-    let denied = |what: &str, result: std::io::Result<()>| {
-        let error = result.expect_err(what);
-        assert_eq!(error.kind(), ErrorKind::PermissionDenied, "{what}: {error}");
+/// Returns a command that enters the sandbox. Landlock levels are selected by capping the ABI.
+fn sandbox(argument: &str, level: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_grader"));
+    command.arg(argument).stdin(Stdio::null());
+    match level.strip_prefix("landlock-") {
+        Some(abi) => command.env(jail::ABI_VARIABLE, abi),
+        None => command.arg(format!("--level={level}")),
     };
-    for file in
-        ["/etc/passwd", "/proc/self/mem", "/proc/self/maps", "/proc/1/environ", env!("CARGO_MANIFEST_DIR")]
-    {
-        denied(file, fs::File::open(file).map(drop));
+    command
+}
+
+/// Makes `command` run one test of this program in the sandbox.
+fn run_inside(command: &mut Command, scratch: &Path, test: &str) -> Output {
+    command.arg(scratch).arg(std::env::current_exe().unwrap());
+    command.args(["--exact", test, "--nocapture"]).output().unwrap()
+}
+
+fn text(output: &Output) -> String {
+    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
+}
+
+#[test]
+fn the_cap_selects_the_level() {
+    if std::env::var_os(INNER).is_some() {
+        let describe = |sandbox: Sandbox| {
+            let prefix = sandbox.worker_prefix(Path::new("/s")).unwrap();
+            format!("{} {} {}", sandbox.level(), sandbox.has_landlock(), prefix[1..].join(" "))
+        };
+        let [with, without] = [true, false].map(|landlock| Sandbox::detect(landlock).map(describe));
+        return println!("with: {with:?}\nwithout: {without:?}");
     }
-    denied("a file elsewhere", fs::write("/tmp/out-of-jail", "x"));
-    denied("another program", Command::new("/bin/sh").arg("-c").arg("true").status().map(drop));
-    denied("TCP", TcpStream::connect("127.0.0.1:1").map(drop));
-    denied("a port", TcpListener::bind("127.0.0.1:0").map(drop));
-    denied("UDP", UdpSocket::bind("127.0.0.1:0").map(drop));
-    let own = std::env::temp_dir().join("mine");
-    fs::write(&own, "x").unwrap();
-    denied("a program of one's own", {
-        let program = std::env::temp_dir().join("program");
-        fs::copy(&own, &program).unwrap();
-        Command::new(program).status().map(drop)
+    let detect = |cap: &str| {
+        let mut inner = Command::new(std::env::current_exe().unwrap());
+        inner.args(["--exact", "the_cap_selects_the_level", "--nocapture"]);
+        text(&inner.env(INNER, "1").env(jail::ABI_VARIABLE, cap).output().unwrap())
+    };
+    let levels = levels();
+    for (cap, abi) in [("1", 1), ("2", 2), ("3", 2), ("4", 4), ("5", 4), ("6", 6), ("99", 6)] {
+        let level = format!("landlock-{abi}");
+        if levels.contains(&level) {
+            let said = detect(cap);
+            assert!(
+                said.contains(&format!("with: Ok(\"{level} true --jailed --level={level} /s\")")),
+                "{said}"
+            );
+        }
+    }
+    let (said, weak) = (detect("0"), levels.get(1).unwrap_or(&levels[0]));
+    assert!(said.contains("with: Err(") && said.contains("--no-jail"), "{said}");
+    assert!(said.contains(&format!("without: Ok(\"{weak} false --jailed --level={weak} /s\")")), "{said}");
+    let said = detect("six");
+    assert_eq!(said.matches("Err(TINYKV_LANDLOCK_ABI is \"six\"").count(), 2, "{said}");
+}
+
+#[test]
+fn an_unknown_level_is_an_error() {
+    let output = sandbox(jail::ARGUMENT, "strong").args(["scratch", "true"]).output().unwrap();
+    assert_eq!(text(&output), "grader: --level=strong does not name a sandbox level\n");
+    assert_eq!(output.status.code(), Some(3));
+}
+
+#[test]
+fn ordinary_code_runs_and_can_abort() {
+    if std::env::var_os(INNER).is_some() {
+        let started = Instant::now();
+        std::thread::spawn(|| std::thread::sleep(Duration::from_millis(5))).join().unwrap();
+        assert!(started.elapsed() >= Duration::from_millis(5));
+        assert!(std::env::var("DEPLOY_KEY").is_err() && std::env::var("CARGO_REGISTRY_TOKEN").is_err());
+        assert!(!std::backtrace::Backtrace::force_capture().to_string().is_empty());
+        let own = tempfile::tempdir().unwrap();
+        let (first, second) = (own.path().join("first"), own.path().join("second"));
+        fs::write(&first, "long").unwrap();
+        fs::write(&first, "abc").unwrap();
+        fs::File::options().write(true).open(&first).unwrap().set_len(2).unwrap();
+        fs::rename(&first, &second).unwrap();
+        println!("read back: {}.", fs::read_to_string(second).unwrap());
+        std::process::abort();
+    }
+    for level in levels() {
+        let scratch = tempfile::tempdir().unwrap();
+        let mut command = sandbox(jail::ARGUMENT, &level);
+        command.env(INNER, "1").env("DEPLOY_KEY", "x").env("CARGO_REGISTRY_TOKEN", "x").current_dir(&scratch);
+        let output = run_inside(&mut command, scratch.path(), "ordinary_code_runs_and_can_abort");
+        assert!(text(&output).contains("read back: ab."), "{level}: {}", text(&output));
+        assert_eq!(output.status.signal(), Some(6), "{level}");
+    }
+}
+
+#[test]
+fn a_worker_reaches_only_what_its_level_allows() {
+    if let Ok(value) = std::env::var(INNER) {
+        let (address, outside) = value.split_once(' ').unwrap();
+        return println!("allowed: {:?}", allowed_operations(address, Path::new(outside)));
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let files = ["read", "list", "write", "create", "remove"];
+    for level in levels() {
+        let [scratch, outside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        fs::write(outside.path().join("file"), "secret").unwrap();
+        let mut command = sandbox(jail::ARGUMENT, &level);
+        command.env(INNER, format!("{} {}", listener.local_addr().unwrap(), outside.path().display()));
+        let output = run_inside(&mut command, scratch.path(), "a_worker_reaches_only_what_its_level_allows");
+        let expected = match level.as_str() {
+            "limits" => [&files[..], &["spawn", "connect", "listen", "udp"]].concat(),
+            "seccomp" => files.to_vec(),
+            _ => Vec::new(),
+        };
+        assert!(text(&output).contains(&format!("allowed: {expected:?}")), "{level}: {}", text(&output));
+        assert_eq!(fs::read_dir(&scratch).unwrap().count(), 1, "each worker has its own directory");
+    }
+}
+
+/// Runs in the sandbox, and returns the names of the operations that succeed.
+fn allowed_operations(address: &str, outside: &Path) -> Vec<&'static str> {
+    let file = outside.join("file");
+    let results = [
+        ("read", fs::read(&file).map(drop)),
+        ("list", fs::read_dir(outside).map(drop)),
+        ("write", fs::write(&file, "x")),
+        ("create", fs::write(outside.join("new"), "x")),
+        ("remove", fs::remove_file(&file)),
+        ("spawn", Command::new("/bin/sh").args(["-c", ":"]).status().map(drop)),
+        ("connect", TcpStream::connect(address).map(drop)),
+        ("listen", TcpListener::bind("127.0.0.1:0").map(drop)),
+        ("udp", UdpSocket::bind("127.0.0.1:0").map(drop)),
+    ];
+    let allowed = results.into_iter().filter(|(name, result)| {
+        let is_unexpected = result.as_ref().is_err_and(|error| error.kind() != ErrorKind::PermissionDenied);
+        assert!(!is_unexpected, "{name}: {result:?}");
+        result.is_ok()
     });
-    assert_eq!(std::thread::spawn(|| 7).join().unwrap(), 7, "threads are fine");
-    println!("everything was tried");
+    allowed.map(|(name, _)| name).collect()
 }

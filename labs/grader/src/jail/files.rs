@@ -1,0 +1,85 @@
+//! The Landlock rules: the files that a worker and the compiler may open.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, ensure};
+use landlock::{
+    ABI, Access, AccessFs, AccessNet, BitFlags, CompatLevel, Compatible, Ruleset, RulesetAttr,
+    RulesetCreated, RulesetCreatedAttr, RulesetStatus, Scope, path_beneath_rules,
+};
+
+/// Shared libraries and the dynamic loader's index of them.
+const LIBRARIES: [&str; 5] = ["/lib", "/lib64", "/usr/lib", "/usr/lib64", "/etc/ld.so.cache"];
+/// The shell, the linker and what they read.
+const TOOLS: [&str; 7] = ["/usr", "/bin", "/sbin", "/opt", "/nix", "/etc/ld.so.conf", "/etc/ld.so.conf.d"];
+/// What a build reads in `CARGO_HOME`, besides the configuration. Registry credentials are left out.
+const CARGO_FILES: [&str; 6] =
+    ["bin", "registry", "git", ".global-cache", ".package-cache", ".package-cache-mutate"];
+const CARGO_CONFIGS: [&str; 2] = ["config.toml", "config"];
+const DEVICES: [&str; 3] = ["/dev/null", "/dev/zero", "/dev/urandom"];
+
+/// Returns whether the kernel enforces everything in Landlock ABI `abi`.
+pub fn is_available(abi: u8) -> bool {
+    ruleset(version(abi)).is_ok()
+}
+
+/// Restricts this thread to reading libraries, executing `worker` and writing below `scratch`.
+pub fn restrict_worker(abi: u8, scratch: &Path, worker: &Path) -> Result<()> {
+    let abi = version(abi);
+    let rules = ruleset(abi)?
+        .add_rules(path_beneath_rules(LIBRARIES, AccessFs::from_read(abi)))?
+        .add_rules(path_beneath_rules([worker], AccessFs::ReadFile | AccessFs::Execute))?
+        .add_rules(path_beneath_rules([scratch], AccessFs::from_all(abi) & !AccessFs::Execute))?;
+    enforce(rules)
+}
+
+/// Restricts this thread to reading `tree`, the tools and third-party crates, and to writing below `scratch`
+/// and the tree's target directory.
+pub fn restrict_compiler(abi: u8, scratch: &Path, tree: &Path, toolchain: &Path) -> Result<()> {
+    let abi = version(abi);
+    let mut readable: Vec<PathBuf> = LIBRARIES.iter().chain(&TOOLS).map(PathBuf::from).collect();
+    readable.extend([tree, toolchain].map(Path::to_owned));
+    readable.extend(home("RUSTUP_HOME", ".rustup"));
+    if let Some(cargo) = home("CARGO_HOME", ".cargo") {
+        readable.extend(CARGO_FILES.iter().chain(&CARGO_CONFIGS).map(|name| cargo.join(name)));
+    }
+    // Cargo looks for its configuration in every ancestor of the tree.
+    for ancestor in tree.ancestors() {
+        readable.extend(CARGO_CONFIGS.map(|name| ancestor.join(".cargo").join(name)));
+    }
+    let rules = ruleset(abi)?
+        .add_rules(path_beneath_rules(readable, AccessFs::from_read(abi)))?
+        .add_rules(path_beneath_rules([scratch, &tree.join("target")], AccessFs::from_all(abi)))?;
+    enforce(rules)
+}
+
+fn home(variable: &str, default: &str) -> Option<PathBuf> {
+    let default = std::env::var_os("HOME").map(|home| Path::new(&home).join(default));
+    std::env::var_os(variable).map(PathBuf::from).or(default)
+}
+
+fn version(abi: u8) -> ABI {
+    ABI::from(i32::from(abi))
+}
+
+/// Returns a ruleset that denies everything that `abi` can deny. Rules for paths that do not exist are skipped.
+fn ruleset(abi: ABI) -> Result<RulesetCreated> {
+    let strict = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
+    let mut ruleset = strict.handle_access(AccessFs::from_all(abi))?;
+    let (network, scopes): (BitFlags<AccessNet>, BitFlags<Scope>) =
+        (Access::from_all(abi), Access::from_all(abi));
+    if !network.is_empty() {
+        ruleset = ruleset.handle_access(network)?;
+    }
+    if !scopes.is_empty() {
+        ruleset = ruleset.scope(scopes)?;
+    }
+    Ok(ruleset.create()?)
+}
+
+fn enforce(rules: RulesetCreated) -> Result<()> {
+    let rules = rules.add_rules(path_beneath_rules(DEVICES, AccessFs::ReadFile | AccessFs::WriteFile))?;
+    let status = rules.restrict_self()?;
+    ensure!(status.ruleset == RulesetStatus::FullyEnforced, "the kernel does not enforce all Landlock rules");
+    Ok(())
+}

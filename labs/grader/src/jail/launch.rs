@@ -1,0 +1,98 @@
+//! Applies a sandbox level to this process and executes a worker or the compiler in it.
+
+use std::convert::Infallible;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, bail, ensure};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use super::{Level, Role, files, rustc_wrapper, syscalls};
+
+/// Limits for each process of a build, in seconds and bytes: several times what the course's own code needs.
+const COMPILER_LIMITS: &[(Resource, u64)] = &[
+    (Resource::Cpu, 300),
+    (Resource::Fsize, 256 << 20),
+    (Resource::Core, 0),
+    // macOS does not enforce this limit.
+    #[cfg(target_os = "linux")]
+    (Resource::As, 8 << 30),
+];
+
+/// Executes a worker. The arguments are the scratch directory, the worker and the worker's arguments.
+pub fn worker(level: Level, mut arguments: impl Iterator<Item = OsString>) -> Result<Infallible> {
+    let (Some(scratch), Some(worker)) = (arguments.next(), arguments.next()) else {
+        bail!("the sandbox needs a scratch directory and a program");
+    };
+    // Each worker gets an empty directory, even if an earlier process had the same id.
+    let own = Path::new(&scratch).join(std::process::id().to_string());
+    let _ = std::fs::remove_dir_all(&own);
+    create_directory(&own)?;
+    if let Level::Landlock(abi) = level {
+        files::restrict_worker(abi, &own, Path::new(&worker))?;
+    }
+    execute(level, Role::Worker, command(&worker, &own).args(arguments))
+}
+
+/// Executes a build. The arguments are the scratch directory, the tree, the program and its arguments.
+pub fn compiler(level: Level, mut arguments: impl Iterator<Item = OsString>) -> Result<Infallible> {
+    let (Some(scratch), Some(tree), Some(program)) = (arguments.next(), arguments.next(), arguments.next())
+    else {
+        bail!("the compiler's sandbox needs a scratch directory, a tree and a program");
+    };
+    let (scratch, tree) = (Path::new(&scratch), Path::new(&tree));
+    create_directory(&tree.join("target"))?;
+    for &(resource, limit) in COMPILER_LIMITS {
+        let limit = Some(getrlimit(resource).maximum.map_or(limit, |inherited| inherited.min(limit)));
+        setrlimit(resource, Rlimit { current: limit, maximum: limit })
+            .context("cannot limit the compiler")?;
+    }
+    let mut build = command(&program, scratch);
+    // Only the tree's own target directory is writable. Consecutive submissions share most of their code, so
+    // incremental compilation pays. A wrapper such as sccache would compile outside the sandbox.
+    build.env_remove("CARGO_TARGET_DIR").env("CARGO_INCREMENTAL", "1").env("RUSTC_WRAPPER", "");
+    match level {
+        Level::Landlock(1) => rustc_wrapper::install(&mut build, tree, &toolchain(tree)?)?,
+        Level::Landlock(abi) => files::restrict_compiler(abi, scratch, tree, &toolchain(tree)?)?,
+        Level::Seccomp | Level::Limits => {}
+    }
+    execute(level, Role::Compiler, build.args(arguments))
+}
+
+fn execute(level: Level, role: Role, command: &mut Command) -> Result<Infallible> {
+    if level != Level::Limits {
+        syscalls::restrict(role).context("cannot install the seccomp filter")?;
+    }
+    Err(command.exec()).with_context(|| format!("cannot start {}", command.get_program().display()))
+}
+
+fn command(program: &OsStr, scratch: &Path) -> Command {
+    let mut command = Command::new(program);
+    let variables = std::env::vars_os().filter(|(name, _)| is_harmless(&name.to_string_lossy()));
+    command.env_clear().envs(variables).env("TMPDIR", scratch);
+    command
+}
+
+/// Returns whether student code may see an environment variable. CI platforms keep secrets in the environment.
+fn is_harmless(name: &str) -> bool {
+    let is_known = ["PATH", "HOME", "LANG", "LC_ALL", "LD_LIBRARY_PATH", "CC", "AR"].contains(&name);
+    let is_apple = ["SDKROOT", "DEVELOPER_DIR", "MACOSX_DEPLOYMENT_TARGET"].contains(&name);
+    let is_ours = ["CARGO", "RUST", "TINYKV"].iter().any(|start| name.starts_with(start));
+    let is_secret = ["TOKEN", "SECRET", "PASSWORD", "CREDENTIAL"].iter().any(|word| name.contains(word));
+    is_known || is_apple || (is_ours && !is_secret)
+}
+
+fn create_directory(path: &Path) -> Result<()> {
+    std::fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))
+}
+
+/// Returns the directory of the toolchain that builds `tree`, which need not belong to rustup or the system.
+fn toolchain(tree: &Path) -> Result<PathBuf> {
+    let output = Command::new("rustc").args(["--print", "sysroot"]).current_dir(tree).output();
+    let output = output.context("cannot run rustc")?;
+    ensure!(output.status.success(), "rustc failed: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(OsStr::from_bytes(output.stdout.trim_ascii_end()).into())
+}

@@ -1,0 +1,84 @@
+//! Confines the compiler's reads under Landlock ABI 1, in which a whole build cannot run.
+//!
+//! ABI 1 denies every rename across directories, and rustc renames its outputs out of temporary directories. So
+//! the grader becomes cargo's `RUSTC_WRAPPER` and runs rustc twice for each crate:
+//!
+//! 1. Inside Landlock, with `--emit=dep-info`. This expands all macros and loads all modules, so it opens every
+//!    file that the source names.
+//! 2. If that succeeded, with the original arguments, under seccomp and the resource limits only.
+//!
+//! Assembly (`.incbin`) and `#[link]` read files after expansion. Both count as unsafe code, which the course's
+//! manifest forbids. Cargo does not record `RUSTC_WRAPPER` in fingerprints, so changing levels rebuilds nothing.
+
+use std::convert::Infallible;
+use std::ffi::{OsStr, OsString};
+use std::fs::File;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, anyhow};
+
+use super::files;
+
+const TREE_VARIABLE: &str = "TINYKV_SANDBOX_TREE";
+const TOOLCHAIN_VARIABLE: &str = "TINYKV_SANDBOX_TOOLCHAIN";
+
+/// Makes the cargo that `build` starts call rustc through this program.
+pub fn install(build: &mut Command, tree: &Path, toolchain: &Path) -> Result<()> {
+    build.env("RUSTC_WRAPPER", std::env::current_exe()?);
+    build.env(TREE_VARIABLE, std::path::absolute(tree)?).env(TOOLCHAIN_VARIABLE, toolchain);
+    Ok(())
+}
+
+/// Acts as the wrapper if [`install`] prepared the environment, and then returns only on failure.
+pub fn run_if_asked(rustc: &OsStr, arguments: impl Iterator<Item = OsString>) -> Option<anyhow::Error> {
+    let (tree, toolchain) = (std::env::var_os(TREE_VARIABLE)?, std::env::var_os(TOOLCHAIN_VARIABLE)?);
+    let Err(error) = run(rustc, &arguments.collect::<Vec<_>>(), tree.as_ref(), toolchain.as_ref());
+    Some(error)
+}
+
+fn run(rustc: &OsStr, arguments: &[OsString], tree: &Path, toolchain: &Path) -> Result<Infallible> {
+    // Cargo's queries compile nothing, and it caps lints only for third-party crates, which hold no student code.
+    let is_exempt = |word: &OsString| word == "-vV" || word == "--print=cfg" || word == "--cap-lints";
+    if !arguments.iter().any(is_exempt) && !expand(rustc, arguments, tree, toolchain)? {
+        std::process::exit(1);
+    }
+    Err(Command::new(rustc).args(arguments).exec()).context("cannot run rustc")
+}
+
+/// Runs the first pass and returns whether it succeeded. Its diagnostics are shown only if it failed, because
+/// the second pass repeats the warnings.
+fn expand(rustc: &OsStr, arguments: &[OsString], tree: &Path, toolchain: &Path) -> Result<bool> {
+    let scratch = tempfile::tempdir()?;
+    let diagnostics = scratch.path().join("diagnostics");
+    let mut first_pass = Command::new(rustc);
+    first_pass.args(without_outputs(arguments)).args(["--emit=dep-info", "--out-dir"]).arg(scratch.path());
+    first_pass.stderr(File::create(&diagnostics)?);
+    // Landlock restricts the calling thread and its children, so the second pass is not affected.
+    let confined = || -> Result<bool> {
+        files::restrict_compiler(1, scratch.path(), tree, toolchain)?;
+        Ok(first_pass.status().context("cannot run rustc")?.success())
+    };
+    let joined = std::thread::scope(|scope| scope.spawn(confined).join());
+    let has_expanded = joined.map_err(|_| anyhow!("the thread that runs rustc panicked"))??;
+    if !has_expanded {
+        std::io::copy(&mut File::open(diagnostics)?, &mut std::io::stderr())?;
+    }
+    Ok(has_expanded)
+}
+
+/// Removes the arguments that say what rustc writes, and where.
+fn without_outputs(arguments: &[OsString]) -> Vec<&OsString> {
+    let starts = |argument: &OsString, start: &str| argument.as_encoded_bytes().starts_with(start.as_bytes());
+    let (mut kept, mut rest) = (Vec::new(), arguments.iter().peekable());
+    while let Some(argument) = rest.next() {
+        let is_incremental = argument == "-C" && rest.peek().is_some_and(|next| starts(next, "incremental="));
+        if is_incremental || argument == "--out-dir" {
+            rest.next();
+        } else if !starts(argument, "--emit=") {
+            kept.push(argument);
+        }
+    }
+    kept
+}
