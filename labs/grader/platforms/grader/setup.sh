@@ -1,5 +1,5 @@
 #!/bin/bash
-# Gradescope runs this once, when it makes the image in which submissions are graded.
+# Gradescope runs this once, when it builds the image in which submissions are graded.
 set -e
 apt-get update
 apt-get install -y build-essential curl git

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Builds everything that can be built without a submission, for a part or for all: warm.sh [PART]
-# The course as it was handed out is one in which nothing is written yet.
-cd "${0%/*}" || exit 3
-./grade.sh "${1:-course}" "$PWD" >/dev/null
+# Builds everything that does not depend on a submission, for one part or for all: warm.sh [PART]
+# It grades this unsolved tree, so the expected status is 1: points are missing.
+cd "$(dirname "$0")" || exit 3
+TIME_LIMIT='' ./grade.sh "${1:-course}" "$PWD" >/dev/null
 [ $? -eq 1 ]

@@ -1,18 +1,30 @@
-# Grades every push. What counts in the end is the grading of those who teach: whoever owns a repository can change this file.
+# Grades each push that changes the code. The result is feedback only: the owner of a repository can change this
+# file, so the instructor's own grading is what counts.
 #
-# Set two variables for the group: GRADER, the address of the repository made of the folder `grader`, and PART, what is graded (as in 2b).
+# The grader is the public project `grader` in the top-level group. Group variables named GRADER (a URL to clone)
+# and PART (such as 2b) override these defaults.
 variables:
+  GRADER: "$CI_SERVER_URL/$CI_PROJECT_ROOT_NAMESPACE/grader.git"
   PART: "{{part}}"
+  # In seconds. Tests that have not run by then score 0.
+  TIME_LIMIT: "3000"
 
 grade:
   image: rust:1.95-bookworm
-  timeout: 90 minutes
+  timeout: 60 minutes
+  # A new push cancels the job for the previous one, which saves compute minutes.
+  interruptible: true
+  rules:
+    - if: $CI_PIPELINE_SOURCE == "web"
+    - if: $CI_PIPELINE_SOURCE == "push" && $CI_COMMIT_BRANCH
+      changes: ["raft/**/*", "kv/**/*", "scheduler/**/*", ".gitlab-ci.yml"]
   cache:
     key: grader
     paths: [.grader]
     when: always
   script:
-    # Beside the submission, and not in it: cargo obeys what it finds in the folders above. But only what is in it is cached.
+    # The grader is cloned outside the submission, because cargo reads configuration from parent directories.
+    # GitLab caches only paths inside the project, so the build directory is moved out and back.
     - grader="$CI_PROJECT_DIR.grader" && rm -rf "$grader" && git clone -q --depth 1 "$GRADER" "$grader"
     - mkdir -p .grader && mv .grader "$grader/target"
     - >

@@ -1,9 +1,20 @@
-# Grades every push. What counts in the end is the grading of those who teach: whoever owns a repository can change this file.
+# Grades each push that changes the code. The result is feedback only: the owner of a repository can change this
+# file, so the instructor's own grading is what counts.
 #
-# Set two variables for the organisation: GRADER, the repository made of the folder `grader` (as in my-course/grader), and PART, what is
-# graded (as in 2b).
+# The grader is the public repository `grader` of the same owner. The variables GRADER (such as my-course/grader)
+# and PART (such as 2b) override the defaults. GitHub Free does not pass organisation variables to private
+# repositories.
 name: grade
-on: [push, workflow_dispatch]
+on:
+  push:
+    branches: ["**"]
+    paths: ["raft/**", "kv/**", "scheduler/**", ".github/workflows/grade.yml"]
+  workflow_dispatch:
+
+# A new push cancels the run for the previous one, which saves runner minutes.
+concurrency:
+  group: grade-${{ github.ref }}
+  cancel-in-progress: true
 
 permissions:
   contents: read
@@ -11,9 +22,11 @@ permissions:
 jobs:
   grade:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
     env:
       PART: ${{ vars.PART || '{{part}}' }}
+      # In seconds. Tests that have not run by then score 0.
+      TIME_LIMIT: 1800
     steps:
       - uses: actions/checkout@v4
         with:
@@ -21,7 +34,7 @@ jobs:
           persist-credentials: false
       - uses: actions/checkout@v4
         with:
-          repository: ${{ vars.GRADER }}
+          repository: ${{ vars.GRADER || format('{0}/grader', github.repository_owner) }}
           path: grader
           persist-credentials: false
       - uses: actions/cache/restore@v4
@@ -29,7 +42,7 @@ jobs:
         with:
           path: grader/target
           key: grader-${{ env.PART }}-${{ hashFiles('grader/Cargo.lock') }}
-      # Saved here, and not at the end: a job that misses points saves nothing.
+      # The cache is saved before grading, because a job with missing points fails and would not save it.
       - if: steps.cache.outputs.cache-hit != 'true'
         run: grader/warm.sh "$PART"
       - if: steps.cache.outputs.cache-hit != 'true'
