@@ -1,4 +1,4 @@
-//! The output that `labs/cargo` keeps and drops, and `labs/run` without executable bits. Cargo is a script here.
+//! The output of `labs/cargo`, and `labs/run` without executable bits. Cargo is a script here.
 
 #![allow(clippy::unwrap_used)]
 
@@ -9,8 +9,8 @@ use std::process::Command;
 
 const LABS: &str = env!("CARGO_MANIFEST_DIR");
 
-/// Runs `sh` with a cargo that is the given script. Returns the status, the output, and the errors without the
-/// progress lines that a slow machine adds.
+/// Runs `sh` with a cargo that is the given script. Returns the status, the output, and the errors without
+/// the progress lines that a slow machine adds.
 fn run(arguments: &[&str], cargo: &str) -> (Option<i32>, String, String) {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("cargo");

@@ -10,8 +10,8 @@
 //! | the environment, the compiler's time and memory | `exec`, resource limits | `launch` |
 //! | a worker's time, memory and output | the supervisor | `labs::grade::worker` |
 //!
-//! A process applies exactly the level that its command line names, or fails. `docs/src/sandbox.md` lists what
-//! each level enforces.
+//! A process applies exactly the level that its command line names, or fails. `docs/src/sandbox.md` lists
+//! what each level enforces.
 
 #[cfg(target_os = "linux")]
 mod files;
@@ -42,7 +42,8 @@ pub const BUILD_ARGUMENT: &str = "--jailed-build";
 /// The Landlock ABI versions that the sandbox uses. A kernel's version is rounded down to one of them.
 pub const LANDLOCK_LEVELS: [u8; 4] = [1, 2, 4, 6];
 
-/// The environment variable that caps the Landlock ABI version. With 0, the kernel appears to have no Landlock.
+/// The environment variable that caps the Landlock ABI version. With 0, the kernel appears to have no
+/// Landlock.
 pub const ABI_VARIABLE: &str = "TINYKV_LANDLOCK_ABI";
 
 const LEVEL_OPTION: &str = "--level=";
@@ -150,8 +151,8 @@ fn abi_cap() -> Result<u32> {
     })
 }
 
-/// If this process was started to confine another program, confines it and becomes that program; the error says
-/// why that failed. Returns `None` for an ordinary command line.
+/// If this process was started to confine another program, confines it and becomes that program; the error
+/// says why that failed. Returns `None` for an ordinary command line.
 pub fn enter_if_asked() -> Option<anyhow::Error> {
     let mut arguments = std::env::args_os().skip(1);
     match arguments.next()? {

@@ -31,7 +31,7 @@ fn levels() -> Vec<String> {
     let skipped = all.split_off(all.iter().position(|level| *level == best).unwrap() + 1);
     if !skipped.is_empty() {
         // The test runner would capture `eprintln!`.
-        writeln!(std::io::stderr(), "SKIPPED: this system lacks the sandbox levels {skipped:?}").unwrap();
+        let _ = writeln!(std::io::stderr(), "SKIPPED: this system lacks the sandbox levels {skipped:?}");
     }
     all
 }

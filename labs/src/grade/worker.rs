@@ -1,7 +1,7 @@
 //! One worker process: started with a job, watched, and stopped when it breaks a limit.
 //!
-//! Verdicts are the records that come over the channel, nothing else: what student code prints is kept only to be shown,
-//! and how the process ends is looked at only if it ends without [`Record::End`].
+//! Results come only from the records on the channel. The output of student code is kept only for display,
+//! and the exit status matters only if the process ends without [`Record::End`].
 
 mod limits;
 
@@ -35,7 +35,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// The same program, started by another one: that gets its path and its arguments behind its own, and becomes it.
+    /// Returns this program behind the command prefix `starter`, which is expected to execute it.
     pub fn by(self, starter: &[String]) -> Program {
         let [first, rest @ ..] = starter else { return self };
         let path = self.path.display().to_string();
@@ -198,7 +198,8 @@ fn listen(stream: UnixStream, key: Key, job: &Job, news: &Sender<News>) {
     }
 }
 
-/// Waits until the worker is done or breaks a limit. An empty reason means that it is gone and its status tells why.
+/// Waits until the worker is done or breaks a limit. An empty reason means that it is gone and its status
+/// tells why.
 fn watch(
     news: &Receiver<News>,
     limits: Limits,

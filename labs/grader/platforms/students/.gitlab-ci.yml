@@ -1,8 +1,8 @@
-# Grades each push that changes the code. The result is feedback only: the owner of a repository can change this
-# file, so the instructor's own grading is what counts.
+# Grades each push that changes the code. The result is feedback only: the owner of a repository can change
+# this file, so the instructor's own grading is what counts.
 #
-# The grader is the public project `grader` in the top-level group. Group variables named GRADER (a URL to clone)
-# and PART (such as 2b) override these defaults.
+# The grader is the public project `grader` in the top-level group. Group variables named GRADER (a URL to
+# clone) and PART (such as 2b) override these defaults.
 variables:
   GRADER: "$CI_SERVER_URL/$CI_PROJECT_ROOT_NAMESPACE/grader.git"
   PART: "{{part}}"

@@ -62,7 +62,8 @@ fn version(abi: u8) -> ABI {
     ABI::from(i32::from(abi))
 }
 
-/// Returns a ruleset that denies everything that `abi` can deny. Rules for paths that do not exist are skipped.
+/// Returns a ruleset that denies everything that `abi` can deny. Rules for paths that do not exist are
+/// skipped.
 fn ruleset(abi: ABI) -> Result<RulesetCreated> {
     let strict = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
     let mut ruleset = strict.handle_access(AccessFs::from_all(abi))?;

@@ -76,7 +76,8 @@ fn command(program: &OsStr, scratch: &Path) -> Command {
     command
 }
 
-/// Returns whether student code may see an environment variable. CI platforms keep secrets in the environment.
+/// Returns whether student code may see an environment variable. CI platforms keep secrets in the
+/// environment.
 fn is_harmless(name: &str) -> bool {
     let is_known = ["PATH", "HOME", "LANG", "LC_ALL", "LD_LIBRARY_PATH", "CC", "AR"].contains(&name);
     let is_apple = ["SDKROOT", "DEVELOPER_DIR", "MACOSX_DEPLOYMENT_TARGET"].contains(&name);

@@ -1,14 +1,15 @@
 //! Confines the compiler's reads under Landlock ABI 1, in which a whole build cannot run.
 //!
-//! ABI 1 denies every rename across directories, and rustc renames its outputs out of temporary directories. So
-//! the grader becomes cargo's `RUSTC_WRAPPER` and runs rustc twice for each crate:
+//! ABI 1 denies every rename across directories, and rustc renames its outputs out of temporary directories.
+//! So the grader becomes cargo's `RUSTC_WRAPPER` and runs rustc twice for each crate:
 //!
-//! 1. Inside Landlock, with `--emit=dep-info`. This expands all macros and loads all modules, so it opens every
-//!    file that the source names.
+//! 1. Inside Landlock, with `--emit=dep-info`. This expands all macros and loads all modules, so it opens
+//!    every file that the source names.
 //! 2. If that succeeded, with the original arguments, under seccomp and the resource limits only.
 //!
-//! Assembly (`.incbin`) and `#[link]` read files after expansion. Both count as unsafe code, which the course's
-//! manifest forbids. Cargo does not record `RUSTC_WRAPPER` in fingerprints, so changing levels rebuilds nothing.
+//! Assembly (`.incbin`) and `#[link]` read files after expansion. Both count as unsafe code, which the
+//! course's manifest forbids. Cargo does not record `RUSTC_WRAPPER` in fingerprints, so changing levels
+//! rebuilds nothing.
 
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
@@ -39,7 +40,8 @@ pub fn run_if_asked(rustc: &OsStr, arguments: impl Iterator<Item = OsString>) ->
 }
 
 fn run(rustc: &OsStr, arguments: &[OsString], tree: &Path, toolchain: &Path) -> Result<Infallible> {
-    // Cargo's queries compile nothing, and it caps lints only for third-party crates, which hold no student code.
+    // Cargo's queries compile nothing, and it caps lints only for third-party crates, which hold no student
+    // code.
     let is_exempt = |word: &OsString| word == "-vV" || word == "--print=cfg" || word == "--cap-lints";
     if !arguments.iter().any(is_exempt) && !expand(rustc, arguments, tree, toolchain)? {
         std::process::exit(1);

@@ -61,8 +61,8 @@ const OPENS: &[(c_long, u8)] = &[
     (SYS_open, 1),
 ];
 
-/// The permitted `ioctl` requests. Others can direct signals (`FIOSETOWN`), type into a terminal (`TIOCSTI`) or
-/// change the attributes of a file.
+/// The permitted `ioctl` requests. Others can direct signals (`FIOSETOWN`), type into a terminal (`TIOCSTI`)
+/// or change the attributes of a file.
 const IOCTLS: [Ioctl; 5] = [TCGETS, TIOCGWINSZ, FIONBIO, FIONREAD, FIOCLEX];
 
 /// The `fcntl` commands that direct signals at a process or block its opens. `libc` lacks `F_SETOWN_EX`, 15.
@@ -132,8 +132,8 @@ fn always(groups: &[&[c_long]]) -> Rules {
     groups.concat().into_iter().map(|call| (call, Vec::new())).collect()
 }
 
-/// Returns a rule that matches if all comparisons hold. Each has the position of an `int` argument, an operator
-/// and a value. The upper half of the register is ignored, as the kernel ignores it.
+/// Returns a rule that matches if all comparisons hold. Each has the position of an `int` argument, an
+/// operator and a value. The upper half of the register is ignored, as the kernel ignores it.
 fn when<const N: usize>(comparisons: [(u8, SeccompCmpOp, c_int); N]) -> Result<SeccompRule> {
     let conditions = comparisons.into_iter().map(|(position, operator, value)| {
         SeccompCondition::new(position, SeccompCmpArgLen::Dword, operator, value.cast_unsigned().into())
@@ -144,8 +144,8 @@ fn when<const N: usize>(comparisons: [(u8, SeccompCmpOp, c_int); N]) -> Result<S
 /// Returns instructions that fail every call added since Linux 5.1 with `ENOSYS`, except those of Landlock.
 ///
 /// Libraries then fall back to the older calls, whose arguments a filter can inspect. This covers `clone3`,
-/// `openat2`, `fchmodat2`, pidfds, io_uring, calls that future kernels add, and the x32 ABI, whose numbers start
-/// at 2^30.
+/// `openat2`, `fchmodat2`, pidfds, io_uring, calls that future kernels add, and the x32 ABI, whose numbers
+/// start at 2^30.
 fn hide_recent_calls() -> BpfProgram {
     let instruction = |code: u32, k: u32, jt, jf| sock_filter { code: code as u16, jt, jf, k };
     vec![

@@ -1,7 +1,7 @@
 // Makes one raw system call and prints its errno, or 0 for success: probe NUMBER [ARGUMENT...]
 //
-// It is written in C because the workspace forbids unsafe Rust. An argument is a number, `self` (the process id),
-// `zeros` (a pointer to zeroed memory), `fd:PATH` (the file, opened for reading), or else a string.
+// It is written in C because the workspace forbids unsafe Rust. An argument is a number, `self` (the process
+// id), `zeros` (a pointer to zeroed memory), `fd:PATH` (the file, opened for reading), or else a string.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>

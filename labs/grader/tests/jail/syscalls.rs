@@ -11,8 +11,8 @@ use crate::{levels, sandbox, text};
 
 /// A name, the call's number, its arguments, and the errno for a worker and for the compiler.
 ///
-/// In the arguments, `FILE` is a file outside the sandbox, `PROBE` is the readable program itself, and `PID` is
-/// a child of the test. `-100` is `AT_FDCWD`. Signal 0 checks the permission and delivers nothing.
+/// In the arguments, `FILE` is a file outside the sandbox, `PROBE` is the readable program itself, and `PID`
+/// is a child of the test. `-100` is `AT_FDCWD`. Signal 0 checks the permission and delivers nothing.
 type Case = (&'static str, c_long, String, [c_int; 2]);
 
 const DENIED: [c_int; 2] = [EPERM, EPERM];

@@ -28,8 +28,8 @@ impl Method {
         if self == Method::Prlimit {
             return Command::new(&program.path);
         }
-        // A `ulimit` fails if a stricter limit is inherited, which then stays. Files are measured in blocks of
-        // 512 bytes; a shell that uses 1024 allows twice the size.
+        // A `ulimit` fails if a stricter limit is inherited, which then stays. Files are measured in blocks
+        // of 512 bytes; a shell that uses 1024 allows twice the size.
         let (seconds, blocks) = (cpu_seconds(limits), limits.file / 512);
         let cpu = format!("ulimit -t {}; ulimit -S -t {seconds}", seconds + 1);
         let script = format!("{{ {cpu}; ulimit -c 0; ulimit -f {blocks}; }} 2>/dev/null; exec \"$0\" \"$@\"");

@@ -1,9 +1,9 @@
-# Grades each push that changes the code. The result is feedback only: the owner of a repository can change this
-# file, so the instructor's own grading is what counts.
+# Grades each push that changes the code. The result is feedback only: the owner of a repository can change
+# this file, so the instructor's own grading is what counts.
 #
-# The grader is the public repository `grader` of the same owner. The variables GRADER (such as my-course/grader)
-# and PART (such as 2b) override the defaults. GitHub Free does not pass organisation variables to private
-# repositories.
+# The grader is the public repository `grader` of the same owner. The variables GRADER (such as
+# my-course/grader) and PART (such as 2b) override the defaults. GitHub Free does not pass organisation
+# variables to private repositories.
 name: grade
 on:
   push:
