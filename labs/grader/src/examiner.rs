@@ -116,7 +116,7 @@ impl Examiner {
         let choices =
             format!("{all}{ids:?}{:?}{}", self.config.dropped_tests, self.config.require_current_tests);
         let digest = &blake3::hash(choices.as_bytes()).to_hex()[..16];
-        let jail = if self.sandbox.level().starts_with("landlock") { "" } else { "-no-jail" };
+        let jail = if self.sandbox.has_landlock() { "" } else { "-no-jail" };
         Ok(format!("{digest}-{}-{}{jail}", self.target, self.options.base_seed))
     }
 

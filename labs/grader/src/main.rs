@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
@@ -17,7 +18,7 @@ use labs::config::CourseConfig;
 use labs::manifest::Course;
 use labs::stamp::Level;
 
-/// Grades what was handed in. Of it, only the files count that students write; all others are the course's own.
+/// Grades submissions with the course's own tests. Only the student's source code is taken from a submission.
 #[derive(Parser)]
 #[command(name = "grader")]
 struct Grader {
@@ -27,12 +28,12 @@ struct Grader {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Grade one submission. Status 0: full points; 1: points missing; 2: it does not compile, or something in it does not belong; 3: the
-    /// grader's own error.
+    /// Grade one submission. Status 0: full points; 1: points missing; 2: it does not compile or is
+    /// rejected; 3: the grader failed, or the submission does not exist.
     Grade {
         #[command(flatten)]
         how: How,
-        /// A folder, or a .tar, .tar.gz, .tgz or .zip.
+        /// A folder, or a zip or tar archive.
         submission: PathBuf,
         /// Write the result as JSON.
         #[arg(long, value_name = "FILE")]
@@ -41,6 +42,9 @@ enum Command {
         /// be - for standard output.
         #[arg(long, value_name = "FORMAT=FILE")]
         format: Vec<Output>,
+        /// Stop after this many seconds in total. Tests that have not run by then earn no points.
+        #[arg(long, value_name = "SECONDS")]
+        time_limit: Option<u32>,
     },
     /// Grade a class into a folder, and write its gradebook. An interrupted run continues where it stopped.
     /// Status 0: every submission has a result; 3: some have none.
@@ -102,7 +106,7 @@ enum Command {
         /// The course, with its solutions.
         #[arg(long, value_name = "FOLDER", default_value = ".")]
         course: PathBuf,
-        /// Run student code without a jail.
+        /// Do not use Landlock, so student code can read files.
         #[arg(long)]
         no_jail: bool,
     },
@@ -120,7 +124,18 @@ enum Command {
         #[arg(long, value_name = "FOLDER", default_value = ".")]
         course: PathBuf,
     },
-    /// Say whether student code can run in a jail here. Status 0: it can; 3: it cannot.
+    /// Commit the current state of the course to a folder of `init-course`, or to a student tree, and push it.
+    Publish {
+        /// The folder.
+        out: PathBuf,
+        /// The part that the platforms grade from now on. By default it does not change.
+        #[arg(long, value_name = "PART")]
+        part: Option<String>,
+        /// The course, with its solutions.
+        #[arg(long, value_name = "FOLDER", default_value = ".")]
+        course: PathBuf,
+    },
+    /// Check that this kernel has Landlock, which real grades need. Status 0: it has; 3: it has not.
     Jail,
     /// Make a key for --key, in a new file.
     Key {
@@ -168,7 +183,7 @@ struct How {
     /// Processes at a time; by default as many as there are processors.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
-    /// Run student code without a jail: on a machine that holds nothing else.
+    /// Do not use Landlock, so student code can read files. Use this only on a machine that holds nothing else.
     #[arg(long)]
     no_jail: bool,
 }
@@ -193,11 +208,7 @@ fn folder(path: &Path) -> Result<PathBuf> {
 }
 
 fn must_exist(submission: &Path) -> Result<()> {
-    ensure!(
-        submission.symlink_metadata().is_ok(),
-        "the submission {} does not exist: check the path",
-        submission.display()
-    );
+    ensure!(submission.exists(), "the submission {} does not exist: check the path", submission.display());
     Ok(())
 }
 
@@ -223,9 +234,12 @@ fn grade() -> ExitCode {
 
 fn run(command: Command) -> Result<u8> {
     match command {
-        Command::Grade { how, submission, json, format } => {
+        Command::Grade { how, submission, json, format, time_limit } => {
             must_exist(&submission)?;
-            one::grade(&mut how.examiner()?, &submission, json.as_deref(), &format)
+            let deadline = time_limit.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
+            let mut examiner = how.examiner()?;
+            deadline.into_iter().for_each(|deadline| examiner.set_deadline(deadline));
+            one::grade(&mut examiner, &submission, json.as_deref(), &format)
         }
         Command::GradeAll { how, input, out, roster } => {
             // All input is checked first, because creating the examiner builds the course.
@@ -265,6 +279,9 @@ fn run(command: Command) -> Result<u8> {
         }
         Command::InitCourse { out, part, level, course } => {
             course::init(&folder(&course)?, &part, level, &out).map(|()| 0)
+        }
+        Command::Publish { out, part, course } => {
+            course::publish(&folder(&course)?, part.as_deref(), &out).map(|()| 0)
         }
         Command::Jail => jail::check().map(|()| 0),
         Command::Key { file } => Key::make(&file).map(|()| 0),
