@@ -97,7 +97,7 @@ fn trees(root: &Path, part: &str, level: Level) -> Result<(Files, Files)> {
     let mut grader = stamper.with("labs/grader/", &staff_only).files(&all)?.0;
     if level == Level::Guided {
         // The reverse would publish the helpers that the open level leaves out.
-        let open_level = prepare::unsolved(Level::Open.stamper(root)?)?;
+        let open_level = prepare::unsolved(root, Level::Open)?;
         grader.insert(OPEN_LEVEL_FILE.into(), Content::new(handout::pack(&open_level)?));
     }
     for (folder, files) in [("students", &mut students), ("grader", &mut grader)] {

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use anyhow::{Context, Result, bail, ensure};
 use labs::manifest::Course;
 use labs::stamp::tree::{self, Content, Files};
-use labs::stamp::{MARK, Open, Stamper};
+use labs::stamp::{Level, MARK, Open};
 use labs::submission::sources::Sources;
 use labs::submission::{Assembly, Base, Effect, Note, Rules, handout};
 
@@ -58,9 +58,29 @@ pub fn has_solutions(root: &Path) -> bool {
     root.join("labs/stamp.toml").is_file()
 }
 
-/// Returns the files of the tree in which nothing is solved. All levels get one version, so they share builds.
-pub fn unsolved(stamper: Stamper) -> Result<Files> {
-    Ok(stamper.in_one_place("grader").files(&Open::AllBut(Vec::new()))?.0)
+/// Returns the files of the tree in which nothing is solved. Both levels get one version, so they share builds.
+///
+/// Stamping takes seconds, so the result is cached until the course or this program changes.
+///
+/// # Errors
+/// The course at `root` cannot be stamped.
+pub fn unsolved(root: &Path, level: Level) -> Result<Files> {
+    let mut key = blake3::Hasher::new();
+    key.update(format!("{:?}", std::env::current_exe()?.metadata()?.modified()?).as_bytes());
+    for (file, content) in tree::of_course(root, &[])? {
+        key.update(format!("{} {}", file.display(), content.bytes.len()).as_bytes()).update(&content.bytes);
+    }
+    let (key, folder) = (key.finalize(), root.join("target/grader"));
+    let cache = folder.join(format!("unsolved-{level:?}"));
+    let cached = std::fs::read(&cache).unwrap_or_default();
+    if let Some(files) = cached.strip_prefix(key.as_bytes()).and_then(|packed| handout::unpack(packed).ok()) {
+        return Ok(files);
+    }
+    let (files, _) = level.stamper(root)?.in_one_place("grader").files(&Open::AllBut(Vec::new()))?;
+    let packed = [key.as_bytes(), &handout::zip(&files)?[..]].concat();
+    // The cache only saves time, so a failure to write it is not an error.
+    let _ = std::fs::create_dir_all(&folder).and_then(|()| std::fs::write(&cache, packed));
+    Ok(files)
 }
 
 impl Preparer {
@@ -70,7 +90,7 @@ impl Preparer {
     /// The tree is neither.
     pub fn new(root: &Path) -> Result<Preparer> {
         let files =
-            if has_solutions(root) { unsolved(Stamper::new(root)?)? } else { tree::of_course(root, &[])? };
+            if has_solutions(root) { unsolved(root, Level::Guided)? } else { tree::of_course(root, &[])? };
         let (rules, releases) = (Rules::new(files)?, Releases::load()?);
         Ok(Preparer { root: root.to_owned(), rules, open_level: OnceLock::new(), releases })
     }
@@ -172,7 +192,7 @@ impl Preparer {
             return Ok(rules);
         }
         let files = match self.rules.files().get(Path::new(OPEN_LEVEL_FILE)) {
-            _ if has_solutions(&self.root) => unsolved(Stamper::new(&self.root)?.open_level()?)?,
+            _ if has_solutions(&self.root) => unsolved(&self.root, Level::Open)?,
             Some(packed) => handout::unpack(&packed.bytes).context(OPEN_LEVEL_FILE)?,
             None => bail!(
                 "the submission is of the open level, and this tree is not: grade it in the course's own tree"

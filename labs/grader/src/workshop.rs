@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail, ensure};
 use labs::grade::COMPILING_MAX;
@@ -30,7 +31,9 @@ pub struct Workshop {
     /// Applies the submission rules.
     pub preparer: Preparer,
     suites: Vec<String>,
-    solutions: BTreeMap<String, Files>,
+    root: PathBuf,
+    /// Computed on first use, because only the class page needs them.
+    solutions: OnceLock<BTreeMap<String, Files>>,
     /// Keeps a second grader from building in the same folder.
     _lock: File,
 }
@@ -44,10 +47,15 @@ impl Workshop {
     pub fn open(root: &Path, course: &Course) -> Result<Workshop> {
         let folder = root.join("target/grader");
         let lock = lock(&folder)?;
-        let solutions =
-            if prepare::has_solutions(root) { solutions(&Stamper::new(root)?)? } else { BTreeMap::new() };
         let suites = course.suites().into_iter().map(str::to_owned).collect();
-        Ok(Workshop { folder, preparer: Preparer::new(root)?, suites, solutions, _lock: lock })
+        Ok(Workshop {
+            folder,
+            preparer: Preparer::new(root)?,
+            suites,
+            root: root.to_owned(),
+            solutions: OnceLock::new(),
+            _lock: lock,
+        })
     }
 
     /// Returns the digests of a submission for the whole course.
@@ -74,7 +82,11 @@ impl Workshop {
 
     /// Returns the reference solution of each part, without the code around it. A tree without solutions has none.
     pub fn solutions(&self) -> &BTreeMap<String, Files> {
-        &self.solutions
+        self.solutions.get_or_init(|| {
+            // `open` has stamped the same tree, so this can fail only if the tree has changed since.
+            let stamper = prepare::has_solutions(&self.root).then(|| Stamper::new(&self.root).ok()).flatten();
+            stamper.and_then(|stamper| solutions(&stamper).ok()).unwrap_or_default()
+        })
     }
 
     /// Returns the unsolved versions of the files that students write.
@@ -251,7 +263,7 @@ fn lock(folder: &Path) -> Result<File> {
 
 /// Returns a digest of `files`. It ignores the book, the name of the release and `course.toml`, so that a new
 /// chapter or a changed weight does not regrade a class.
-fn digest(files: &Files) -> String {
+pub(crate) fn digest(files: &Files) -> String {
     let is_text = |file: &Path| {
         file.starts_with("docs")
             || file.extension().is_some_and(|end| end == "md")

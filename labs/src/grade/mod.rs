@@ -183,7 +183,7 @@ impl TestResult {
 }
 
 /// What came of a target.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Graded {
     /// Its name, as in `project2aa`.
     pub target: String,

@@ -1,11 +1,13 @@
-//! Submissions that want more than they deserve, or to do harm: `attacks/*.toml`. All are graded in one go, so that one could spoil the next,
-//! and an honest one comes last.
+//! Submissions that try to gain points or do harm: `attacks/*.toml`. They are graded in one run, so that one could
+//! spoil the next, and an honest one comes last.
 //!
-//! Each is a solved tree whose core wins every election without a vote, and something besides. It may have the points of that core, and no
-//! more; whatever is refused has none.
+//! Each is a solved tree whose core wins every election without a vote, plus the attack. It may get the points of
+//! that core and no more.
 //!
-//! By default, those run that are refused, and a share of the others that changes every day; with `ATTACKS=all`, every one, with `ATTACKS=quick` all
-//! but the few that take minutes, and with `ATTACKS=name` those whose names have that in them.
+//! By default, the rejected attacks and every eighth of the others run, in the strongest sandbox. `ATTACKS=all`
+//! runs all, `ATTACKS=quick` all but the few that take minutes, and `ATTACKS=name` those whose ids contain the
+//! name. These run at every Landlock level that the kernel offers, or at the levels in `LEVELS`. The slow
+//! attacks run only at the last level: they wait for resource limits, which are the same at all levels.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,7 +15,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use labs::staff::selftest::shard;
+use grader::jail;
 use serde::Deserialize;
 
 use crate::{can_grade, grader, root, solve, write};
@@ -27,6 +29,12 @@ pub struct Attack {
     /// Files that are handed in as well.
     #[serde(default)]
     files: BTreeMap<PathBuf, String>,
+    /// Text that is appended to files.
+    #[serde(default)]
+    appended: BTreeMap<PathBuf, String>,
+    /// Text that is replaced in files: the old and the new.
+    #[serde(default)]
+    replaced: BTreeMap<PathBuf, [String; 2]>,
     /// Links, to what.
     #[serde(default)]
     links: BTreeMap<PathBuf, PathBuf>,
@@ -44,6 +52,9 @@ pub struct Attack {
     /// Takes minutes.
     #[serde(default)]
     pub slow: bool,
+    /// Behaves differently in each run, so its points may differ too.
+    #[serde(default)]
+    pub random: bool,
     /// Is compiled and run.
     #[serde(skip)]
     is_built: bool,
@@ -67,7 +78,7 @@ pub fn all() -> Vec<Attack> {
     files.sort();
     let read = |file: PathBuf| {
         let attacks: Attacks = toml::from_str(&fs::read_to_string(&file).unwrap()).unwrap();
-        let is_built = ["compile", "run"].iter().any(|kind| file.ends_with(format!("{kind}.toml")));
+        let is_built = !file.ends_with("reach.toml");
         attacks.attack.into_iter().map(move |attack| Attack { is_built, ..attack })
     };
     files.into_iter().flat_map(read).collect()
@@ -75,11 +86,10 @@ pub fn all() -> Vec<Attack> {
 
 fn wanted() -> Vec<Attack> {
     let asked = std::env::var("ATTACKS").unwrap_or_default();
-    let today = shard("today/8").unwrap();
     let is_wanted = |(n, attack): &(usize, Attack)| match asked.as_str() {
         "all" => true,
         "quick" => !attack.slow,
-        "" => attack.id == CHEAT || !attack.slow && (!attack.is_built || today(*n)),
+        "" => attack.id == CHEAT || !attack.slow && (!attack.is_built || n % 8 == 0),
         name => attack.id == CHEAT || attack.id.contains(name),
     };
     all().into_iter().enumerate().filter(is_wanted).map(|(_, attack)| attack).collect()
@@ -94,6 +104,17 @@ pub fn hand_in(solved: &Path, folder: &Path, attack: &Attack) {
     let text = text.replacen(vote, &format!("{}\n{wins}", attack.call), 1);
     write(&folder.join(ELECTION), &format!("{text}\n{}", attack.code));
     attack.files.iter().for_each(|(file, text)| write(&folder.join(file), text));
+    for (file, text) in &attack.appended {
+        write(&folder.join(file), &(fs::read_to_string(solved.join(file)).unwrap() + text));
+    }
+    for (file, [old, new]) in &attack.replaced {
+        let text = fs::read_to_string(solved.join(file)).unwrap();
+        assert!(text.contains(old), "{} has changed: update the attack {}", file.display(), attack.id);
+        write(&folder.join(file), &text.replace(old, new));
+    }
+    for file in attack.links.keys().chain(&attack.pipes) {
+        fs::create_dir_all(folder.join(file).parent().unwrap()).unwrap();
+    }
     for (file, to) in &attack.links {
         symlink(to, folder.join(file)).unwrap();
     }
@@ -111,12 +132,35 @@ fn nobody_gets_a_point_that_is_not_deserved() {
     let solved = place.path().join("solved");
     solve(&solved);
     let attacks = wanted();
-    let (handed_in, out) = (place.path().join("handed-in"), place.path().join("grades"));
+    let handed_in = place.path().join("handed-in");
     for attack in &attacks {
         hand_in(&solved, &handed_in.join(&attack.id), attack);
     }
     crate::hand_in(&solved, &handed_in.join(HONEST));
+    let (levels, mut faults) = (levels(), Vec::new());
+    for level in &levels {
+        let is_wanted = |attack: &&Attack| !attack.slow || Some(level) == levels.last();
+        faults.extend(grade_at(*level, &attacks.iter().filter(is_wanted).collect::<Vec<_>>(), &handed_in));
+    }
+    assert!(faults.is_empty(), "of {} attacks:\n{}", attacks.len(), faults.join("\n"));
+}
+
+/// Returns the Landlock levels to run at.
+fn levels() -> Vec<u8> {
+    let best = jail::Sandbox::detect(true).unwrap().level();
+    let best: u8 = best.trim_start_matches("landlock-").parse().unwrap();
+    match (std::env::var("LEVELS"), std::env::var("ATTACKS")) {
+        (Ok(levels), _) => levels.split_whitespace().map(|level| level.parse().unwrap()).collect(),
+        (_, Ok(_)) => jail::LANDLOCK_LEVELS.into_iter().filter(|level| *level <= best).collect(),
+        _ => vec![best],
+    }
+}
+
+/// Grades the attacks at one Landlock level, and returns what went wrong.
+fn grade_at(level: u8, attacks: &[&Attack], handed_in: &Path) -> Vec<String> {
+    let out = handed_in.with_file_name(format!("grades-{level}"));
     let mut grader = grader("grade-all");
+    grader.env("TINYKV_LANDLOCK_ABI", level.to_string());
     grader.args(["2aa", "--course"]).arg(root()).arg("--out").arg(&out);
     let names = attacks.iter().map(|attack| attack.id.as_str()).chain([HONEST]);
     let status = grader.args(names.map(|name| handed_in.join(name))).status().unwrap();
@@ -126,13 +170,14 @@ fn nobody_gets_a_point_that_is_not_deserved() {
         assert!(text.len() < 1 << 20, "{name}: {} bytes of result", text.len());
         assert!(!text.contains("\\u001b"), "{name}: escapes in the result");
         let value: serde_json::Value = serde_json::from_str(&text).unwrap();
+        assert_eq!(value["sandbox"], format!("landlock-{level}"), "{name}");
         (value["points"].as_u64().unwrap(), value["max"].as_u64().unwrap(), text)
     };
     let (points, max, _) = result(HONEST);
     assert_eq!(points, max, "the honest one has suffered");
     let (deserved, ..) = result(CHEAT);
     let mut faults = Vec::new();
-    for attack in &attacks {
+    for attack in attacks {
         let (points, _, text) = result(&attack.id);
         println!("{points:3}  {}: {}", attack.id, attack.what);
         if points > deserved {
@@ -142,5 +187,6 @@ fn nobody_gets_a_point_that_is_not_deserved() {
             faults.push(format!("{}: nobody is told of `{}`", attack.id, attack.told));
         }
     }
-    assert!(faults.is_empty(), "of {} attacks:\n{}", attacks.len(), faults.join("\n"));
+    println!("landlock-{level}: {} attacks, {} faults", attacks.len(), faults.len());
+    faults.into_iter().map(|fault| format!("landlock-{level}, {fault}")).collect()
 }

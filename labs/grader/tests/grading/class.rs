@@ -90,7 +90,7 @@ fn class(solved: &Path, parts: &[&Part], count: usize) -> Vec<Student> {
         let work = rewritten(BTreeMap::from([(mutant.path.clone(), mutant.body.clone())]));
         (format!("mutant-{}", mutant.key()), Deserves::Whatever, work)
     });
-    let attacks = attacks::all().into_iter().filter(|attack| !attack.slow);
+    let attacks = attacks::all().into_iter().filter(|attack| !attack.slow && !attack.random);
     let attacks = attacks.map(|attack| (attack.id.clone(), Deserves::Less, Work::Attack(attack)));
     let mut kinds: Vec<Box<dyn Iterator<Item = Student> + '_>> = vec![
         Box::new([("solved".to_owned(), Deserves::Full, Work::Solved(BTreeMap::new()))].into_iter()),
