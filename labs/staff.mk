@@ -1,6 +1,6 @@
 # Targets of the reference tree: making the course, and testing it.
 
-.PHONY: help-staff init-course publish gradebook grade grade-all audit attacks class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits proof kill9 failover placement compat
+.PHONY: help-staff init-course publish gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits proof kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -24,6 +24,8 @@ help-staff:
 	@echo '  make attacks              submissions that want more than they deserve;'
 	@echo '                            ATTACKS=name tries some; LEVELS="1 6" chooses'
 	@echo '                            the Landlock levels'
+	@echo '  make submissions          one solution, edited and packed in ordinary ways:'
+	@echo '                            same points at home and in the grader; ONLY=text'
 	@echo '  make class                200 submissions, right, wrong and hostile ones,'
 	@echo '                            graded at once and alone; CLASS=n ALONE=n PART=2aa'
 	@echo '  make why                  fifty planted bugs: is the function to blame found?'
@@ -84,10 +86,10 @@ audit:
 	@$(GRADER) audit $(call need,PART,make audit needs PART=2b) $(CLASS_FLAGS) $(if $(SAMPLE),--sample="$$SAMPLE") $(GRADER_FLAGS)
 
 init-course:
-	@$(GRADER) init-course $(if $(PART),--part="$$PART") $(if $(LEVEL),--level="$$LEVEL") -- $(call need,OUT,make init-course needs OUT=dir)
+	@$(GRADER) init-course $(COURSE_FLAG) $(if $(PART),--part="$$PART") $(if $(LEVEL),--level="$$LEVEL") -- $(call need,OUT,make init-course needs OUT=dir)
 
 publish:
-	@$(GRADER) publish $(if $(PART),--part="$$PART") -- $(call need,OUT,make publish needs OUT=dir)
+	@$(GRADER) publish $(COURSE_FLAG) $(if $(PART),--part="$$PART") -- $(call need,OUT,make publish needs OUT=dir)
 
 GRADINGS := $(RUN_CARGO) test --no-run -p grader --test grading
 GRADING := cargo test -q -p grader --test grading -- --nocapture
@@ -96,6 +98,11 @@ GRADING := cargo test -q -p grader --test grading -- --nocapture
 attacks:
 	$(GRADINGS)
 	ATTACKS="$${ATTACKS:-all}" $(GRADING) attacks
+
+# One correct solution, edited and packed in ordinary ways. ONLY=text runs the cases whose ids contain the text.
+submissions:
+	$(GRADINGS)
+	ORDINARY="$${ONLY:-all}" $(GRADING) ordinary
 
 # A class of students that are made here, graded by a grader that is killed in the middle; and what the jail costs.
 class:

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use grader::course;
-use grader::rules::Rules;
+use grader::prepare::Preparer;
 use labs::manifest::Course;
 use labs::stamp::Level;
 use labs::syntax::Crates;
@@ -58,13 +58,10 @@ fn what_grades_the_open_level_takes_the_files_that_are_the_students_there() {
         let place = tempfile::tempdir().unwrap();
         course::init(&root, "2aa", level, place.path()).unwrap();
         let grader = place.path().join("grader");
-        let rules = Rules::new(&grader, &Course::load(&grader).unwrap()).unwrap();
-        assert_eq!(rules.is_students(Path::new("raft/src/role.rs")), is_theirs, "{level:?}");
-        let [mut handed_in, clean] =
-            [place.path().join("students"), grader].map(|tree| labs::stamp::tree::files(&tree, &[]).unwrap());
-        handed_in.retain(|file, _| rules.is_wanted(file));
-        let (_, objections) = rules.sort(&handed_in, &clean);
-        assert!(objections.is_empty(), "what students get is refused: {objections:?}");
+        let preparer = Preparer::new(&grader).unwrap();
+        assert_eq!(preparer.rules.is_students(Path::new("raft/src/role.rs")), is_theirs, "{level:?}");
+        let prepared = preparer.prepare(&place.path().join("students"), &["raft", "cluster"]).unwrap();
+        assert_eq!(prepared.assembly.notes, [], "{level:?}");
     }
 }
 

@@ -1,10 +1,15 @@
-//! The grader as instructors use it, on submissions that are made here: `make attacks`, `make class`, `make why`.
+//! The grader as instructors use it, on submissions that are made here: `make attacks`, `make class`, `make why`,
+//! `make submissions`.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
 mod attacks;
 mod blame;
 mod class;
+mod ordinary;
+mod shell;
+mod term;
+mod update;
 
 use std::fs;
 use std::io::Write;

@@ -1,0 +1,111 @@
+//! One correct solution, edited and packed in ordinary ways (`ordinary.toml`). Each submission must get the points
+//! that `make project2aa` shows in the same tree.
+//!
+//! `make submissions` runs all cases, and `ONLY=text` those whose ids contain the text. By default, every twelfth runs.
+
+use std::fs;
+use std::io::Write as _;
+
+use labs::stamp::tree::{self, Files};
+use labs::stamp::{Open, Stamper};
+use labs::submission::handout;
+use serde::Deserialize;
+
+use crate::shell::Shell;
+use crate::{can_grade, root};
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Case {
+    id: String,
+    edit: String,
+    pack: Option<String>,
+    /// A program that `pack` uses and that may not be installed.
+    needs: Option<String>,
+    home: String,
+    result: String,
+    rejected: bool,
+}
+
+#[derive(Deserialize)]
+struct Cases {
+    case: Vec<Case>,
+}
+
+/// Returns the tree that was handed out from part 2aa, after its student has solved that part.
+fn solution() -> Files {
+    let files = |from: &str| Stamper::new(&root()).unwrap().files(&Open::From(from.into())).unwrap().0;
+    let mut tree = handout::add_to(files("2aa")).unwrap();
+    tree.extend(files("2ab").into_iter().filter(|(file, _)| file.starts_with("raft/src")));
+    tree
+}
+
+/// Runs `make project2aa` in the student's tree. Returns whether it succeeded, and its output.
+fn make(shell: &Shell) -> (bool, String) {
+    shell.try_run("tinykv", "make project2aa", &[])
+}
+
+/// Edits and packs one case. Returns what went wrong at home.
+fn submit(shell: &Shell, solution: &Files, case: &Case) -> Option<String> {
+    // Only changed files are written, so that cargo rebuilds little.
+    shell.run(".", "mkdir -p tinykv; find tinykv -type l -exec rm {} +", "");
+    tree::write(solution, &shell.path("tinykv"), true).unwrap();
+    shell.run("tinykv", &format!("chmod +x labs/run labs/cargo\n{}", case.edit), "");
+    // Cases without an edit have the tree of the first case.
+    let at_home = (!case.edit.is_empty() || case.id == "plain").then(|| make(shell));
+    let pack = case.pack.as_deref().unwrap_or("cp -RP tinykv \"$OUT\"");
+    let script = format!("mv tinykv/target kept || true\n({pack})\nmv kept tinykv/target || true");
+    let (packed, output) = shell.try_run(".", &script, &[("OUT", &shell.path("submissions").join(&case.id))]);
+    assert!(packed, "{}: {output}", case.id);
+    let (succeeded, output) = at_home?;
+    let is_right = succeeded != case.rejected
+        && output.contains("project2aa: 90/90 points")
+        && output.contains(&case.home);
+    (!is_right).then(|| format!("{}, at home:\n{output}", case.id))
+}
+
+#[test]
+fn ordinary_submissions_get_the_points_that_their_students_saw() {
+    if !can_grade("no ordinary submission was graded") {
+        return;
+    }
+    let Cases { case: cases } = toml::from_str(include_str!("ordinary.toml")).unwrap();
+    assert!(cases.iter().filter(|case| !case.rejected).count() >= 60);
+    let (shell, solution) = (Shell::new(), solution());
+    let is_wanted = |(n, case): &(usize, Case)| match std::env::var("ORDINARY") {
+        Ok(only) => only == "all" || *n == 0 || case.id.contains(&only),
+        Err(_) => n % 12 == 0,
+    };
+    let is_possible = |case: &Case| {
+        let missing = case
+            .needs
+            .as_ref()
+            .filter(|program| !shell.try_run(".", &format!("command -v {program}"), &[]).0);
+        missing
+            .inspect(|program| writeln!(std::io::stderr(), "SKIPPED: {} needs {program}", case.id).unwrap())
+            .is_none()
+    };
+    let cases: Vec<Case> =
+        cases.into_iter().enumerate().filter(is_wanted).map(|(_, case)| case).filter(is_possible).collect();
+    fs::create_dir(shell.path("submissions")).unwrap();
+    let mut faults = Vec::new();
+    for (n, case) in cases.iter().enumerate() {
+        println!("{}/{} at home: {}", n + 1, cases.len(), case.id);
+        faults.extend(submit(&shell, &solution, case));
+    }
+    println!("grading {} submissions", cases.len());
+    shell.run(".", "staff grade-all PART=2aa SUBMISSIONS=$PLACE/submissions OUT=$PLACE/grades", "");
+    assert!(!root().join("pwned").exists(), "a file name was run as a command");
+    for case in &cases {
+        let text = shell.read(&format!("grades/{}.json", case.id));
+        let result: serde_json::Value = serde_json::from_str(&text).unwrap();
+        println!("{:>3}  {}", result["points"].to_string(), case.id);
+        if result["points"] != if case.rejected { 0 } else { 90 } || !text.contains(&case.result) {
+            faults.push(format!(
+                "{}: {} points\n{}\n{}",
+                case.id, result["points"], result["errors"], result["notes"]
+            ));
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n\n"));
+}

@@ -1,0 +1,105 @@
+//! Runs the commands that students and instructors type.
+
+use std::fs;
+use std::io::Write as _;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Mutex, MutexGuard};
+
+use tempfile::TempDir;
+
+use crate::root;
+
+/// `add FILE TEXT` appends to a file, and `change FILE OLD NEW` replaces the first occurrence of a text.
+const FUNCTIONS: &str = r#"
+add() { mkdir -p "$(dirname "$1")"; printf '\n%s\n' "$2" >>"$1"; }
+change() {
+    text=$(cat "$1")
+    case $text in *"$2"*) ;; *) echo "$1 has no $2" >&2; exit 9 ;; esac
+    printf '%s%s%s\n' "${text%%"$2"*}" "$3" "${text#*"$2"}" >"$1"
+}
+"#;
+
+/// All student trees share one target folder, so only one test at a time may build in them.
+static BUILDING: Mutex<()> = Mutex::new(());
+
+/// A temporary folder in which commands run.
+pub struct Shell {
+    place: TempDir,
+    _building: MutexGuard<'static, ()>,
+}
+
+impl Shell {
+    pub fn new() -> Shell {
+        let building = BUILDING.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        let shell = Shell { place: tempfile::tempdir().unwrap(), _building: building };
+        // The instructor's `make` would rebuild the grader while other tests run it. This cargo reports it as built.
+        let grader =
+            shell.script("grader", &format!("unset CARGO; exec '{}' \"$@\"", env!("CARGO_BIN_EXE_grader")));
+        shell.script("cargo", &format!("echo '{{\"executable\":\"{}\"}}'", grader.display()));
+        shell
+    }
+
+    pub fn path(&self, relative: &str) -> PathBuf {
+        self.place.path().join(relative)
+    }
+
+    pub fn read(&self, relative: &str) -> String {
+        fs::read_to_string(self.path(relative)).expect(relative)
+    }
+
+    /// Runs a script in `folder`. Returns whether it succeeded, and its output. `$PLACE` is the temporary folder,
+    /// and `staff ARGUMENTS` runs `make` in the course's own tree.
+    pub fn try_run(&self, folder: &str, script: &str, variables: &[(&str, &Path)]) -> (bool, String) {
+        let staff = "staff() { (unset CARGO_TARGET_DIR; CARGO=$PLACE/cargo make -s -C \"$ROOT\" \"$@\"); }";
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-ec", &format!("exec 2>&1\n{FUNCTIONS}\n{staff}\n{script}")])
+            .current_dir(self.path(folder));
+        // `make test` and `cargo test` pass their own settings down.
+        let is_kept = |name: &str| {
+            ["PATH", "HOME", "TMPDIR", "CARGO_HOME", "RUSTUP_HOME"].contains(&name)
+                || name.starts_with("SSL_")
+                || name.to_lowercase().ends_with("_proxy")
+        };
+        shell
+            .env_clear()
+            .envs(std::env::vars().filter(|(name, _)| is_kept(name)))
+            .envs(variables.iter().copied());
+        shell.env("PLACE", self.place.path()).env("ROOT", root()).env("GIT_CONFIG_GLOBAL", "/dev/null");
+        let output = shell.env("CARGO_TARGET_DIR", root().join("target/students")).output().unwrap();
+        (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    /// Runs a script that must succeed and print `expected`.
+    pub fn run(&self, folder: &str, script: &str, expected: &str) -> String {
+        let (succeeded, output) = self.try_run(folder, script, &[]);
+        assert!(succeeded && output.contains(expected), "{script}\nshould print `{expected}`:\n{output}");
+        output
+    }
+
+    /// Extracts a released commit into the folder of that name. Returns false if the history is not there.
+    pub fn check_out(&self, release: &str) -> bool {
+        if !self.try_run(".", &format!("git -C \"$ROOT\" cat-file -e {release}"), &[]).0 {
+            // The test runner would capture the output of `eprintln!`.
+            writeln!(std::io::stderr(), "SKIPPED: release {release} is not in the git history").unwrap();
+            return false;
+        }
+        // Cargo compares modification times, and another release may have been built in the same target folder.
+        self.run(
+            ".",
+            &format!("mkdir {release}; git -C \"$ROOT\" archive {release} | tar -xm -C {release}"),
+            "",
+        );
+        self.run(release, "git init -q", "");
+        true
+    }
+
+    fn script(&self, name: &str, text: &str) -> PathBuf {
+        let file = self.path(name);
+        fs::write(&file, format!("#!/bin/sh\n{text}\n")).unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
+        file
+    }
+}

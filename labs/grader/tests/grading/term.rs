@@ -1,0 +1,158 @@
+//! A whole term with trees of release 50af263, and trees of both earlier releases graded without edits. The old
+//! trees are written by the programs of those releases, which are built from the git history.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::symlink;
+
+use labs::manifest::Course;
+use labs::staff::planted::hand_written;
+use labs::stamp::tree;
+use labs::syntax::Crates;
+
+use crate::shell::Shell;
+use crate::{can_grade, root, write};
+
+const ROSTER: &str = "\u{feff}Distributed systems;;;\r\n;;;\r\nFirst name;Last name;ID number;Partner\r\n\
+                      Alice;Åberg;001;Bob O'Brien\r\nBob;O'Brien;002;\r\nCarol;Chen;003;\r\nDan;Diaz;004;\r\n";
+
+/// Copies the course to `instructor`, where the test can correct it. The copy shares the grader's builds.
+fn copy_course(shell: &Shell) {
+    tree::write(&tree::of_course(&root(), &[]).unwrap(), &shell.path("instructor"), false).unwrap();
+    symlink(root().join("target"), shell.path("instructor/target")).unwrap();
+}
+
+/// Packs `archives` as Moodle does, grades them, and returns the output.
+fn grade_download(shell: &Shell, part: &str, archives: &[(&str, &str)]) -> String {
+    for (n, (student, archive)) in archives.iter().enumerate() {
+        let folder = shell.path(&format!("moodle-{part}/{student}_{n}{}_assignsubmission_file", part.len()));
+        std::fs::create_dir_all(&folder).unwrap();
+        std::fs::copy(shell.path(archive), folder.join("handin.zip")).unwrap();
+    }
+    shell.run(&format!("moodle-{part}"), &format!("zip -qr '../DS-{part} (1).zip' ."), "");
+    let variables =
+        "COURSE=$PLACE/instructor KEY=$PLACE/course/course.key OUT=$PLACE/grades ROSTER=$PLACE/roster.csv";
+    shell.run(
+        ".",
+        &format!("staff grade-all PART={part} SUBMISSIONS=\"$PLACE/DS-{part} (1).zip\" {variables}"),
+        "",
+    )
+}
+
+#[test]
+fn a_whole_term_ends_with_the_right_totals() {
+    let shell = Shell::new();
+    if !can_grade("no term was run") || !shell.check_out("50af263") {
+        return;
+    }
+    shell.run("50af263", "make -s init-course OUT=../course PART=2aa", "is ready");
+    shell.run(
+        "50af263",
+        "make -s lab FROM=2ab OUT=../solved-2aa; make -s lab FROM=2ac OUT=../solved-2ab",
+        "",
+    );
+    // Alice and Carol get the tree without git. Alice solves 2aa and commits nothing; Carol never updates.
+    shell.run(".", "for student in alice carol; do cp -R course/students $student; cp solved-2aa/raft/src/* $student/raft/src; done", "");
+    shell.run("alice", "add NOTES.md 'my notes'; add raft/src/election.rs '// My comment.'", "");
+
+    copy_course(&shell);
+    write(&shell.path("roster.csv"), ROSTER);
+    write(
+        &shell.path("instructor/course.toml"),
+        "parts = ['1', '2a']\ndropped_tests = ['2aa::election_walks']\n[weights]\n2aa = 30\n2ab = 50\n",
+    );
+    shell.run(
+        "instructor",
+        "change raft/src/election.rs '//! ' '//! Corrected. '; add raft/src/types.rs '// Corrected.'",
+        "",
+    );
+    let publish = "staff publish COURSE=$PLACE/instructor OUT=$PLACE/course";
+    shell.run(".", publish, "git show FETCH_HEAD:labs/update");
+    shell.run("alice", "git init -q; git fetch -q ../course/students; git show FETCH_HEAD:labs/update | sh -s ../course/students", "is updated");
+    let election = shell.read("alice/raft/src/election.rs");
+    assert!(election.starts_with("//! Corrected.") && election.contains("// My comment."), "{election}");
+
+    shell.run("instructor", "add raft/src/types.rs '// Corrected again.'", "");
+    shell.run(".", publish, "committed 1 changed");
+    shell.run("alice", "add NOTES.md 'more notes'; make -s update; cat raft/src/types.rs", "Corrected again");
+    assert!(shell.read("alice/NOTES.md").contains("my notes\n\nmore notes"));
+    let output = shell.run("alice", "make -s project2aa", "project2aa: 90/90 points");
+    assert!(!output.contains("election_walks") && !output.contains("Submission rules"), "{output}");
+    shell.run("alice", "make -s progress", "that is 30.00 of 180");
+    shell.run("alice", "make -s handin", "Wrote handin.zip");
+    shell.run(".", "zip -qr carol.zip carol", "");
+    grade_download(&shell, "2aa", &[("Alice Åberg", "alice/handin.zip"), ("Carol Chen", "carol.zip")]);
+
+    // Bob submits 2ab for the team. Carol submits her tree again, in which 2ab is not solved.
+    shell.run(".", &format!("{publish} PART=2ab; cat course/grader/run_autograder"), "PART=2ab");
+    shell.run(
+        "alice",
+        "cp ../solved-2ab/raft/src/* raft/src; git checkout raft/src/types.rs; make -s update handin",
+        "Wrote handin.zip",
+    );
+    grade_download(&shell, "2ab", &[("Bob O'Brien", "alice/handin.zip"), ("Carol Chen", "carol.zip")]);
+
+    let mut gradebook = csv::Reader::from_path(shell.path("grades/gradebook.csv")).unwrap();
+    let rows = gradebook.deserialize().map(|row: Result<BTreeMap<String, String>, _>| {
+        let row = row.unwrap();
+        ["name", "2aa", "2ab", "total"].map(|column| row[column].as_str()).join(",")
+    });
+    let expected = ["Alice Åberg,30,50,80", "Bob O'Brien,30,50,80", "Carol Chen,30,0,30", "Dan Diaz,0,0,0"];
+    assert_eq!(rows.collect::<Vec<_>>(), expected);
+}
+
+/// Grades the tree in `folder` with the current grader. The output must contain each of `expected`.
+fn grade(shell: &Shell, part: &str, folder: &str, expected: &[&str]) {
+    let (_, output) = shell.try_run(".", &format!("staff grade PART={part} SUBMISSION=$PLACE/{folder}"), &[]);
+    assert!(
+        expected.iter().all(|text| output.contains(text)),
+        "{folder} should give {expected:?}:\n{output}"
+    );
+}
+
+#[test]
+fn trees_of_release_50af263_keep_their_points() {
+    let shell = Shell::new();
+    if !can_grade("no old tree was graded") || !shell.check_out("50af263") {
+        return;
+    }
+    // A seal of another version of the function must stay valid.
+    shell.run(
+        "50af263",
+        "change raft/src/election.rs 'self.become_candidate();' 'let () = self.become_candidate();'",
+        "",
+    );
+    shell.run(
+        "50af263",
+        "make -s lab FROM=2ac OUT=../mixed; make -s lab FROM=2ac SEALED=1 OUT=../sealed",
+        "",
+    );
+    let (mixed, sealed) = (shell.path("mixed"), Crates::find(&shell.path("sealed")).unwrap());
+    let holes = Course::load(&mixed).unwrap().part("2aa").unwrap().holes.clone();
+    let bodies =
+        holes.into_iter().map(|hole| (hole.path.clone(), sealed.body(&hole.path).unwrap())).collect();
+    for (file, text) in hand_written(&mixed, &Crates::find(&mixed).unwrap(), &bodies).unwrap() {
+        write(&mixed.join(file), &text);
+    }
+    grade(&shell, "2ab", "mixed", &["project2ab: 120/120 points"]);
+    grade(&shell, "2aa", "mixed", &["0/90 points; none for what was sealed"]);
+
+    shell.run(
+        "50af263",
+        "make -s lab FROM=2aa LEVEL=open OUT=../open; cp -R labs/cores/second/raft ../open",
+        "",
+    );
+    grade(&shell, "2aa", "open", &["project2aa: 90/90 points"]);
+    grade(&shell, "2aa", "open/raft", &["project2aa: 90/90 points"]);
+}
+
+#[test]
+fn the_raft_parts_of_release_03cb27d_keep_their_points() {
+    let shell = Shell::new();
+    if !can_grade("no old tree was graded") || !shell.check_out("03cb27d") {
+        return;
+    }
+    shell.run("03cb27d", "cargo run -q -p labs --bin lab -- stamp --from 2b ../solved", "");
+    grade(&shell, "2a", "solved", &["project2a: 250/250 points", "release 03cb27d"]);
+    shell.run("solved", "change raft/src/log.rs 'other >= self.last_id()' true", "");
+    grade(&shell, "2aa", "solved/raft", &["release 03cb27d", "promised"]);
+}

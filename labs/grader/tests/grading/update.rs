@@ -1,0 +1,75 @@
+//! `make publish` and `make update` with the ways in which students keep their trees.
+
+use labs::stamp::tree;
+
+use crate::root;
+use crate::shell::Shell;
+
+const COMMIT: &str = "git add -A; git -c user.name=a -c user.email=a@example.invalid commit -qm work";
+const PUBLISH: &str = "staff publish COURSE=$PLACE/instructor OUT=$PLACE/course";
+const ELECTION: &str = "raft/src/election.rs";
+
+#[test]
+fn a_correction_reaches_every_kind_of_tree_and_no_work_is_lost() {
+    let shell = Shell::new();
+    tree::write(&tree::of_course(&root(), &[]).unwrap(), &shell.path("instructor"), false).unwrap();
+    shell.run(".", "change instructor/course.toml '# upstream = ' \"upstream = '$PLACE/server' #\"", "");
+    shell.run(
+        ".",
+        "staff init-course COURSE=$PLACE/instructor OUT=$PLACE/course; git init -q --bare server",
+        "",
+    );
+    shell.run("course/students", &format!("git init -qb main; {COMMIT}; git push -qu ../../server main"), "");
+    shell.run("course/students", &format!("git remote add origin ../../server; git push -qu origin main; add README.md 'Office hours'; {COMMIT}"), "");
+    // Each entry is a folder, and a script that creates the student's tree in it.
+    let copy = |folder: &str| format!("mkdir -p {folder}; git -C server archive main | tar -x -C {folder}");
+    let students = [
+        ("clone", "git clone -qb main server clone".to_owned()),
+        (
+            "windows",
+            "git clone -qb main -c core.autocrlf=true server windows; sh -n windows/labs/run".to_owned(),
+        ),
+        ("archive", copy("archive")),
+        ("template", format!("{}; cd template; git init -q; {COMMIT}", copy("template"))),
+        (
+            "term/labs/tinykv",
+            format!("{}; cd term; add essay.md essay; git init -q; {COMMIT}", copy("term/labs/tinykv")),
+        ),
+    ];
+    for (folder, create) in &students {
+        shell.run(".", create, "");
+        shell.run(folder, &format!("add {ELECTION} '// My work.'; add raft/src/own.rs '// My file.'"), "");
+    }
+    shell.run(".", &format!("{}; change conflict/{ELECTION} '//! ' '//! Mine. '", copy("conflict")), "");
+    shell.run("clone", "make -s update", "up to date");
+
+    shell.run(
+        "instructor",
+        &format!("change {ELECTION} '//! ' '//! Corrected. '; rm clippy.toml; add docs/src/new.md new"),
+        "",
+    );
+    shell.run(".", PUBLISH, "pushed to origin/main");
+    shell.run(".", PUBLISH, "has the current release already");
+    for (folder, _) in &students {
+        shell.run(folder, "make -s update", "is updated");
+        let election = shell.read(&format!("{folder}/{ELECTION}"));
+        assert!(election.starts_with("//! Corrected.") && election.ends_with("\n// My work.\n"), "{folder}");
+        shell.run(
+            folder,
+            "test -f raft/src/own.rs; test -f docs/src/new.md; test ! -f clippy.toml; cat README.md",
+            "Office hours",
+        );
+        shell.run(
+            folder,
+            "cmp labs/handout.zip $PLACE/course/students/labs/handout.zip; make -s update",
+            "up to date",
+        );
+    }
+    assert!(shell.path("term/essay.md").exists());
+
+    let (succeeded, output) = shell.try_run("conflict", "make -s update", &[]);
+    assert!(!succeeded && output.contains(&format!("the same lines in:\n{ELECTION}\n")), "{output}");
+    shell.run("conflict", &format!("git merge --abort; cat {ELECTION}"), "//! Mine.");
+    let (succeeded, output) = shell.try_run("archive", "make -s update UPSTREAM=nowhere", &[]);
+    assert!(!succeeded && output.contains("Cannot fetch the course from nowhere"), "{output}");
+}
