@@ -26,7 +26,12 @@ file=../alice/raft/src/log.rs
 sed 's/other >= self.last_id()/true/' $file > edited && ! cmp -s edited $file && mv edited $file
 tar -czf hand-ins/bob.tgz -C ../course students
 (cd .. && zip -qr - alice) > alice.zip && cp alice.zip hand-ins
+printf 'name;login\nAlice A;alice\nBob B;bob\nCarol C;carol\n' > roster.csv
 "#;
+
+/// Runs the autograder of Classroom 50 with the variables that its runner sets.
+const CLASSROOM_50: &str = "export CLASSROOM=c ASSIGNMENT=a ASSIGNMENT_TYPE=individual OWNER=alice COMMIT_URL=u RELEASE_URL=u
+SUBMISSION_TAG=submit/2026-11-20T10-00-00Z-a1b2c3d GRADER=unused python3 /grader/autograder.py && cat result.json";
 
 /// A machine, with a disk that stays from one command to the next.
 struct Machine {
@@ -155,6 +160,9 @@ fn follow_the_guide(instructor: &Machine) -> Result<String> {
     instructor.expect(here, "ls results.json junit.xml alice.md", 0, "")?;
     next(here, 0, "2 graded")?;
     next(here, 0, "0 complaints")?;
+    instructor.expect(here, "cat grades/gradebook.csv", 0, "2ab: no submission")?;
+    instructor.expect(here, "echo 'A correction.' >> docs/src/welcome.md", 0, "")?;
+    next(here, 0, "make update")?;
     instructor.expect(here, "cp alice.json ../alice", 0, "")?;
     next("/desk/alice", 2, "target/trace")?;
     instructor.expect(here, "rm -r ../alice/target", 0, "")?;
@@ -198,9 +206,6 @@ fn gitlab(mut runner: Machine, instructor: &Machine) -> Result<String> {
     let pipeline = instructor.yaml("desk/course/students/.gitlab-ci.yml")?;
     runner.take(instructor, "desk/alice", "builds/alice")?;
     runner.take(instructor, "desk/course/grader", "server")?;
-    let commit =
-        "git init -q && git add -A && git -c user.name=we -c user.email=we@example.org commit -qm grader";
-    runner.expect("/server", commit, 0, "")?;
     runner.set("PART", PART);
     runner.set("GRADER", "file:///server");
     runner.set("CI_PROJECT_DIR", "/builds/alice");
@@ -235,5 +240,6 @@ fn docker(mut container: Machine, instructor: &Machine) -> Result<String> {
     let gradescope =
         "ln -s /grader source && mkdir results && source/run_autograder && cat results/results.json";
     container.expect("/autograder", gradescope, 0, r#""output": "project2aa: "#)?;
+    container.expect("/autograder/submission", CLASSROOM_50, 0, r#""max-score": 90"#)?;
     container.read("result.json")
 }

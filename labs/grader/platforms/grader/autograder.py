@@ -20,7 +20,8 @@ GRADER = os.environ.get("GRADER") or "{GITHUB_SERVER_URL}/{GITHUB_REPOSITORY_OWN
 TIME_LIMIT = 12 * 60
 
 
-def main():
+def main() -> int | str:
+    """Grades the checkout. Returns the exit status, or an error message."""
     started = time.monotonic()
     result = Path("result.json").absolute()
     # The student may have committed a file or a link with this name.

@@ -1,7 +1,7 @@
 //! Whole student trees: every checkpoint, seals, additions to given files, and a course that has changed.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use grader::prepare::Preparer;
 use grader::report::similar;
@@ -78,6 +78,30 @@ fn a_correction_reaches_an_older_tree_and_keeps_its_additions() {
     ] {
         let merged = text(&prepared.assembly.files, file);
         assert!(expected.iter().all(|piece| merged.contains(piece)), "{merged}");
+    }
+}
+
+#[test]
+fn every_given_file_keeps_a_new_module_and_new_fields() {
+    let tree = on_disk(&SOLVED_2AA);
+    let is_given = |file: &&PathBuf| GRADER.rules.is_source(file) && !GRADER.rules.is_students(file);
+    let given: Vec<&PathBuf> = SOLVED_2AA.keys().filter(is_given).collect();
+    for file in &given {
+        let original = fs::read_to_string(tree.path().join(file)).unwrap();
+        let opens_struct = |line: &str| line.starts_with("pub struct ") && line.ends_with(" {");
+        let lines = original
+            .lines()
+            .map(|line| format!("{line}{}\n", if opens_struct(line) { " own: u8," } else { "" }));
+        fs::write(tree.path().join(file), lines.collect::<String>() + "mod own { fn helper() {} }\n")
+            .unwrap();
+    }
+    let assembly = GRADER.prepare(tree.path(), ALL).unwrap().assembly;
+    assert_eq!(assembly.notes, []);
+    // The conformance suite of the engines is behind a feature, so it is not compiled.
+    for file in given.into_iter().filter(|file| !file.ends_with("conformance.rs")) {
+        let tokens = |text: &[u8]| String::from_utf8_lossy(text).split_whitespace().collect::<String>();
+        let expected = tokens(&fs::read(tree.path().join(file)).unwrap());
+        assert!(tokens(&assembly.files[file].bytes) == expected, "{} differs", file.display());
     }
 }
 
