@@ -89,7 +89,7 @@ impl Rules {
         let mut sealable = Sealable::default();
         course.parts.iter().for_each(|part| sealable.add(part));
         if let Some(manifest) = files.get_mut(Path::new("Cargo.toml")) {
-            manifest.bytes = allow_lints(std::str::from_utf8(&manifest.bytes)?).into_bytes();
+            manifest.bytes = for_grading(std::str::from_utf8(&manifest.bytes)?).into_bytes();
         }
         Ok(Rules { files, course, folders, given, sealable })
     }
@@ -182,9 +182,10 @@ fn read_toml(files: &Files, file: &Path) -> Result<toml::Table> {
     toml::from_slice(&content.bytes).with_context(|| format!("in {}", file.display()))
 }
 
-/// Turns the denied lints of a workspace manifest off: style costs no points. Unsafe code stays forbidden.
-fn allow_lints(manifest: &str) -> String {
-    manifest.replace("= \"deny\"", "= \"allow\"")
+/// Adapts the workspace manifest to grading. Denied lints are turned off, because style costs no points; unsafe code
+/// stays forbidden. Debug information is turned off, because it slows the build and no debugger reads it.
+fn for_grading(manifest: &str) -> String {
+    manifest.replace("= \"deny\"", "= \"allow\"").replace("debug = \"line-tables-only\"", "debug = false")
 }
 
 /// The state of one [`Rules::assemble`].
@@ -279,6 +280,10 @@ impl<'a> Assembler<'a> {
 
     /// Supplies a module that the submission does not contain.
     fn add_missing_module(&mut self, files: &[PathBuf], is_given: bool) -> Option<String> {
+        let is_link = |folder: &&Path| self.submitted.files.contains_key(*folder);
+        if let Some(link) = files.iter().flat_map(|file| file.ancestors()).find(is_link) {
+            return self.reject(link, "This folder is a link. Put a regular folder in its place.");
+        }
         // The handout has the student's own starting point, in which earlier parts may be solved.
         let base = self.base.files;
         let handed_out =

@@ -85,6 +85,10 @@ fn links_pipes_and_huge_files_matter_only_if_they_are_compiled() {
         append(&tree.path().join("raft/src/lib.rs"), "mod odd;");
         assert!(rejection(tree.path()).contains(cause), "{}", rejection(tree.path()));
     }
+    let tree = on_disk(&SOLVED_2AA);
+    fs::rename(tree.path().join("raft/src"), tree.path().join("mine")).unwrap();
+    symlink("../mine", tree.path().join("raft/src")).unwrap();
+    assert!(rejection(tree.path()).starts_with("raft/src:1 This folder is a link"));
     let dir = tempfile::tempdir().unwrap();
     pipe(&dir.path().join("pipe.zip"));
     assert!(rejection(&dir.path().join("pipe.zip")).contains("not a regular file"));
