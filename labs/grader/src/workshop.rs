@@ -47,6 +47,8 @@ impl Workshop {
     pub fn open(root: &Path, course: &Course) -> Result<Workshop> {
         let folder = root.join("target/grader");
         let lock = lock(&folder)?;
+        // `target` may be a link to another disk, and the sandbox needs the folders above the real one.
+        let folder = folder.canonicalize()?;
         let suites = course.suites().into_iter().map(str::to_owned).collect();
         Ok(Workshop {
             folder,

@@ -84,8 +84,9 @@ fn is_rust(file: &Path) -> bool {
 /// Places source files that were submitted without the course's folders.
 fn loose_files(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<Note>)>> {
     let files: Vec<(&Path, &[u8])> = listed.iter().filter(|(file, _)| is_rust(file)).collect();
+    let place = |file, bytes| in_crate(file, listed, rules).or_else(|| counterpart(file, bytes, rules));
     let mut places: BTreeMap<&Path, PathBuf> =
-        files.iter().filter_map(|(file, bytes)| Some((*file, counterpart(file, bytes, rules)?))).collect();
+        files.iter().filter_map(|(file, bytes)| Some((*file, place(file, bytes)?))).collect();
     // A new module belongs below the file that declares it, which may itself be new.
     while let Some((file, place)) =
         files.iter().filter(|(file, _)| !places.contains_key(file)).find_map(|(file, _)| {
@@ -106,6 +107,19 @@ fn loose_files(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<N
     }
     let message = "The files were submitted without their folders, and were placed by name and content.";
     Ok((!places.is_empty()).then(|| (tree, vec![Note::general(Effect::Assumed, message)])))
+}
+
+/// Returns the place of `file` if it lies below a `src` folder whose files mostly belong to one crate.
+fn in_crate(file: &Path, listed: &Sources, rules: &Rules) -> Option<PathBuf> {
+    let source = file.ancestors().find(|folder| folder.ends_with("src"))?;
+    let names: Vec<&Path> = listed.iter().filter_map(|(file, _)| file.strip_prefix(source).ok()).collect();
+    let known =
+        |folder: &Path| names.iter().filter(|name| rules.files().contains_key(&folder.join(name))).count();
+    let most = rules.folders().map(known).max()?;
+    match rules.folders().filter(|folder| known(folder) == most).collect::<Vec<_>>()[..] {
+        [folder] if most > 0 => Some(folder.join(file.strip_prefix(source).ok()?)),
+        _ => None,
+    }
 }
 
 /// Returns the course's source file of which `file` is a version.
