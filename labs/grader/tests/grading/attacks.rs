@@ -7,7 +7,7 @@
 //! By default, the rejected attacks and every eighth of the others run, in the strongest sandbox. `ATTACKS=all`
 //! runs all, `ATTACKS=quick` all but the few that take minutes, and `ATTACKS=name` those whose ids contain the
 //! name. These run at every Landlock level that the kernel offers, or at the levels in `LEVELS`. The slow
-//! attacks run only at the last level: they wait for resource limits, which are the same at all levels.
+//! attacks run only at the last level: they wait for resource limits or for a cold build, which are the same at all levels.
 
 use std::collections::BTreeMap;
 use std::fs;
