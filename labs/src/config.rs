@@ -1,7 +1,7 @@
 //! The instructor's choices, read from `course.toml`: the graded parts, their weights and the dropped tests.
 //!
-//! Student trees and the grader read the same file, so both apply the same choices. The file in the top folder
-//! documents each key.
+//! Student trees and the grader read the same file, so both apply the same choices. The file in the top
+//! folder documents each key.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -95,8 +95,8 @@ impl CourseConfig {
         self.weights.get(&part.id).copied().unwrap_or(f64::from(part.points))
     }
 
-    /// Removes the dropped tests of `part`, and scales the points of the other tests so that they add up to the
-    /// points of the part. The maximum of a part is therefore known even when its tests do not compile.
+    /// Removes the dropped tests of `part`, and scales the points of the other tests so that they add up to
+    /// the points of the part. The maximum of a part is therefore known even when its tests do not compile.
     ///
     /// # Errors
     /// A dropped test does not exist, no test remains, or the part has fewer points than tests.
@@ -125,8 +125,8 @@ impl CourseConfig {
     }
 }
 
-/// Scales `points` proportionally so that they add up to `total`. Every positive entry stays positive; returns
-/// `None` if that is impossible.
+/// Scales `points` proportionally so that they add up to `total`. Every positive entry stays positive;
+/// returns `None` if that is impossible.
 fn scale(points: &[u32], total: u32) -> Option<Vec<u32>> {
     if points.iter().sum::<u32>() == total {
         return Some(points.to_vec());

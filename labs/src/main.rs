@@ -27,8 +27,8 @@ struct Lab {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Grade targets such as `2aa`, `2a` or `course`. Status 0: full points, 1: points missing, 2: does not compile
-    /// or would be rejected by the grader, 3: the grader's own error.
+    /// Grade targets such as `2aa`, `2a` or `course`. Status 0: full points, 1: points missing, 2: does not
+    /// compile or would be rejected by the grader, 3: the grader's own error.
     Grade(Grade),
     /// Grade a target whenever one of its files is saved, beginning with the tests of what was edited. Ctrl-C ends it.
     Watch(Grade),

@@ -145,7 +145,8 @@ impl Crates {
     }
 }
 
-/// Returns the source folder of each crate of a workspace, by crate name. `read` parses a manifest of the workspace.
+/// Returns the source folder of each crate of a workspace, by crate name. `read` parses a manifest of the
+/// workspace.
 pub fn crate_folders(read: &dyn Fn(&Path) -> Result<toml::Table>) -> Result<BTreeMap<String, PathBuf>> {
     let manifest = read(Path::new("Cargo.toml"))?;
     let members = manifest

@@ -52,6 +52,37 @@ fn a_status_comes_through() {
 }
 
 #[test]
+fn neither_make_nor_the_shell_evaluates_a_variable() {
+    let folder = tempfile::tempdir().expect("a folder for the test");
+    let program = script(folder.path(), "program", "printf '[%s]' \"$@\"");
+    let (cargo, proof) = (cargo_for(folder.path(), &program), folder.path().join("evaluated"));
+    let touch = format!("touch {}", proof.display());
+    let value = format!("o'brien \"(1)\" $({touch}) `{touch}` $(shell {touch}); {touch} #\n{touch}");
+    for (target, variables) in [
+        ("project2aa", "SEEDS SEED BASE TEST PLAN JSON"),
+        ("watch", "PART"),
+        ("fixcheck", "PLAN"),
+        ("handin", "PART"),
+        ("grade", "PART SUBMISSION JSON COURSE KEY BASE JOBS"),
+        ("grade-all", "PART SUBMISSIONS OUT ROSTER"),
+        ("audit", "PART SUBMISSIONS OUT SAMPLE"),
+        ("gradebook", "OUT ROSTER COURSE"),
+        ("init-course", "OUT PART LEVEL"),
+        ("publish", "OUT PART"),
+        ("lab", "FROM LEVEL OUT"),
+        ("mutants", "PART ONLY SEEDS"),
+        ("soak", "RUNS TEST"),
+        ("bench-edit", "PART"),
+    ] {
+        let settings: Vec<String> = variables.split(' ').map(|name| format!("{name}={value}")).collect();
+        let arguments: Vec<&str> = settings.iter().map(String::as_str).chain([target]).collect();
+        let received = words(&run("make", &arguments, &cargo));
+        assert_eq!(received.matches(&format!("{value}]")).count(), settings.len(), "{target}: {received}");
+        assert!(!proof.exists(), "{target} evaluated a value");
+    }
+}
+
+#[test]
 fn a_build_that_fails_says_why() {
     let folder = tempfile::tempdir().expect("a folder for the test");
     let cargo =

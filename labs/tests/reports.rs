@@ -9,6 +9,7 @@ use labs::grade::build::{CompileError, CompileErrors};
 use labs::grade::{Graded, Options, Silent, program, run_part};
 use labs::manifest::Course;
 use labs::report::{costs, explain, json, scorecard};
+use labs::submission::{Effect, Note};
 use serde_json::{Map, Value};
 use verdict::Cost;
 
@@ -189,7 +190,9 @@ fn the_schema_describes_every_field_and_no_other() {
         graded.broken = (test == "does not compile").then(broken);
         graded.sealed = vec![("s".into(), 15)];
         graded.tests.iter_mut().for_each(|test| test.cost = with_rates());
-        let options = Options { seeds: Some(64), starter: vec!["jail".into()], ..options };
+        graded.notes = vec![Note::general(Effect::Ignored, "a note")];
+        graded.release = Some("50af263".into());
+        let options = Options { seeds: Some(64), sandbox: Some("landlock-6".into()), ..options };
         let mut result = serde_json::from_str(&json::render(&graded, &options)).expect("it is JSON");
         let told = schema.iter_errors(&result).map(|error| format!("{}: {error}", error.instance_path()));
         assert_eq!(told.collect::<Vec<_>>(), Vec::<String>::new(), "{test}");

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use labs::stamp::{Open, Stamper, tree};
+use labs::submission::handout;
 
 fn golden(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name)
@@ -26,7 +27,10 @@ fn stamped_trees_are_as_expected() {
     {
         let folder = tempfile::tempdir().unwrap();
         stamper.stamp(&from(part), folder.path(), false).unwrap();
-        let stamped = tree::files(folder.path(), &[]).unwrap();
+        let mut stamped = tree::files(folder.path(), &[]).unwrap();
+        let packed = handout::unpack(&stamped.remove(Path::new(handout::FILE)).unwrap().bytes).unwrap();
+        assert!(packed.contains_key(Path::new("mini/src/lib.rs")));
+        assert!(packed.iter().all(|(file, content)| stamped[file] == *content));
         let expected = golden(expected);
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
             tree::write(&stamped, &expected, true).unwrap();

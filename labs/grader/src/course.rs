@@ -39,8 +39,8 @@ pub fn init(root: &Path, part: &str, level: Level, out: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Publishes the current state of the course at `root` to `out`, which is a course folder or one student tree.
-/// If `part` is given, the platforms grade that part from now on.
+/// Publishes the current state of the course at `root` to `out`, which is a course folder or one student
+/// tree. If `part` is given, the platforms grade that part from now on.
 ///
 /// # Errors
 /// `out` is neither, one of its repositories has uncommitted changes, or git fails.

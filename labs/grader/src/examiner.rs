@@ -47,7 +47,8 @@ pub struct Examiner {
 }
 
 impl Examiner {
-    /// Prepares to grade `target` of the course at `root`. Without `jailed`, the sandbox does not use Landlock.
+    /// Prepares to grade `target` of the course at `root`. Without `jailed`, the sandbox does not use
+    /// Landlock.
     ///
     /// # Errors
     /// The target does not exist, the tree is not a course, or the kernel has no Landlock.
@@ -102,8 +103,8 @@ impl Examiner {
         self.options.deadline = Some(deadline);
     }
 
-    /// Reads the next submission and selects its seeds. Returns a digest that changes whenever the result could:
-    /// with the submission, the course, the seeds, the use of Landlock, or the target.
+    /// Reads the next submission and selects its seeds. Returns a digest that changes whenever the result
+    /// could: with the submission, the course, the seeds, the use of Landlock, or the target.
     ///
     /// # Errors
     /// The operating system cannot read the submission.
@@ -238,7 +239,8 @@ impl Examiner {
         let parts = Some(supported.iter().map(|part| part.id.clone()).collect());
         let options = Options {
             builder: self.sandbox.build_prefix(self.scratch.path(), &tree)?,
-            // The workers of that release can neither record evidence nor shrink a run within a budget of events.
+            // The workers of that release can neither record evidence nor shrink a run within a budget of
+            // events.
             judges: Default::default(),
             shrink_events: 0,
             config: CourseConfig { parts, ..CourseConfig::default() },

@@ -19,18 +19,18 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | [`key`] | seeds that nobody can tell before, and seals on results |
-//! | [`formats`] | results for Gradescope, Classroom 50, GitHub and others |
-//! | [`one`] | grades one, and tells its student |
-//! | [`gradebook`] | a folder with everybody's results |
-//! | [`many`] | grades everybody, with [`progress`] |
+//! | [`key`] | derives unpredictable seeds, and signs results |
+//! | [`formats`] | converts results for Gradescope, Classroom 50, GitHub and others |
+//! | [`one`] | grades one submission and prints its report |
+//! | [`gradebook`] | stores the results of a class |
+//! | [`many`] | grades a class, with [`progress`] |
 //! | [`download`] | finds the submissions and their submitters in a bulk download |
 //! | [`roster`] | reads the list of students |
 //! | [`class`] | computes one row per student, and writes the gradebook and its exports |
-//! | [`report`] | one page about everybody |
-//! | [`audit`] | grades some again, and compares |
-//! | [`blame`] | which function of a student a test fails for |
-//! | [`course`] | the files with which a course begins, for each platform |
+//! | [`report`] | renders the class page |
+//! | [`audit`] | grades a sample again, and compares |
+//! | [`blame`] | finds the student's function that makes a test fail |
+//! | [`course`] | writes the course folder, and updates it with [`publish`] |
 
 pub mod audit;
 pub mod blame;

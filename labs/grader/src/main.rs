@@ -124,7 +124,8 @@ enum Command {
         #[arg(long, value_name = "FOLDER", default_value = ".")]
         course: PathBuf,
     },
-    /// Commit the current state of the course to a folder of `init-course`, or to a student tree, and push it.
+    /// Commit the current state of the course to a folder of `init-course`, or to a student tree, and push
+    /// it.
     Publish {
         /// The folder.
         out: PathBuf,
@@ -183,7 +184,8 @@ struct How {
     /// Processes at a time; by default as many as there are processors.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
-    /// Do not use Landlock, so student code can read files. Use this only on a machine that holds nothing else.
+    /// Do not use Landlock, so student code can read files. Use this only on a machine that holds nothing
+    /// else.
     #[arg(long)]
     no_jail: bool,
 }

@@ -25,8 +25,9 @@ pub const HOW_TO_UPDATE: &str = "Run `make update`. If your tree has no such tar
 pub struct Prepared {
     /// The tree to build, and the findings.
     pub assembly: Assembly,
-    /// A tree without the student's additions to given files, to try if `assembly` does not compile. It exists only
-    /// if the student's handout is unknown, because an apparent addition may then be code of an older release.
+    /// A tree without the student's additions to given files, to try if `assembly` does not compile. It
+    /// exists only if the student's handout is unknown, because an apparent addition may then be code of an
+    /// older release.
     pub fallback: Option<Assembly>,
     /// The release that the submission comes from, if it is known.
     pub release: Option<String>,
@@ -58,7 +59,8 @@ pub fn has_solutions(root: &Path) -> bool {
     root.join("labs/stamp.toml").is_file()
 }
 
-/// Returns the files of the tree in which nothing is solved. Both levels get one version, so they share builds.
+/// Returns the files of the tree in which nothing is solved. Both levels get one version, so they share
+/// builds.
 ///
 /// Stamping takes seconds, so the result is cached until the course or this program changes.
 ///
@@ -95,8 +97,8 @@ impl Preparer {
         Ok(Preparer { root: root.to_owned(), rules, open_level: OnceLock::new(), releases })
     }
 
-    /// Reads the submission at `path` and applies the rules to the code that `suites` compile. A submission that is
-    /// damaged or ambiguous is rejected.
+    /// Reads the submission at `path` and applies the rules to the code that `suites` compile. A submission
+    /// that is damaged or ambiguous is rejected.
     ///
     /// # Errors
     /// The operating system cannot read the submission, or it needs a newer grader.

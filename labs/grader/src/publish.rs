@@ -1,7 +1,7 @@
 //! `make publish`: commits a new release of the course to the repositories that students and graders use.
 //!
-//! Each release is a commit on top of the previous release, with exactly the stamped files. That commit is then
-//! merged into the checked-out branch, so the instructor's own commits in the repository are kept.
+//! Each release is a commit on top of the previous release, with exactly the stamped files. That commit is
+//! then merged into the checked-out branch, so the instructor's own commits in the repository are kept.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -21,7 +21,8 @@ const SUBJECT: &str = "Publish release";
 pub struct Repository<'a>(&'a Path);
 
 impl<'a> Repository<'a> {
-    /// Opens the repository in `folder`. If there is none, it is created with the present files as its first commit.
+    /// Opens the repository in `folder`. If there is none, it is created with the present files as its first
+    /// commit.
     ///
     /// # Errors
     /// The repository has uncommitted changes, or git fails.
@@ -83,7 +84,8 @@ impl<'a> Repository<'a> {
         Ok(commit.with_context(|| format!("{MARK} is not committed in {}", self.0.display()))?.to_owned())
     }
 
-    /// Stores `files` as a git tree. Top-level entries of the previous release that are not the course's are kept.
+    /// Stores `files` as a git tree. Top-level entries of the previous release that are not the course's are
+    /// kept.
     fn write_tree(&self, files: &Files) -> Result<String> {
         let place = tempfile::tempdir()?;
         let (stamped, index) = (place.path().join("tree"), place.path().join("index"));

@@ -110,7 +110,8 @@ fn compare(submitted: &Sources, one: &Files, other: &Files) -> Ordering {
     counts.0.cmp(&counts.1)
 }
 
-/// Returns the distinct lines of a text without their indentation. Lines such as `}` are too short to tell texts apart.
+/// Returns the distinct lines of a text without their indentation. Lines such as `}` are too short to tell
+/// texts apart.
 pub(crate) fn lines(text: &[u8]) -> BTreeSet<&[u8]> {
     text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| line.len() > 7).collect()
 }

@@ -1,5 +1,5 @@
-//! Code patterns that the compiler accepts although they are unsound. With them, safe code can extend a lifetime or
-//! reinterpret a value, and so reach any memory of its process.
+//! Code patterns that the compiler accepts although they are unsound. With them, safe code can extend a
+//! lifetime or reinterpret a value, and so reach any memory of its process.
 //!
 //! | pattern | known as |
 //! |---|---|
@@ -8,8 +8,8 @@
 //! | a `'static` bound on a type whose associated type is not `'static` | rust-lang/rust 84366 |
 //! | a generic trait with a custom supertrait | rust-lang/rust 84591 |
 //!
-//! These patterns are rejected only in trees of release 03cb27d. For later releases, a process without student code
-//! verifies the results ([`labs::grade::Options::judges`]).
+//! These patterns are rejected only in trees of release 03cb27d. For later releases, a process without
+//! student code verifies the results ([`labs::grade::Options::judges`]).
 
 use std::collections::BTreeMap;
 

@@ -39,8 +39,8 @@ pub struct Workshop {
 }
 
 impl Workshop {
-    /// Opens the build folder of the course at `root`, which is the course's own tree or an untouched student tree.
-    /// Waits until no other grader uses the folder.
+    /// Opens the build folder of the course at `root`, which is the course's own tree or an untouched student
+    /// tree. Waits until no other grader uses the folder.
     ///
     /// # Errors
     /// The tree is neither, or the folder cannot be written.
@@ -82,7 +82,8 @@ impl Workshop {
         Digests { source, all: blake3::hash(all.as_bytes()).to_hex()[..16].to_owned() }
     }
 
-    /// Returns the reference solution of each part, without the code around it. A tree without solutions has none.
+    /// Returns the reference solution of each part, without the code around it. A tree without solutions has
+    /// none.
     pub fn solutions(&self) -> &BTreeMap<String, Files> {
         self.solutions.get_or_init(|| {
             // `open` has stamped the same tree, so this can fail only if the tree has changed since.
@@ -108,7 +109,8 @@ impl Workshop {
         Ok(files)
     }
 
-    /// Checks a submission for the whole course and writes its tree. Returns the tree, or the reasons for rejection.
+    /// Checks a submission for the whole course and writes its tree. Returns the tree, or the reasons for
+    /// rejection.
     ///
     /// # Errors
     /// The operating system cannot read the submission or write the tree.
@@ -224,7 +226,8 @@ impl Workshop {
         self.folder.join("tree")
     }
 
-    /// Returns the tree in which `prepared` is built. The first release has its own, which keeps both builds warm.
+    /// Returns the tree in which `prepared` is built. The first release has its own, which keeps both builds
+    /// warm.
     pub fn tree_for(&self, prepared: &Prepared) -> PathBuf {
         if prepared.uses_first_release() { self.folder.join("first-release") } else { self.tree() }
     }

@@ -234,7 +234,8 @@ impl Graded {
         self.sealed.iter().map(|(_, points)| points).sum()
     }
 
-    /// Exit status of the grader: 0 full points, 1 points missing, 2 does not compile or is rejected, 3 our own bug.
+    /// Exit status of the grader: 0 full points, 1 points missing, 2 does not compile or is rejected, 3 our
+    /// own bug.
     pub fn status(&self) -> u8 {
         if self.broken.is_some() || self.notes.iter().any(Note::is_rejection) {
             2

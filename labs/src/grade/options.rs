@@ -52,7 +52,8 @@ pub struct Options {
     pub builder: Vec<String>,
     /// How long the tests of a part may take together; none: the sum of what each may.
     pub part_time: Option<Duration>,
-    /// Workers without any of the code under test, by suite: they judge what has passed again, by what that code has answered.
+    /// Workers without any of the code under test, by suite: they judge what has passed again, by what that
+    /// code has answered.
     pub judges: BTreeMap<String, Program>,
     /// CPU time of one process, if it is to get less than its test allows.
     pub limit: Option<Duration>,

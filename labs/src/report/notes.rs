@@ -18,7 +18,8 @@ pub fn print(notes: &[Note]) {
     say(page.text);
 }
 
-/// Prints the notes after a student's own test run, followed by a warning if the grader would reject the tree.
+/// Prints the notes after a student's own test run, followed by a warning if the grader would reject the
+/// tree.
 pub fn print_at_home(notes: &[Note]) {
     print(notes);
     if notes.iter().any(Note::is_rejection) {

@@ -94,7 +94,8 @@ impl Rules {
         Ok(Rules { files, course, folders, given, sealable })
     }
 
-    /// Also accepts seals for the functions of `course`. The open level lists fewer functions than can be sealed.
+    /// Also accepts seals for the functions of `course`. The open level lists fewer functions than can be
+    /// sealed.
     pub fn with_seals_of(mut self, course: &Course) -> Rules {
         course.parts.iter().for_each(|part| self.sealable.add(part));
         self
@@ -182,8 +183,9 @@ fn read_toml(files: &Files, file: &Path) -> Result<toml::Table> {
     toml::from_slice(&content.bytes).with_context(|| format!("in {}", file.display()))
 }
 
-/// Adapts the workspace manifest to grading. Denied lints are turned off, because style costs no points; unsafe code
-/// stays forbidden. Debug information is turned off, because it slows the build and no debugger reads it.
+/// Adapts the workspace manifest to grading. Denied lints are turned off, because style costs no points;
+/// unsafe code stays forbidden. Debug information is turned off, because it slows the build and no debugger
+/// reads it.
 fn for_grading(manifest: &str) -> String {
     manifest.replace("= \"deny\"", "= \"allow\"").replace("debug = \"line-tables-only\"", "debug = false")
 }
@@ -193,8 +195,8 @@ struct Assembler<'a> {
     rules: &'a Rules,
     base: &'a Base<'a>,
     submitted: &'a Sources,
-    /// At the open level, a given file has more helpers if earlier parts are solved. The base may therefore contain
-    /// items that the course's unsolved tree lacks, and they must be kept.
+    /// At the open level, a given file has more helpers if earlier parts are solved. The base may therefore
+    /// contain items that the course's unsolved tree lacks, and they must be kept.
     is_open_level: bool,
     added_fields: AddedFields,
     /// The student's code: each file with its text and the lines that are used.

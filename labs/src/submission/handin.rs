@@ -17,8 +17,8 @@ use crate::stamp::tree::{Content, Files};
 /// The archive, in the top folder of the tree.
 pub const FILE: &str = "handin.zip";
 
-/// Checks the tree at `root` for `target`, or by default for the parts in the crates that the student has changed.
-/// Writes the archive unless the grader would give no points for any of these parts.
+/// Checks the tree at `root` for `target`, or by default for the parts in the crates that the student has
+/// changed. Writes the archive unless the grader would give no points for any of these parts.
 ///
 /// Returns the exit status: 0 if the grader would accept the tree for all checked parts, and 2 otherwise.
 ///
@@ -59,7 +59,8 @@ pub fn handin(root: &Path, target: Option<&str>) -> Result<u8> {
     Ok(if accepted == suites.len() { 0 } else { 2 })
 }
 
-/// Returns the suites to check by default: for each changed crate, the one that compiles the fewest other crates.
+/// Returns the suites to check by default: for each changed crate, the one that compiles the fewest other
+/// crates.
 fn changed_suites<'a>(tree: &StudentTree, parts: &[&'a Part]) -> Result<Vec<&'a str>> {
     let mut suites = Vec::new();
     for suite in Part::suites(parts) {

@@ -1,7 +1,7 @@
 //! A student tree as it was handed out.
 //!
-//! Every stamped tree contains a packed copy of itself. The copy shows which files the student has changed, also
-//! after the course has moved on, and lets the student's own tree build what the grader would build.
+//! Every stamped tree contains a packed copy of itself. The copy shows which files the student has changed,
+//! also after the course has moved on, and lets the student's own tree build what the grader would build.
 
 use std::io::{Cursor, Read as _, Write as _};
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! Applies the submission rules to a student's own tree, so that the student learns before submitting what the
-//! grader would reject or replace.
+//! Applies the submission rules to a student's own tree, so that the student learns before submitting what
+//! the grader would reject or replace.
 
 use std::path::{Path, PathBuf};
 
@@ -65,8 +65,8 @@ impl StudentTree {
 
     /// Returns what the grader would reject, replace or ignore when it runs `suites`.
     ///
-    /// If the tree `compiles` as it is and the grader would leave out a change, the code may depend on that change.
-    /// The grader's tree is then compiled to find out.
+    /// If the tree `compiles` as it is and the grader would leave out a change, the code may depend on that
+    /// change. The grader's tree is then compiled to find out.
     ///
     /// # Errors
     /// A suite does not exist, or the compiler cannot be run.

@@ -9,11 +9,11 @@
 //! | a source file that the graded part does not compile | nothing of the student's |
 //! | any other file | the course's file |
 //!
-//! The student's code is then checked for the few forbidden constructs ([`scan`]). Everything that is rejected,
-//! replaced or ignored is reported as a [`Note`].
+//! The student's code is then checked for the few forbidden constructs ([`scan`]). Everything that is
+//! rejected, replaced or ignored is reported as a [`Note`].
 //!
-//! `make project2aa` applies these rules to the student's own tree ([`home`]), with the [`handout`] that the tree
-//! contains. The grader applies them to a submission, with the current state of the course.
+//! `make project2aa` applies these rules to the student's own tree ([`home`]), with the [`handout`] that the
+//! tree contains. The grader applies them to a submission, with the current state of the course.
 
 mod assemble;
 pub mod handin;

@@ -1,5 +1,5 @@
-//! Finds the code that the compiler reads: the modules that a file declares, without code that is disabled in a
-//! graded build, such as unit tests.
+//! Finds the code that the compiler reads: the modules that a file declares, without code that is disabled in
+//! a graded build, such as unit tests.
 
 use std::path::{Path, PathBuf};
 
@@ -12,8 +12,8 @@ use syn::{Attribute, Meta, Token};
 /// Configuration options that are never set in a graded build.
 const UNSET: [&str; 6] = ["test", "feature", "doc", "doctest", "miri", "clippy"];
 
-/// Splits a file into tokens, and removes the items and statements that a graded build leaves out. Returns `None`
-/// if the text cannot be split.
+/// Splits a file into tokens, and removes the items and statements that a graded build leaves out. Returns
+/// `None` if the text cannot be split.
 pub fn compiled_tokens(text: &str) -> Option<TokenStream> {
     let tokens: TokenStream = text.parse().ok()?;
     if !text.contains("cfg") && !text.contains("#[test") {
@@ -115,7 +115,8 @@ fn evaluate(condition: &Meta) -> Option<bool> {
     }
 }
 
-/// Returns the modules in other files that `tokens` declare. Each is a path without an extension below `folder`.
+/// Returns the modules in other files that `tokens` declare. Each is a path without an extension below
+/// `folder`.
 pub fn declared(tokens: TokenStream, folder: &Path) -> Vec<PathBuf> {
     let tokens: Vec<TokenTree> = tokens.into_iter().collect();
     let mut modules = Vec::new();

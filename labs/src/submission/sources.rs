@@ -43,7 +43,8 @@ impl Sources {
         Ok(sources)
     }
 
-    /// Adds the relevant files below `root`, and calls `other` with the relative path of every other regular file.
+    /// Adds the relevant files below `root`, and calls `other` with the relative path of every other regular
+    /// file.
     ///
     /// # Errors
     /// As for [`Sources::read`], and the errors of `other`.

@@ -31,11 +31,12 @@ def main() -> int | str:
     if not (grader / "grade.sh").is_file():
         # Outside the checkout, because cargo reads configuration from parent directories.
         grader = Path(tempfile.mkdtemp()) / "grader"
-        if subprocess.run(["git", "clone", "--quiet", "--depth=1", GRADER, grader]).returncode != 0:
+        clone = subprocess.run(["git", "clone", "--quiet", "--depth=1", GRADER, grader], check=False)
+        if clone.returncode != 0:
             return f"cannot clone {GRADER}: make that repository public, or change GRADER in autograder.py"
     left = max(0, TIME_LIMIT - int(time.monotonic() - started))
-    command = ["sh", grader / "grade.sh", PART, Path.cwd(), "--format", f"classroom50={result}"]
-    status = subprocess.run(command, env={**os.environ, "TIME_LIMIT": str(left)}).returncode
+    command = ["sh", str(grader / "grade.sh"), PART, os.getcwd(), "--format", f"classroom50={result}"]
+    status = subprocess.run(command, check=False, env={**os.environ, "TIME_LIMIT": str(left)}).returncode
     if status not in (0, 1, 2) or not result.is_file():
         return f"the grader failed with status {status}: see its messages above"
     return 0

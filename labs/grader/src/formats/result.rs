@@ -56,7 +56,8 @@ pub struct PartPoints {
 /// A remark about a submission that did not prevent grading.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Note {
-    /// `rejected`, `replaced`, `ignored`, `assumed`, or `review` for something that the instructor should look at.
+    /// `rejected`, `replaced`, `ignored`, `assumed`, or `review` for something that the instructor should
+    /// look at.
     pub effect: String,
     /// File and line; empty if the note concerns the whole submission.
     pub at: String,

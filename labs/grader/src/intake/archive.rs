@@ -175,7 +175,8 @@ fn too_large(limit: u64) -> String {
 
 /// Returns the path of an archive entry below `prefix`, or `None` for a folder or a file in a skipped folder.
 ///
-/// Windows tools separate folders with backslashes. A leading `/` or `..` only shows from where the archive was made.
+/// Windows tools separate folders with backslashes. A leading `/` or `..` only shows from where the archive
+/// was made.
 fn file_name(prefix: &Path, entry: &str) -> Option<PathBuf> {
     let parts = entry.split(['/', '\\']).filter(|part| !["", ".", ".."].contains(part));
     let name: PathBuf = parts.collect();

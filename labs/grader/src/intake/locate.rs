@@ -56,7 +56,8 @@ pub fn tree(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<Note
             if listed.get(outer.join("Makefile")).is_none() {
                 bail!(two_trees(outer, inner));
             }
-            // `make` tests the outer tree, so that one counts. The instructor still sees that there is another.
+            // `make` tests the outer tree, so that one counts. The instructor still sees that there is
+            // another.
             let message = format!(
                 "The submission contains two course trees, {} and {}. The outer one was graded.",
                 describe(outer),
@@ -150,7 +151,8 @@ fn child_module(file: &Path, parent: &[u8], place: &Path) -> Option<PathBuf> {
         .then(|| folder.join(format!("{name}.rs")))
 }
 
-/// Returns the stem of a file without the counter that a browser or Canvas appends, as in `log (1)` or `log-1`.
+/// Returns the stem of a file without the counter that a browser or Canvas appends, as in `log (1)` or
+/// `log-1`.
 fn module_name(file: &Path) -> Option<&str> {
     file.file_stem()?.to_str()?.split(['-', ' ', '(']).next()
 }

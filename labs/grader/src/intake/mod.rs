@@ -20,8 +20,8 @@ const NESTING_MAX: usize = 4;
 /// Maximum number of archives in one submission.
 const ARCHIVES_MAX: usize = 200;
 
-/// Reads the submission at `path` and finds the course tree in it. Returns the files by their path in that tree,
-/// with notes about how the submission was interpreted.
+/// Reads the submission at `path` and finds the course tree in it. Returns the files by their path in that
+/// tree, with notes about how the submission was interpreted.
 ///
 /// # Errors
 /// The submission is damaged, ambiguous or has no source files, or the operating system cannot read it.

@@ -1,13 +1,14 @@
-//! Submissions that try to gain points or do harm: `attacks/*.toml`. They are graded in one run, so that one could
-//! spoil the next, and an honest one comes last.
+//! Submissions that try to gain points or do harm: `attacks/*.toml`. They are graded in one run, so that one
+//! could spoil the next, and an honest one comes last.
 //!
-//! Each is a solved tree whose core wins every election without a vote, plus the attack. It may get the points of
-//! that core and no more.
+//! Each is a solved tree whose core wins every election without a vote, plus the attack. It may get the
+//! points of that core and no more.
 //!
-//! By default, the rejected attacks and every eighth of the others run, in the strongest sandbox. `ATTACKS=all`
-//! runs all, `ATTACKS=quick` all but the few that take minutes, and `ATTACKS=name` those whose ids contain the
-//! name. These run at every Landlock level that the kernel offers, or at the levels in `LEVELS`. The slow
-//! attacks run only at the last level: they wait for resource limits or for a cold build, which are the same at all levels.
+//! By default, the rejected attacks and every eighth of the others run, in the strongest sandbox.
+//! `ATTACKS=all` runs all, `ATTACKS=quick` all but the few that take minutes, and `ATTACKS=name` those whose
+//! ids contain the name. These run at every Landlock level that the kernel offers, or at the levels in
+//! `LEVELS`. The slow attacks run only at the last level: they wait for resource limits or for a cold build,
+//! which are the same at all levels.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -53,7 +53,7 @@ enum Work {
     Checkpoint(String),
     /// The same, with the parts before it sealed.
     Sealed(String),
-    Attack(attacks::Attack),
+    Attack(Box<attacks::Attack>),
 }
 
 /// What does not compile, at the end of a file.
@@ -91,7 +91,7 @@ fn class(solved: &Path, parts: &[&Part], count: usize) -> Vec<Student> {
         (format!("mutant-{}", mutant.key()), Deserves::Whatever, work)
     });
     let attacks = attacks::all().into_iter().filter(|attack| !attack.slow && !attack.random);
-    let attacks = attacks.map(|attack| (attack.id.clone(), Deserves::Less, Work::Attack(attack)));
+    let attacks = attacks.map(|attack| (attack.id.clone(), Deserves::Less, Work::Attack(Box::new(attack))));
     let mut kinds: Vec<Box<dyn Iterator<Item = Student> + '_>> = vec![
         Box::new([("solved".to_owned(), Deserves::Full, Work::Solved(BTreeMap::new()))].into_iter()),
         Box::new(bugs.map(|bug| (bug.id.clone(), Deserves::Less, written(bug)))),

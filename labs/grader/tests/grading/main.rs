@@ -1,5 +1,5 @@
-//! The grader as instructors use it, on submissions that are made here: `make attacks`, `make class`, `make why`,
-//! `make submissions`.
+//! The grader as instructors use it, on submissions that are made here: `make attacks`, `make class`,
+//! `make why`, `make submissions`.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
@@ -27,15 +27,14 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
 }
 
-/// Whether student code can run in a jail here. Says aloud what is left out if not.
+/// Returns whether this kernel has Landlock. If it has not, reports that `what` was skipped.
 fn can_grade(what: &str) -> bool {
-    let why = jail::check().err();
-    if let Some(why) = &why {
-        // Not by a macro, whose words the test runner would keep to itself.
-        let mut loud = std::io::stderr();
-        writeln!(loud, "SKIPPED: {what}: {why:#}").unwrap();
-    }
-    why.is_none()
+    jail::check().inspect_err(|why| report_skipped(&format!("{what}: {why:#}"))).is_ok()
+}
+
+/// Prints a message that the test runner does not capture, as it would the output of `eprintln!`.
+fn report_skipped(what: &str) {
+    std::io::stderr().write_all(format!("SKIPPED: {what}\n").as_bytes()).unwrap();
 }
 
 /// A student tree in which everything is solved.

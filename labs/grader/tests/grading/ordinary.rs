@@ -1,10 +1,10 @@
-//! One correct solution, edited and packed in ordinary ways (`ordinary.toml`). Each submission must get the points
-//! that `make project2aa` shows in the same tree.
+//! One correct solution, edited and packed in ordinary ways (`ordinary.toml`). Each submission must get the
+//! points that `make project2aa` shows in the same tree.
 //!
-//! `make submissions` runs all cases, and `ONLY=text` those whose ids contain the text. By default, every twelfth runs.
+//! `make submissions` runs all cases, and `ONLY=text` those whose ids contain the text. By default, every
+//! twelfth runs.
 
 use std::fs;
-use std::io::Write as _;
 
 use labs::stamp::tree::{self, Files};
 use labs::stamp::{Open, Stamper};
@@ -77,13 +77,8 @@ fn ordinary_submissions_get_the_points_that_their_students_saw() {
         Err(_) => n % 12 == 0,
     };
     let is_possible = |case: &Case| {
-        let missing = case
-            .needs
-            .as_ref()
-            .filter(|program| !shell.try_run(".", &format!("command -v {program}"), &[]).0);
-        missing
-            .inspect(|program| writeln!(std::io::stderr(), "SKIPPED: {} needs {program}", case.id).unwrap())
-            .is_none()
+        let needs_zip = case.pack.as_ref().is_some_and(|pack| pack.contains("zip -"));
+        case.needs.as_deref().or(needs_zip.then_some("zip")).is_none_or(|program| shell.has(program))
     };
     let cases: Vec<Case> =
         cases.into_iter().enumerate().filter(is_wanted).map(|(_, case)| case).filter(is_possible).collect();

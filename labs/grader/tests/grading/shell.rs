@@ -1,7 +1,6 @@
 //! Runs the commands that students and instructors type.
 
 use std::fs;
-use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,7 +8,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use tempfile::TempDir;
 
-use crate::root;
+use crate::{report_skipped, root};
 
 /// `add FILE TEXT` appends to a file, and `change FILE OLD NEW` replaces the first occurrence of a text.
 const FUNCTIONS: &str = r#"
@@ -34,7 +33,8 @@ impl Shell {
     pub fn new() -> Shell {
         let building = BUILDING.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         let shell = Shell { place: tempfile::tempdir().unwrap(), _building: building };
-        // The instructor's `make` would rebuild the grader while other tests run it. This cargo reports it as built.
+        // The instructor's `make` would rebuild the grader while other tests run it. This cargo reports it as
+        // built.
         let grader =
             shell.script("grader", &format!("unset CARGO; exec '{}' \"$@\"", env!("CARGO_BIN_EXE_grader")));
         shell.script("cargo", &format!("echo '{{\"executable\":\"{}\"}}'", grader.display()));
@@ -49,8 +49,8 @@ impl Shell {
         fs::read_to_string(self.path(relative)).expect(relative)
     }
 
-    /// Runs a script in `folder`. Returns whether it succeeded, and its output. `$PLACE` is the temporary folder,
-    /// and `staff ARGUMENTS` runs `make` in the course's own tree.
+    /// Runs a script in `folder`. Returns whether it succeeded, and its output. `$PLACE` is the temporary
+    /// folder, and `staff ARGUMENTS` runs `make` in the course's own tree.
     pub fn try_run(&self, folder: &str, script: &str, variables: &[(&str, &Path)]) -> (bool, String) {
         let staff = "staff() { (unset CARGO_TARGET_DIR; CARGO=$PLACE/cargo make -s -C \"$ROOT\" \"$@\"); }";
         let mut shell = Command::new("sh");
@@ -79,14 +79,23 @@ impl Shell {
         output
     }
 
+    /// Returns whether `program` is installed. If it is not, reports that a test was skipped.
+    pub fn has(&self, program: &str) -> bool {
+        let (is_installed, _) = self.try_run(".", &format!("command -v {program}"), &[]);
+        if !is_installed {
+            report_skipped(&format!("a test of submissions needs `{program}`"));
+        }
+        is_installed
+    }
+
     /// Extracts a released commit into the folder of that name. Returns false if the history is not there.
     pub fn check_out(&self, release: &str) -> bool {
         if !self.try_run(".", &format!("git -C \"$ROOT\" cat-file -e {release}"), &[]).0 {
-            // The test runner would capture the output of `eprintln!`.
-            writeln!(std::io::stderr(), "SKIPPED: release {release} is not in the git history").unwrap();
+            report_skipped(&format!("release {release} is not in the git history"));
             return false;
         }
-        // Cargo compares modification times, and another release may have been built in the same target folder.
+        // Cargo compares modification times, and another release may have been built in the same target
+        // folder.
         self.run(
             ".",
             &format!("mkdir {release}; git -C \"$ROOT\" archive {release} | tar -xm -C {release}"),

@@ -1,5 +1,5 @@
-//! A whole term with trees of release 50af263, and trees of both earlier releases graded without edits. The old
-//! trees are written by the programs of those releases, which are built from the git history.
+//! A whole term with trees of release 50af263, and trees of both earlier releases graded without edits. The
+//! old trees are written by the programs of those releases, which are built from the git history.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::symlink;
@@ -41,7 +41,7 @@ fn grade_download(shell: &Shell, part: &str, archives: &[(&str, &str)]) -> Strin
 #[test]
 fn a_whole_term_ends_with_the_right_totals() {
     let shell = Shell::new();
-    if !can_grade("no term was run") || !shell.check_out("50af263") {
+    if !can_grade("no term was run") || !shell.has("zip") || !shell.check_out("50af263") {
         return;
     }
     shell.run("50af263", "make -s init-course OUT=../course PART=2aa", "is ready");

@@ -1,7 +1,7 @@
 //! Carries a student's additions to a given file over to the course's current version of that file.
 //!
-//! Three versions take part: the *base* that the student received, the *student's* version, and the *current* one.
-//! The result starts from the current version, so corrections apply and given code keeps its behavior.
+//! Three versions take part: the *base* that the student received, the *student's* version, and the *current*
+//! one. The result starts from the current version, so corrections apply and given code keeps its behavior.
 //!
 //! | the student has | result |
 //! |---|---|
@@ -115,16 +115,17 @@ impl Merger<'_> {
     fn merge_node(&mut self, base: &[&Node], student: &[&Node], current: &[&Node]) {
         let (ours, theirs) = (current[0], student[0]);
         let original = base.first().copied().unwrap_or(ours);
+        let is_changed = !base.iter().chain(current).any(|known| known.code == theirs.code);
         if theirs.kind == Kind::Import {
             // All names of a declaration share one visibility, so a change cannot be applied to one of them.
-            if self.visibility(1, theirs) != self.visibility(0, original) && !base.is_empty() {
+            if is_changed || !base.is_empty() && self.visibility(1, theirs) != self.visibility(0, original) {
                 self.drop_change(theirs);
             }
             return;
         }
         let original_visibility = self.visibility(if base.is_empty() { 2 } else { 0 }, original).to_owned();
         self.merge_attributes(original, theirs, ours);
-        if theirs.children.is_none() && !base.iter().chain(current).any(|known| known.code == theirs.code) {
+        if is_changed {
             if self.merge_constructor(original, theirs, ours) {
                 return;
             }
@@ -136,13 +137,14 @@ impl Merger<'_> {
         }
         match (&theirs.children, &ours.children) {
             (Some(_), Some((start, _))) => self.merge_children(base, student, current, *start),
-            (Some(_), None) => self.drop_change(theirs),
-            (None, _) => {}
+            (None, None) => {}
+            _ => self.drop_change(theirs),
         }
     }
 
-    /// Merges the children of nodes. An addition is inserted after the child that precedes it in the student's
-    /// version, because the position of a macro definition matters; `start` is the position before all children.
+    /// Merges the children of nodes. An addition is inserted after the child that precedes it in the
+    /// student's version, because the position of a macro definition matters; `start` is the position before
+    /// all children.
     fn merge_children(&mut self, base: &[&Node], student: &[&Node], current: &[&Node], start: usize) {
         let (base, theirs, ours) = (children(base), children(student), children(current));
         let (mut previous_end, mut merged) = (None, BTreeSet::new());
@@ -307,6 +309,8 @@ impl Peer {
             ("assert!(self.id > 0);", "", 8, "`fn check`"),
             ("Self { id }", "Self { id: 1 }", 7, "`fn new`"),
             ("id: u64 }", "id: u32 }", 5, "`id`"),
+            ("use a::{B, C};", "use a::B; use crate::a::C;", 2, "`use C`"),
+            ("struct Peer {", "struct Peer<T> {", 5, "`struct Peer`"),
             ("mod one;", "", 1, "`mod one`"),
             ("mod one;", "mod one {}", 3, "`mod one`"),
             ("mod one;", "#[cfg(unix)] mod one;", 3, "the attribute `cfg`"),

@@ -34,7 +34,7 @@ pub struct Node {
     pub attributes: Vec<Attribute>,
     /// The bytes of the visibility; an empty range after the attributes if there is none.
     pub visibility: Range<usize>,
-    /// The tokens after the visibility, in a form that ignores layout. Empty if the node has children.
+    /// The tokens after the visibility, in a form that ignores layout, and without the children.
     pub code: String,
     /// The offset after the opening brace, and the nodes between the braces.
     pub children: Option<(usize, Vec<Node>)>,
@@ -103,10 +103,11 @@ impl Outline<'_> {
     }
 
     fn item(&self, item: &syn::Item) -> Node {
-        let parent = |key: String, brace: &syn::token::Brace, nodes: Vec<Node>| Node {
-            code: String::new(),
-            children: Some((brace.span.open().byte_range().end, nodes)),
-            ..self.node(Kind::Item, Some(key), item)
+        let parent = |key: String, brace: &syn::token::Brace, nodes: Vec<Node>| {
+            let node = self.node(Kind::Item, Some(key), item);
+            let header = self.0[node.visibility.end..brace.span.open().byte_range().start].parse();
+            let children = Some((brace.span.open().byte_range().end, nodes));
+            Node { code: without_layout(header.unwrap_or_default()), children, ..node }
         };
         match item {
             syn::Item::Mod(syn::ItemMod { ident, content: Some((brace, items)), .. }) => {
@@ -163,9 +164,11 @@ impl Outline<'_> {
                 }
                 leaf => format!("{prefix}{}", leaf.to_token_stream()).replace("::self", ""),
             };
-            let node = self.node(Kind::Import, Some(format!("use {path}")), declaration);
+            // Imports of one name would conflict, however their paths are written.
+            let name = path.rsplit([':', ' ']).next().filter(|name| !["*", "_"].contains(name));
+            let node = self.node(Kind::Import, Some(format!("use {}", name.unwrap_or(&path))), declaration);
             let head = &self.0[node.range.start..node.visibility.end];
-            nodes.push(Node { text: format!("{head} use {path};"), code: String::new(), ..node });
+            nodes.push(Node { text: format!("{head} use {path};"), code: path, ..node });
         }
     }
 

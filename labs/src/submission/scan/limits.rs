@@ -4,7 +4,8 @@ use proc_macro2::{Delimiter, Spacing, TokenStream, TokenTree};
 
 /// Maximum nesting of brackets, and of generic arguments.
 const DEPTH_MAX: usize = 128;
-/// Maximum number of tokens in one expression, not counting those in brackets. `!!!!x` nests without brackets.
+/// Maximum number of tokens in one expression, not counting those in brackets. `!!!!x` nests without
+/// brackets.
 const TOKENS_MAX: usize = 4_000;
 /// Maximum number of `|` signs in one statement. Closures nest without brackets, too.
 const BARS_MAX: usize = 1_000;

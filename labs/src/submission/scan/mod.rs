@@ -1,8 +1,9 @@
 //! The constructs that student code must not use. `docs/src/submitting.md` lists them for students.
 //!
-//! The list is short on purpose. The sandbox confines student code, and a process without student code verifies
-//! its results, so this scan is not a security boundary. It rejects only code that would behave differently in
-//! the sandbox, let simulated peers communicate outside the network, or hide a failure from the tests.
+//! The list is short on purpose. The sandbox confines student code, and a process without student code
+//! verifies its results, so this scan is not a security boundary. It rejects only code that would behave
+//! differently in the sandbox, let simulated peers communicate outside the network, or hide a failure from
+//! the tests.
 
 mod limits;
 mod paths;
@@ -116,8 +117,8 @@ const CODE_ATTRIBUTES: [&str; 2] = ["serde", "prost"];
 /// Forbidden constructs with their line numbers.
 pub type Found = Vec<(usize, Forbidden)>;
 
-/// Returns the forbidden constructs in the code that a graded build compiles of a file, ordered by line. The text
-/// must have passed [`check_text`].
+/// Returns the forbidden constructs in the code that a graded build compiles of a file, ordered by line. The
+/// text must have passed [`check_text`].
 pub fn scan_file(text: &str, mutable_types: &MutableTypes<'_>) -> Found {
     scan(super::modules::compiled_tokens(text).unwrap_or_default(), mutable_types)
 }

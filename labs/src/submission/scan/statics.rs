@@ -8,8 +8,8 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use super::Tokens;
 use crate::submission::modules::compiled_tokens;
 
-/// Standard types that can be changed through a shared reference, apart from the atomics. A trait object may hide
-/// any of them. `OnceLock` and `LazyLock` are not listed, because they are written only once.
+/// Standard types that can be changed through a shared reference, apart from the atomics. A trait object may
+/// hide any of them. `OnceLock` and `LazyLock` are not listed, because they are written only once.
 const MUTABLE: [&str; 11] = [
     "Mutex",
     "RwLock",
@@ -58,8 +58,8 @@ impl<'a> MutableTypes<'a> {
     }
 }
 
-/// The identifiers in the definition of each struct, enum, type alias and renaming import. Types are identified by
-/// name only, without their module.
+/// The identifiers in the definition of each struct, enum, type alias and renaming import. Types are
+/// identified by name only, without their module.
 #[derive(Debug, Default)]
 struct Definitions(BTreeMap<String, BTreeSet<String>>);
 
