@@ -94,6 +94,8 @@ impl<'a> Repository<'a> {
             run(self.command().env("GIT_INDEX_FILE", &index).arg("--work-tree").arg(&stamped).args(arguments))
         };
         git(&["read-tree".as_ref(), self.previous_release()?.as_ref()])?;
+        let remove = ["rm", "-rqf", "--cached", "--ignore-unmatch", "--"].into_iter().chain(tree::TOP);
+        git(&remove.map(OsStr::new).collect::<Vec<_>>())?;
         let entries: BTreeSet<&OsStr> = files.keys().filter_map(|file| file.iter().next()).collect();
         git(&["add", "-A", "-f", "--"].map(OsStr::new).into_iter().chain(entries).collect::<Vec<_>>())?;
         git(&["write-tree".as_ref()])

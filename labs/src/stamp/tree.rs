@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::syntax::Crates;
 
 /// What the top folder of a course holds besides the folders of its crates.
-const TOP: [&str; 16] = [
+pub const TOP: [&str; 16] = [
     ".cargo",
     ".ci",
     ".gitattributes",

@@ -24,7 +24,7 @@ fn copy_course(shell: &Shell) {
 /// Packs `archives` as Moodle does, grades them, and returns the output.
 fn grade_download(shell: &Shell, part: &str, archives: &[(&str, &str)]) -> String {
     for (n, (student, archive)) in archives.iter().enumerate() {
-        let folder = shell.path(&format!("moodle-{part}/{student}_{n}{}_assignsubmission_file", part.len()));
+        let folder = shell.path(&format!("moodle-{part}/{student}_1{n}{}_assignsubmission_file", part.len()));
         std::fs::create_dir_all(&folder).unwrap();
         std::fs::copy(shell.path(archive), folder.join("handin.zip")).unwrap();
     }
