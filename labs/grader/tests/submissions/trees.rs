@@ -91,7 +91,7 @@ fn every_given_file_keeps_a_new_module_and_new_fields() {
         let opens_struct = |line: &str| line.starts_with("pub struct ") && line.ends_with(" {");
         let lines = original
             .lines()
-            .map(|line| format!("{line}{}\n", if opens_struct(line) { " own: u8," } else { "" }));
+            .map(|line| format!("{line}{}\n", if opens_struct(line) { "\nstudents_field: u8," } else { "" }));
         fs::write(tree.path().join(file), lines.collect::<String>() + "mod own { fn helper() {} }\n")
             .unwrap();
     }
