@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "eraftpb",
     "metapb",
     "errorpb",
@@ -12,6 +12,7 @@ const FILES: [&str; 9] = [
     "disk_usage",
     "pdpb",
     "tikvpb",
+    "recoverypb",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

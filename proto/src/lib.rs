@@ -11,8 +11,9 @@
 //! | [`kvrpcpb`] | the client's requests and answers |
 //! | [`pdpb`] | requests to the scheduler |
 //! | [`tikvpb`] | many of the client's requests in one message |
+//! | [`recoverypb`] | reports between stores and the scheduler, and forced recovery; not part of kvproto |
 //!
-//! Every name and number is the one that kvproto and raft-rs use, so that the official clients understand us; what we
+//! Every other name and number is the one that kvproto and raft-rs use, so that the official clients understand us; what we
 //! do not need is not declared. The handouts' word *schedulerpb* is an alias of [`pdpb`]. The gRPC services of `tikvpb.proto`
 //! and `pdpb.proto` are checked at build time; code for them belongs to the server, so that the Raft part of the course
 //! never compiles a gRPC stack.
@@ -36,6 +37,8 @@ packages! {
     eraftpb,
     /// Stores, regions, peers.
     metapb,
+    /// Reports between stores and the scheduler, and forced recovery.
+    recoverypb,
     /// How full a store's disk is.
     disk_usage,
     /// Region errors.

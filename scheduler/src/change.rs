@@ -3,12 +3,18 @@
 //! | key | value | written when |
 //! |---|---|---|
 //! | `cluster` | cluster id, replicas | the cluster is new, or gets another number of replicas |
+//! | `format` | [`FORMAT_VERSION`]; format 1 has no such key | the cluster is new, or is upgraded |
 //! | `ids` | first id that may not be given yet | a block of ids has been used up |
 //! | `tso` | first millisecond that timestamps may not use yet | they come near it |
 //! | `gc` | safe point of garbage collection | it moves |
 //! | `option/…` | a number | an operator has set that option |
 //! | `store/…` | `metapb::Store` | a store registers or moves |
 //! | `region/…` | `metapb::Region` | a region's epoch changes |
+//! | `hold/…` | a timestamp and an expiry time | a program holds the safe point back |
+//! | `generation/…` | the highest generation that a store has reported | it rises |
+//! | `bootstrapped` | 1 | the cluster has regions that the scheduler may not know |
+//! | `key-format` | `recoverypb::KeyFormat` | it is decided |
+//! | `updates` | the revision of the decisions that stores keep a copy of | one of them changes |
 
 use crate::error::{Error, Result};
 
@@ -26,6 +32,20 @@ pub type Pair = (Vec<u8>, Vec<u8>);
 
 /// Key of the cluster's identity. Alone, it makes a cluster without stores.
 pub const CLUSTER: &[u8] = b"cluster";
+/// The version of this format.
+pub const FORMAT_VERSION: u64 = 2;
+/// Key of the format's version.
+pub(crate) const FORMAT: &[u8] = b"format";
+/// Key of the revision. It sorts last, so a write that is split into several stores it after the decisions.
+pub(crate) const REVISION: &[u8] = b"updates";
+/// Key that is present if the cluster must not be bootstrapped again.
+pub(crate) const BOOTSTRAPPED: &[u8] = b"bootstrapped";
+/// Key of the key format.
+pub(crate) const KEY_FORMAT: &[u8] = b"key-format";
+/// Prefix of the keys of holds on the safe point.
+pub(crate) const HOLD: &[u8] = b"hold/";
+/// Prefix of the keys of the stores' generations.
+pub(crate) const GENERATION: &[u8] = b"generation/";
 /// Key of the id allocator.
 pub(crate) const IDS: &[u8] = b"ids";
 /// Key of the timestamp allocator.
@@ -45,9 +65,14 @@ impl Change {
         self.key == TSO
     }
 
-    /// Whether it is only what a leader has told of its region, and will tell again.
+    /// Whether it only records a heartbeat or a report, which the store will send again.
     pub fn is_news(&self) -> bool {
-        self.key.starts_with(REGION)
+        self.key.starts_with(REGION) || self.key.starts_with(GENERATION)
+    }
+
+    /// Whether it changes a decision that stores keep a copy of.
+    pub(crate) fn is_copied_to_stores(&self) -> bool {
+        [CLUSTER, BOOTSTRAPPED, KEY_FORMAT, STORE, OPTION].iter().any(|prefix| self.key.starts_with(prefix))
     }
 
     /// Sets `key`.
@@ -60,6 +85,11 @@ impl Change {
         Change::put(key, value.to_be_bytes())
     }
 
+    /// Sets `key` to two numbers.
+    pub(crate) fn put_numbers(key: &[u8], values: [u64; 2]) -> Change {
+        Change::put(key, values.map(u64::to_be_bytes).concat())
+    }
+
     /// Removes `key`.
     pub(crate) fn delete(key: Vec<u8>) -> Change {
         Change { key, value: None }
@@ -69,6 +99,25 @@ impl Change {
 /// Key of the thing with this id among those whose keys begin with `prefix`.
 pub(crate) fn key_of(prefix: &[u8], id: u64) -> Vec<u8> {
     [prefix, &id.to_be_bytes()].concat()
+}
+
+/// Returns the key of the item with this name among those whose keys begin with `prefix`.
+pub(crate) fn named(prefix: &[u8], name: &str) -> Vec<u8> {
+    [prefix, name.as_bytes()].concat()
+}
+
+/// Returns the format version of stored pairs, without interpreting any other key.
+///
+/// # Errors
+/// [`Error::Corrupt`] if the version is not a number.
+pub fn format_of(pairs: &[Pair]) -> Result<u64> {
+    pairs.iter().find(|(key, _)| key == FORMAT).map_or(Ok(1), |(key, value)| number(key, value))
+}
+
+/// Returns the two numbers that are stored as `value` under `key`.
+pub(crate) fn numbers(key: &[u8], value: &[u8]) -> Result<[u64; 2]> {
+    let (first, second) = value.split_at_checked(8).ok_or_else(|| corrupt(key))?;
+    Ok([number(key, first)?, number(key, second)?])
 }
 
 /// The number that is kept as `value` under `key`.

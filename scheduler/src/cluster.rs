@@ -2,15 +2,21 @@
 
 mod leaving;
 mod lookup;
+mod lost;
+mod reports;
+mod stored;
+mod time;
 mod tuning;
 
 use std::collections::BTreeMap;
 
 use prost::Message;
 use proto::metapb::{Peer, Region, RegionEpoch, Store, StoreState};
-use proto::pdpb::{SplitId, StoreStats, Timestamp};
+use proto::pdpb::{SplitId, StoreStats};
+use proto::recoverypb::KeyFormat;
 
 use crate::change::{self, Change};
+use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::ids::IdAllocator;
 use crate::liveness::{Liveness, Move};
@@ -21,6 +27,9 @@ use crate::placement::{Placement, View};
 use crate::regions::{RegionInfo, Regions};
 use crate::tso::Tso;
 
+use self::reports::Reports;
+pub use self::reports::Uninformed;
+use self::time::Hold;
 pub use self::tuning::Setting;
 
 /// What a cluster begins with.
@@ -63,7 +72,16 @@ pub struct Cluster {
     regions: Regions,
     ids: IdAllocator,
     tso: Tso,
+    clock: Clock,
     gc_safe_point: u64,
+    /// Requests to hold the safe point back, by name.
+    holds: BTreeMap<String, Hold>,
+    /// The version of the stored format.
+    format: u64,
+    /// Whether the cluster has regions, even if this scheduler knows none of them.
+    was_bootstrapped: bool,
+    key_format: KeyFormat,
+    reports: Reports,
     options: Options,
     /// What they are but for those that operators have set, …
     defaults: Options,
@@ -84,30 +102,11 @@ impl Cluster {
     }
 
     fn save_config(&mut self) {
-        let ClusterConfig { cluster_id, replicas } = self.config;
-        let identity = [cluster_id.to_be_bytes(), (replicas as u64).to_be_bytes()].concat();
-        self.changes.push(Change::put(change::CLUSTER, identity));
+        self.changes.push(self.config_change());
     }
 
-    /// The cluster whose changes so far left these pairs on disk; `None` if there are none.
-    ///
-    /// # Errors
-    /// [`Error::Corrupt`] if they are not what a scheduler wrote.
-    pub fn load(pairs: impl IntoIterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<Option<Cluster>> {
-        let pairs: BTreeMap<Vec<u8>, Vec<u8>> = pairs.into_iter().collect();
-        let Some(identity) = pairs.get(change::CLUSTER) else {
-            return if pairs.is_empty() { Ok(None) } else { Err(change::corrupt(change::CLUSTER)) };
-        };
-        let (id, replicas) = identity.split_at_checked(8).ok_or_else(|| change::corrupt(change::CLUSTER))?;
-        let mut cluster = Cluster::empty(ClusterConfig {
-            cluster_id: change::number(change::CLUSTER, id)?,
-            replicas: change::number(change::CLUSTER, replicas)? as usize,
-        });
-        for (key, value) in &pairs {
-            cluster.load_pair(key, value)?;
-        }
-        cluster.set_options(Options::default());
-        Ok(Some(cluster))
+    fn config_change(&self) -> Change {
+        Change::put_numbers(change::CLUSTER, [self.config.cluster_id, self.config.replicas as u64])
     }
 
     fn empty(config: ClusterConfig) -> Cluster {
@@ -119,7 +118,13 @@ impl Cluster {
             regions: Regions::default(),
             ids: IdAllocator::new(0),
             tso: Tso::new(0),
+            clock: Clock::default(),
             gc_safe_point: 0,
+            holds: BTreeMap::new(),
+            format: 1,
+            was_bootstrapped: false,
+            key_format: KeyFormat::Undecided,
+            reports: Reports::default(),
             options: Options::default(),
             defaults: Options::default(),
             tuned: BTreeMap::new(),
@@ -128,38 +133,9 @@ impl Cluster {
         }
     }
 
-    fn load_pair(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
-        let corrupt = |_| change::corrupt(key);
-        match key {
-            change::CLUSTER => {}
-            change::IDS => self.ids = IdAllocator::new(change::number(key, value)?),
-            change::TSO => self.tso = Tso::new(change::number(key, value)?),
-            change::GC => self.gc_safe_point = change::number(key, value)?,
-            // One that nobody knows any more has no effect.
-            _ if key.starts_with(change::OPTION) => {
-                let name = String::from_utf8_lossy(&key[change::OPTION.len()..]).into_owned();
-                self.tuned.insert(name, change::number(key, value)?);
-            }
-            _ if key.starts_with(change::STORE) => {
-                let store = Store::decode(value).map_err(corrupt)?;
-                self.stores.insert(store.id, store);
-            }
-            _ if key.starts_with(change::REGION) => {
-                let region = Region::decode(value).map_err(corrupt)?;
-                // A crash amid a write may have left old regions beside the one that has taken their place.
-                let id = region.id;
-                let gone = self.regions.update(RegionInfo { region, ..RegionInfo::default() });
-                let gone = gone.unwrap_or_else(|_| vec![id]);
-                let old = gone.into_iter().map(|id| Change::delete(change::key_of(change::REGION, id)));
-                self.changes.extend(old);
-            }
-            _ => return Err(change::corrupt(key)),
-        }
-        Ok(())
-    }
-
     /// What has to be on disk, in this order, before the answers given since the last call may leave.
     pub fn take_changes(&mut self) -> Vec<Change> {
+        self.revise_if_decided();
         std::mem::take(&mut self.changes)
     }
 
@@ -170,20 +146,12 @@ impl Cluster {
 
     /// Whether there is a first region.
     pub fn is_bootstrapped(&self) -> bool {
-        !self.regions.is_empty()
+        self.was_bootstrapped || !self.regions.is_empty()
     }
 
     /// A new id, for anything.
     pub fn alloc_id(&mut self) -> u64 {
         self.ids.allocate(&mut self.changes)
-    }
-
-    /// `count` timestamps; see [`Tso::allocate`].
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] for a count that cannot be.
-    pub fn timestamp(&mut self, count: u32, now_ms: u64) -> Result<Timestamp> {
-        self.tso.allocate(count, now_ms, &mut self.changes)
     }
 
     /// Registers a store, or tells its new address. The one that makes the number full bootstraps the cluster. `now_ms` is a
@@ -271,6 +239,7 @@ impl Cluster {
         self.changes.push(Change::put(&change::key_of(change::REGION, id), region.encode_to_vec()));
         let first = self.regions.update(RegionInfo { region, ..RegionInfo::default() });
         assert!(first.is_ok(), "nothing can be newer than the first region");
+        self.reports.are_enough = true;
         true
     }
 
@@ -403,20 +372,6 @@ impl Cluster {
             view.regions.get(region_id).is_some_and(|info| placement.scatter(view, info, new_id))
         });
         if begun { Ok(()) } else { Err(Error::Busy(region_id)) }
-    }
-
-    /// Versions below this may be collected as garbage.
-    pub fn gc_safe_point(&self) -> u64 {
-        self.gc_safe_point
-    }
-
-    /// Moves the safe point to `safe_point`, never back. Returns where it is now.
-    pub fn update_gc_safe_point(&mut self, safe_point: u64) -> u64 {
-        if safe_point > self.gc_safe_point {
-            self.gc_safe_point = safe_point;
-            self.changes.push(Change::put_number(change::GC, safe_point));
-        }
-        self.gc_safe_point
     }
 
     fn check_bootstrapped(&self) -> Result<()> {

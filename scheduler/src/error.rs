@@ -91,6 +91,9 @@ pub enum Error {
     #[error("invalid request: {0}")]
     Invalid(String),
     /// The directory does not hold the state of a scheduler.
-    #[error("the scheduler's state is corrupt at {0}: restore the directory from a backup")]
+    #[error(
+        "the scheduler's state is corrupt at {0}: move it away, and start the scheduler with --rebuild to get it \
+         back from the stores"
+    )]
     Corrupt(String),
 }

@@ -3,7 +3,7 @@
 use crate::change::{self, Change};
 
 /// Ids that are made safe at once. A restart skips at most so many.
-const BLOCK: u64 = 1000;
+pub(crate) const BLOCK: u64 = 1000;
 
 /// Gives out 1, 2, 3, …
 ///
@@ -32,6 +32,20 @@ impl IdAllocator {
         let id = self.next;
         self.next += 1;
         id
+    }
+
+    /// Returns the id that would be allocated next.
+    pub fn next(&self) -> u64 {
+        self.next
+    }
+
+    /// Never allocates an id below `first`, once the changes are durable.
+    pub fn skip_to(&mut self, first: u64, changes: &mut Vec<Change>) {
+        self.next = self.next.max(first);
+        if self.next > self.saved {
+            self.saved = self.next;
+            changes.push(Change::put_number(change::IDS, self.saved));
+        }
     }
 }
 

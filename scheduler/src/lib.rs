@@ -15,11 +15,11 @@
 //!
 //! | file | what it tells |
 //! |---|---|
-//! | [`cluster`] | the whole: registration of stores, the first region, heartbeats, stores that leave |
+//! | [`cluster`] | the whole: registration of stores, the first region, heartbeats, stores that leave, recovery |
 //! | [`regions`] | regions by key range, and which of two reports about one range is newer |
 //! | [`ids`] | ids that are never given twice |
 //! | [`liveness`] | who was heard when: a store may move, but not run twice |
-//! | [`tso`] | timestamps that never go back |
+//! | [`tso`], [`clock`] | timestamps that never go back or stand still |
 //! | [`placement`], [`operator`] | where regions are to be, and how they get there, a step at a time |
 //! | [`replicas`], [`balance`], [`scatter`] | who wants a region to move |
 //! | [`options`] | how eagerly, and what of that operators can tune |
@@ -32,6 +32,7 @@
 
 pub mod balance;
 pub mod change;
+pub mod clock;
 pub mod cluster;
 pub mod error;
 pub mod ids;

@@ -31,6 +31,11 @@ impl Tso {
         Tso { physical: saved, logical: 0, saved }
     }
 
+    /// Returns the millisecond of the last timestamp, or of the saved time if none was allocated since.
+    pub fn physical(&self) -> u64 {
+        self.physical
+    }
+
     /// `count` timestamps, of which the *last* is returned: the caller may use its logical part and the `count - 1` numbers
     /// below. `now_ms` is the machine's clock, in milliseconds since 1970.
     ///

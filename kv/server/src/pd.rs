@@ -1,6 +1,7 @@
 //! Talking to the scheduler: what a store, and `tinykv-ctl`, ask it. If there are several, the one that leads is asked.
 
 mod leader;
+mod recovery;
 mod timestamps;
 
 use std::time::Duration;

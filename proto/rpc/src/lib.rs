@@ -6,11 +6,13 @@
 //! | [`tikvpb`] | `Tikv`: raw and transactional requests of clients, and the streams between stores | every store |
 //! | [`controlpb`] | `Control`: what `tinykv-ctl` asks of a region's peer | every store |
 //! | [`controlpb`] | `Placement`: stores that leave, and what is being moved | the scheduler |
+//! | [`recoverypb`] | `SchedulerRecovery`: reports of stores, lost stores, holds on the GC safe point | the scheduler |
+//! | [`recoverypb`] | `StoreRecovery`: forced recovery of replicas | every store |
 //! | [`pdpb`] | `PD`: members, timestamps, ids, stores and regions | the scheduler |
 //! | [`etcdserverpb`] | `KV` and `Lease`: where several schedulers keep their state, and elect one of them | etcd |
 //!
 //! What both servers have in common lies here, too: [`connections`], so that idle ones lock nobody out, [`descriptors`], what an
-//! [`address`] is, how a [`program`] begins and ends, [`numbers`] for Prometheus, the looks of their pages ([`page`]), and keys as
+//! [`address`] is, which [`hosts`] a page is served under, how a [`program`] begins and ends, [`numbers`] for Prometheus, the looks of their pages ([`page`]), and keys as
 //! people read them ([`text`]).
 //!
 //! Names are kvproto's, so that official clients find them; the handouts' words *tinykvpb* and *schedulerpb* are aliases.
@@ -18,6 +20,7 @@
 pub mod address;
 pub mod connections;
 pub mod descriptors;
+pub mod hosts;
 pub mod numbers;
 pub mod page;
 pub mod program;
@@ -33,6 +36,12 @@ pub mod tikvpb {
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]
 pub mod controlpb {
     include!(concat!(env!("OUT_DIR"), "/controlpb.rs"));
+}
+
+/// The services for recovery: `SchedulerRecovery` and `StoreRecovery`.
+#[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]
+pub mod recoverypb {
+    include!(concat!(env!("OUT_DIR"), "/recoverypb.rs"));
 }
 
 /// The scheduler's service: `PD`.

@@ -12,7 +12,7 @@ use scheduler::operator::{Instruction, Kind, Operator};
 use scheduler::placement::Outcome;
 use tonic::{Request, Response, Status};
 
-use crate::service::{Service, now_ms};
+use crate::service::{Service, log_change, now_ms, rejected};
 
 /// Operators that one answer tells of, of each sort.
 const TOLD_MAX: usize = 100;
@@ -23,11 +23,10 @@ impl Placement for Service {
         &self,
         request: Request<SetLeavingRequest>,
     ) -> Result<Response<SetLeavingResponse>, Status> {
-        let SetLeavingRequest { store_id, leaving } = request.into_inner();
-        let changed = self
-            .ask(|cluster| if leaving { cluster.leave(store_id) } else { cluster.stay(store_id) })
-            .await?;
-        changed.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        let SetLeavingRequest { store_id, leaving } = *request.get_ref();
+        let change = if leaving { Cluster::leave } else { Cluster::stay };
+        self.ask_informed(|cluster, _| change(cluster, store_id)).await?.map_err(rejected)?;
+        log_change(&request, format_args!("store {store_id} {}", if leaving { "leaves" } else { "stays" }));
         Ok(Response::new(SetLeavingResponse {}))
     }
 
@@ -55,9 +54,10 @@ impl Placement for Service {
         &self,
         request: Request<SetOptionRequest>,
     ) -> Result<Response<SetOptionResponse>, Status> {
-        let SetOptionRequest { name, value } = request.into_inner();
-        let changed = self.ask(|cluster| cluster.tune(&name, value)).await?;
-        changed.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        let SetOptionRequest { name, value } = request.get_ref();
+        self.ask_informed(|cluster, _| cluster.tune(name, *value)).await?.map_err(rejected)?;
+        let value = value.map_or("back at its default".to_owned(), |value| value.to_string());
+        log_change(&request, format_args!("the option {name} is {value}"));
         Ok(Response::new(SetOptionResponse {}))
     }
 }
@@ -141,6 +141,11 @@ pub fn instruct(answer: &mut RegionHeartbeatResponse, instruction: Instruction) 
 
 /// The store, with the moment at which it was heard last. `now` is the time by which silence is measured.
 pub fn heard(cluster: &Cluster, store: &Store, now: u64) -> Store {
-    let heard_ms = now_ms().saturating_sub(cluster.silent_ms(store.id, now));
+    heard_at(cluster, store, now, now_ms())
+}
+
+/// The same as [`heard`], where the present moment is `time_ms` milliseconds since 1970.
+pub(crate) fn heard_at(cluster: &Cluster, store: &Store, now: u64, time_ms: u64) -> Store {
+    let heard_ms = time_ms.saturating_sub(cluster.silent_ms(store.id, now));
     Store { last_heartbeat: 1_000_000 * heard_ms as i64, ..store.clone() }
 }

@@ -34,6 +34,8 @@ const LOCK_PAUSE: Duration = Duration::from_millis(20);
 /// There while a new database is made. A database that was never finished cannot be opened, and holds nothing: whoever finds this
 /// makes another one.
 const MAKING: &str = "making";
+/// Folders that show that a directory is a store's, or one of its databases.
+const STORE_FOLDERS: [&str; 3] = ["kv", "raft", "data/db"];
 
 impl Disk {
     /// Opens `path`, creating it if need be.
@@ -42,6 +44,9 @@ impl Disk {
     /// A directory that another process has open, or that holds no database of ours.
     pub fn open(path: &Path) -> Result<Disk> {
         let cannot = || format!("cannot open {}", path.display());
+        if STORE_FOLDERS.iter().any(|folder| path.join(folder).is_dir()) {
+            bail!("{} belongs to a store: give the scheduler a directory of its own", path.display());
+        }
         let lock = lock(path)?;
         let making = path.join(MAKING);
         let is_new = making.exists() || others_in(path)?.is_empty();

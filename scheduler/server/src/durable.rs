@@ -1,8 +1,9 @@
 //! Where the state of the core is kept, whatever that is: a directory ([`crate::disk`]), or etcd ([`crate::etcd`]).
 
-use anyhow::Result;
+use anyhow::{Result, bail};
+use scheduler::Change;
+use scheduler::change::{self, FORMAT_VERSION, Pair};
 use scheduler::cluster::{Cluster, ClusterConfig};
-use scheduler::{Change, change::Pair};
 
 /// Where the core's changes are made safe.
 pub trait Durable: Send {
@@ -25,8 +26,8 @@ pub trait Durable: Send {
 /// # Errors
 /// Those of `storage`, or a state that is not a scheduler's.
 pub fn load(storage: &mut dyn Durable, config: ClusterConfig) -> Result<Cluster> {
-    let saved = Cluster::load(storage.read()?)?;
-    let mut cluster = saved.unwrap_or_else(|| Cluster::new(config));
+    let mut cluster = read_cluster(storage)?.unwrap_or_else(|| Cluster::new(config));
+    cluster.upgrade_format();
     let changes = cluster.take_changes();
     if !changes.is_empty() {
         storage.write(changes)?;
@@ -39,4 +40,16 @@ pub fn load(storage: &mut dyn Durable, config: ClusterConfig) -> Result<Cluster>
         );
     }
     Ok(cluster)
+}
+
+/// Returns the cluster that is stored, if there is one, and changes nothing.
+pub(crate) fn read_cluster(storage: &mut dyn Durable) -> Result<Option<Cluster>> {
+    let pairs = storage.read()?;
+    let format = change::format_of(&pairs)?;
+    if format > FORMAT_VERSION {
+        bail!(
+            "the state has format {format}, and this program knows formats up to {FORMAT_VERSION}: use a newer one"
+        );
+    }
+    Ok(Cluster::load(pairs)?)
 }

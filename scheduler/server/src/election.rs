@@ -14,7 +14,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, bail};
 use scheduler::cluster::ClusterConfig;
 use scheduler::placement;
 use tokio::runtime::Handle;
@@ -24,6 +24,7 @@ use tokio::task::AbortHandle;
 use crate::durable::load;
 use crate::etcd::{Etcd, LeaderStorage, Members};
 use crate::leadership::{Leadership, Lease};
+use crate::rebuild;
 use crate::service::Service;
 
 /// A scheduler that has died is missed after so many seconds.
@@ -51,14 +52,19 @@ pub struct Candidate {
 
 impl Candidate {
     /// Follows and leads, until `stopped` says so. Then another one can lead at once.
-    pub async fn run(self, mut stopped: watch::Receiver<bool>) {
+    pub async fn run(self, stopped: watch::Receiver<bool>) {
+        self.run_with(stopped, false).await;
+    }
+
+    /// The same. If `rebuilds`, `config` names an existing cluster, whose state etcd may lack.
+    pub(crate) async fn run_with(self, mut stopped: watch::Receiver<bool>, rebuilds: bool) {
         let mut last = String::new();
         loop {
             let why = match Session::begin(&self.etcd, &self.address).await {
                 Ok(session) => {
                     let why = tokio::select! {
                         _ = stopped.wait_for(|stopped| *stopped) => None,
-                        why = self.take_part(&session) => Some(why),
+                        why = self.take_part(&session, rebuilds) => Some(why),
                     };
                     self.service.follow(Members::default(), "the scheduler has lost its lease").await;
                     session.end().await;
@@ -79,15 +85,21 @@ impl Candidate {
     }
 
     /// Follows, and leads when it is elected. Returns why it does neither any more.
-    async fn take_part(&self, session: &Session) -> anyhow::Error {
+    async fn take_part(&self, session: &Session, rebuilds: bool) -> anyhow::Error {
         let follow = async {
             loop {
                 let members = self.etcd.members().await?;
                 if members.leader.is_none() {
                     match self.etcd.campaign(&self.address, session.id).await? {
-                        Some(revision) => return self.lead(session, revision).await,
+                        Some(revision) => return self.lead(session, revision, rebuilds).await,
                         None => continue,
                     }
+                }
+                if let Some(other) = members.cluster_id.filter(|id| rebuilds && *id != self.config.cluster_id)
+                {
+                    bail!(
+                        "the leading scheduler serves cluster {other}: stop it, so that --rebuild can take effect"
+                    );
                 }
                 self.service.follow(members, "nobody leads yet").await;
                 tokio::time::sleep(LOOK).await;
@@ -99,11 +111,16 @@ impl Candidate {
         }
     }
 
-    async fn lead(&self, session: &Session, revision: i64) -> Result<()> {
+    async fn lead(&self, session: &Session, revision: i64, rebuilds: bool) -> Result<()> {
         let (etcd, lease, runtime) = (self.etcd.clone(), session.lease.clone(), Handle::current());
         let mut storage = LeaderStorage { etcd, revision, writes: 0, lease: lease.clone(), runtime };
         let config = self.config;
-        let loaded = tokio::task::spawn_blocking(move || load(&mut storage, config).map(|it| (it, storage)));
+        let loaded = tokio::task::spawn_blocking(move || {
+            if rebuilds {
+                rebuild::prepare(&mut storage, config)?;
+            }
+            load(&mut storage, config).map(|cluster| (cluster, storage))
+        });
         let (mut cluster, storage) = loaded.await?.context("the state in etcd cannot be loaded")?;
         cluster.set_options(self.placement);
         log::info!("cluster {}: this scheduler leads", cluster.config().cluster_id);

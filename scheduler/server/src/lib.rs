@@ -5,8 +5,9 @@
 //! | [`leadership`] | the core while it may be asked: answers wait until what they rest on is safe |
 //! | [`durable`], [`disk`] | the core's state, and a fjall database that keeps it |
 //! | [`etcd`], [`election`] | the same state in etcd, and several schedulers, of which one leads |
-//! | [`service`] | the service `pdpb.PD`, one method for each request |
+//! | [`service`] | the services `pdpb.PD` and `recoverypb.SchedulerRecovery`, one method for each request |
 //! | [`control`] | the service `controlpb.Placement`: stores that leave, what is being moved |
+//! | [`rebuild`] | starting again after the state was lost |
 //! | [`status`] | a page for people, metrics and health, at the same address |
 //! | [`server`] | binding, serving, stopping; how many connections there may be |
 //!
@@ -20,7 +21,9 @@ pub mod disk;
 pub mod durable;
 pub mod election;
 pub mod etcd;
+mod guard;
 pub mod leadership;
+pub mod rebuild;
 pub mod server;
 pub mod service;
 pub mod status;

@@ -9,6 +9,7 @@ use clap::Parser;
 use rpc::address;
 use rpc::program::{self, Signals};
 use scheduler::placement;
+use scheduler_server::rebuild;
 use scheduler_server::server::{self, Options, State};
 
 const NAME: &str = "tinyscheduler-server";
@@ -33,6 +34,9 @@ struct Flags {
     /// URLs of an etcd, which keeps all that instead, and elects one of several schedulers
     #[arg(long, value_delimiter = ',', value_name = "URL,URL", conflicts_with = "path")]
     etcd: Vec<String>,
+    /// Get lost state back from the stores: the address of a running store, or the cluster's id
+    #[arg(long, value_name = "STORE_OR_CLUSTER_ID")]
+    rebuild: Option<String>,
     /// Peers of each region of a new cluster: so many stores must register before it serves
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=7))]
     replicas: u8,
@@ -75,14 +79,17 @@ fn serve(flags: Flags) -> Result<()> {
         },
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let ended = runtime.block_on(run(options));
+    let ended = runtime.block_on(run(options, flags.rebuild));
     // What still waits for a disk must not keep the process.
     runtime.shutdown_background();
     ended
 }
 
-async fn run(options: Options) -> Result<()> {
-    let mut running = server::start(options).await?;
+async fn run(options: Options, rebuild: Option<String>) -> Result<()> {
+    let mut running = match rebuild {
+        Some(source) => server::start_rebuilt(options, rebuild::cluster_id_of(&source).await?).await?,
+        None => server::start(options).await?,
+    };
     program::say(&format!("scheduler listens on {}", running.addr));
     let mut signals = Signals::new()?;
     tokio::select! {

@@ -10,7 +10,9 @@ use anyhow::{Context, Result, anyhow};
 use rpc::connections::{self, Seats};
 use rpc::controlpb::placement_server::PlacementServer;
 use rpc::descriptors;
+use rpc::hosts::AllowedHosts;
 use rpc::pdpb::pd_server::PdServer;
+use rpc::recoverypb::scheduler_recovery_server::SchedulerRecoveryServer;
 use scheduler::cluster::ClusterConfig;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
@@ -24,9 +26,10 @@ use crate::disk::Disk;
 use crate::durable::load;
 use crate::election::Candidate;
 use crate::etcd::Etcd;
+use crate::guard::guard;
 use crate::leadership::Leadership;
 use crate::service::{Service, take_seat};
-use crate::status;
+use crate::{rebuild, status};
 
 /// Open requests may finish for so long once the server has been told to stop.
 const GRACE: Duration = Duration::from_secs(2);
@@ -88,19 +91,37 @@ pub struct Running {
 /// # Errors
 /// A directory or an address that cannot be used.
 pub async fn start(options: Options) -> Result<Running> {
-    let config = ClusterConfig { cluster_id: new_cluster_id(), replicas: options.replicas };
+    start_with(options, None).await
+}
+
+/// Starts the scheduler of the existing cluster `cluster_id`, whose state was lost or is being moved; see
+/// [`crate::rebuild`].
+///
+/// # Errors
+/// As [`start`]; also a directory that holds another cluster.
+pub async fn start_rebuilt(options: Options, cluster_id: u64) -> Result<Running> {
+    start_with(options, Some(cluster_id)).await
+}
+
+async fn start_with(options: Options, rebuilt: Option<u64>) -> Result<Running> {
+    let config =
+        ClusterConfig { cluster_id: rebuilt.unwrap_or_else(new_cluster_id), replicas: options.replicas };
     // First, as an address that cannot be used must leave no new directory behind.
     let listener = TcpListener::bind(&options.addr)
         .await
         .with_context(|| format!("cannot listen on {}: choose another --addr", options.addr))?;
     let addr = listener.local_addr()?;
     let address = options.advertise_addr.unwrap_or_else(|| addr.to_string());
+    let hosts = AllowedHosts::new(&[&options.addr, &address]);
     let service = Service::new(address.clone(), options.store_dead_after);
     let (stop, stopped) = watch::channel(false);
     let placement = options.placement;
     let working = match options.state {
         State::Directory(path) => {
             let mut disk = Disk::open(&path)?;
+            if rebuilt.is_some() {
+                rebuild::prepare(&mut disk, config).with_context(|| path.display().to_string())?;
+            }
             let mut cluster = load(&mut disk, config).with_context(|| path.display().to_string())?;
             cluster.set_options(placement);
             log::info!("cluster {}: scheduler at {address}", cluster.config().cluster_id);
@@ -110,13 +131,13 @@ pub async fn start(options: Options) -> Result<Running> {
             let etcd = Etcd::new(&urls)?;
             let candidate = Candidate { etcd, service: service.clone(), address, config, placement };
             let stopped = stopped.clone();
-            tokio::spawn(async {
-                candidate.run(stopped).await;
+            tokio::spawn(async move {
+                candidate.run_with(stopped, rebuilt.is_some()).await;
                 Ok(())
             })
         }
     };
-    let ended = tokio::spawn(serve(listener, service, stopped, working));
+    let ended = tokio::spawn(serve(listener, hosts, service, stopped, working));
     Ok(Running { addr, stop, ended })
 }
 
@@ -151,6 +172,7 @@ impl Running {
 
 async fn serve(
     listener: TcpListener,
+    hosts: AllowedHosts,
     service: Service,
     mut stopped: watch::Receiver<bool>,
     mut working: JoinHandle<Result<()>>,
@@ -161,6 +183,13 @@ async fn serve(
     let pd = PdServer::new(service.clone()).max_decoding_message_size(REQUEST_BYTES_MAX);
     let connections = descriptors::limit().saturating_sub(OTHER_DESCRIPTORS);
     let seats = Seats::new(connections.clamp(CONNECTIONS_MIN, CONNECTIONS_MAX));
+    let recovery = SchedulerRecoveryServer::new(service.clone());
+    let routes = status::routes(service.clone())
+        .add_service(health_service)
+        .add_service(InterceptedService::new(pd, take_seat))
+        .add_service(InterceptedService::new(PlacementServer::new(service.clone()), take_seat))
+        .add_service(InterceptedService::new(recovery, take_seat));
+    let routes = routes.into_axum_router().layer(axum::middleware::from_fn_with_state(hosts, guard));
     let server = Server::builder()
         .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
         .timeout(REQUEST_TIMEOUT)
@@ -168,10 +197,7 @@ async fn serve(
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
         // Browsers, and whatever collects metrics.
         .accept_http1(true)
-        .add_routes(status::routes(service.clone()))
-        .add_service(health_service)
-        .add_service(InterceptedService::new(pd, take_seat))
-        .add_service(InterceptedService::new(PlacementServer::new(service.clone()), take_seat))
+        .add_routes(routes.into())
         .serve_with_incoming_shutdown(connections::incoming(listener, seats), async {
             drop(ended.await);
         });

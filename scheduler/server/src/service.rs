@@ -1,21 +1,33 @@
 //! What requests go through: the core if this scheduler leads, and otherwise a word about who does.
 
 mod pd;
+mod recovery;
 mod streams;
 
+use std::fmt::{Arguments, Display};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use proto::pdpb::*;
 use scheduler::regions::RegionInfo;
 use scheduler::{Cluster, Error};
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 
 pub use self::streams::take_seat;
 use crate::control;
 use crate::durable::Durable;
 use crate::etcd::{self, Members};
 use crate::leadership::{Decided, Leadership, Lease, RestsOn};
+
+/// The longest time that a request waits for the stores' reports. Our clients time out after 3 s.
+const WAIT_FOR_REPORTS: Duration = Duration::from_millis(2500);
+/// The pause between two checks during that wait.
+const CHECK_AGAIN: Duration = Duration::from_millis(10);
+/// A warning is logged when the system clock is this many milliseconds behind the timestamps.
+const CLOCK_LAG_WARNING_MS: u64 = 15_000;
+/// Reported sizes are cut to this many bytes, so that sums over all regions cannot overflow.
+const REGION_BYTES_MAX: u64 = 1 << 40;
 
 /// Serves one cluster. Cheap to clone.
 #[derive(Clone)]
@@ -29,6 +41,8 @@ struct Inner {
     address: String,
     /// A store that was silent for so long is dead, in milliseconds.
     store_dead_after_ms: u64,
+    /// Whether the log last said that the system clock is behind.
+    is_clock_behind: AtomicBool,
 }
 
 #[derive(Default)]
@@ -46,7 +60,8 @@ impl Service {
     pub fn new(address: String, store_dead_after: Duration) -> Service {
         let role = Role { why: "this scheduler has just been started".to_owned(), ..Role::default() };
         let store_dead_after_ms = store_dead_after.as_millis() as u64;
-        Service { inner: Arc::new(Inner { role: RwLock::new(role), address, store_dead_after_ms }) }
+        let (role, is_clock_behind) = (RwLock::new(role), AtomicBool::new(false));
+        Service { inner: Arc::new(Inner { role, address, store_dead_after_ms, is_clock_behind }) }
     }
 
     /// Leads for ever, as there is no other scheduler: `cluster`, which `disk` holds.
@@ -129,6 +144,48 @@ impl Service {
         decided.settle().await.map_err(stops)
     }
 
+    /// Asks the core to allocate or decide something, once enough stores have reported since the start.
+    pub(crate) async fn ask_informed<T>(
+        &self,
+        question: impl FnOnce(&mut Cluster, u64) -> T,
+    ) -> Result<T, Status> {
+        self.wait_for_reports().await?;
+        let answer =
+            self.ask_now(|cluster, now| cluster.check_informed(now).map(|()| question(cluster, now)));
+        answer.await?.map_err(|why| Status::unavailable(why.to_string()))
+    }
+
+    async fn wait_for_reports(&self) -> Result<(), Status> {
+        let deadline = Instant::now() + WAIT_FOR_REPORTS;
+        while let Err(why) =
+            self.decide(RestsOn::Time, Cluster::check_informed)?.settle().await.map_err(stops)?
+        {
+            if Instant::now() >= deadline {
+                return Err(Status::unavailable(why.to_string()));
+            }
+            tokio::time::sleep(CHECK_AGAIN).await;
+        }
+        Ok(())
+    }
+
+    /// Returns [`Cluster::time_ms`], and logs when the system clock falls behind it or catches up.
+    pub(crate) fn time_ms(&self, cluster: &mut Cluster, now: u64) -> u64 {
+        let system_ms = now_ms();
+        let time_ms = cluster.time_ms(system_ms, now);
+        let lag_ms = time_ms - system_ms;
+        let is_behind = &self.inner.is_clock_behind;
+        if lag_ms >= CLOCK_LAG_WARNING_MS && !is_behind.swap(true, Ordering::Relaxed) {
+            log::warn!(
+                "the system clock is {} s behind the timestamps, so it has probably been set back. Timestamps advance \
+                 by the monotonic clock until it catches up",
+                lag_ms / 1000
+            );
+        } else if lag_ms == 0 && is_behind.swap(false, Ordering::Relaxed) {
+            log::info!("the system clock has caught up with the timestamps");
+        }
+        time_ms
+    }
+
     /// Where clients find this scheduler.
     pub(crate) fn address(&self) -> &str {
         &self.inner.address
@@ -189,11 +246,13 @@ impl Service {
     fn answer_tso(&self, request: &TsoRequest) -> Result<Decided<Result<TsoResponse, Status>>, Status> {
         self.check(request.header.as_ref())?;
         let (count, header) = (request.count, self.header());
-        let given = self.decide(RestsOn::Time, |cluster, _| cluster.timestamp(count, now_ms()))?;
-        Ok(given.map(|given| match given {
-            Ok(timestamp) => Ok(TsoResponse { header, count, timestamp: Some(timestamp) }),
-            Err(error) => Err(Status::invalid_argument(error.to_string())),
-        }))
+        self.decide(RestsOn::Time, |cluster, now| {
+            cluster.check_informed(now).map_err(|why| Status::unavailable(why.to_string()))?;
+            let time_ms = self.time_ms(cluster, now);
+            let given = cluster.client_timestamp(count, time_ms);
+            let timestamp = given.map_err(|error| Status::invalid_argument(error.to_string()))?;
+            Ok(TsoResponse { header, count, timestamp: Some(timestamp) })
+        })
     }
 
     fn answer_heartbeat(
@@ -209,10 +268,17 @@ impl Service {
             term: request.term,
             pending: request.pending_peers.iter().map(|peer| peer.id).collect(),
             down: request.down_peers.iter().filter_map(|down| down.peer).map(|peer| peer.id).collect(),
-            bytes: request.approximate_size,
+            bytes: request.approximate_size.min(REGION_BYTES_MAX),
         };
         let answer = self.decide(RestsOn::Decisions, |cluster, now_ms| {
-            cluster.region_heartbeat(info).map(|()| cluster.instruct(region_id, now_ms))
+            let is_informed = cluster.check_informed(now_ms).is_ok();
+            if is_informed {
+                let ids = info.region.peers.iter().map(|peer| peer.id);
+                let epoch = region_epoch.unwrap_or_default();
+                cluster.check_in_use(ids.fold(region_id, u64::max), epoch.version.max(epoch.conf_ver))?;
+            }
+            cluster.region_heartbeat(info)?;
+            Ok(if is_informed { cluster.instruct(region_id, now_ms) } else { None })
         })?;
         Ok(answer.map(|answer| {
             if let Err(error) = &answer {
@@ -236,6 +302,17 @@ impl Service {
 /// The answer to everything once a leadership has ended.
 fn stops(why: String) -> Status {
     Status::unavailable(format!("the scheduler stops: {why}"))
+}
+
+/// Returns the status for a request that would fail again.
+pub(crate) fn rejected(why: impl Display) -> Status {
+    Status::failed_precondition(why.to_string())
+}
+
+/// Logs an administrative change, with the address that asked for it.
+pub(crate) fn log_change<T>(request: &Request<T>, change: Arguments<'_>) {
+    let from = request.remote_addr().map_or("this process".to_owned(), |addr| addr.to_string());
+    log::info!("administrative change from {from}: {change}");
 }
 
 /// The machine's clock, in milliseconds since 1970.

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `/` | stores and what they bear, regions, what is being moved; renews itself |
 //! | `/metrics` | all numbers in Prometheus' text format |
-//! | `/healthz` | 200 while the scheduler answers, 503 once it has to stop |
+//! | `/healthz` | 200 while the scheduler answers, 503 while it waits for the stores' reports, and once it has to stop |
 //!
 //! One that does not lead sends people to the page of the one that does, and is healthy as long as there is one.
 
@@ -110,7 +110,11 @@ async fn show_health(State(service): State<Service>) -> Response {
     if let Some(leader) = leader.filter(|leader| leader != service.address()) {
         return format!("{leader} leads\n").into_response();
     }
-    answer(service.ask(|_| "serving\n").await)
+    let informed = service.ask_now(Cluster::check_informed).await;
+    answer(informed.and_then(|informed| match informed {
+        Ok(()) => Ok("serving\n"),
+        Err(why) => Err(Status::unavailable(why.to_string())),
+    }))
 }
 
 fn answer(answer: Result<impl IntoResponse, Status>) -> Response {

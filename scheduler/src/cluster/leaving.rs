@@ -51,11 +51,22 @@ impl Cluster {
         let has_left = |id: u64| self.regions.loads().of(id).regions.is_empty();
         let leaving = self.stores.values().filter(|store| store.state() == StoreState::Offline);
         let gone: Vec<u64> = leaving.map(|store| store.id).filter(|id| has_left(*id)).collect();
+        if gone.is_empty() || !self.is_routing_current() {
+            return;
+        }
         for store_id in gone {
             // It is there, and no tombstone: nothing is refused.
             let buried = self.set_state(store_id, StoreState::Tombstone);
             debug_assert!(buried.is_ok(), "store {store_id}: {buried:?}");
             self.stats.remove(&store_id);
         }
+    }
+
+    /// Returns whether every key is in a region whose leader has sent a heartbeat to this scheduler. Until then,
+    /// an outdated or rebuilt scheduler may not know that a store still holds replicas.
+    fn is_routing_current(&self) -> bool {
+        let (regions, led) = self.count_regions();
+        let may_be_outdated = !self.reports.generations.is_empty() && self.is_bootstrapped();
+        !may_be_outdated || (regions == led && self.scan_ranges(&[(b"", b"")], usize::MAX, true).is_ok())
     }
 }

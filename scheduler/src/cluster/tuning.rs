@@ -49,7 +49,7 @@ impl Cluster {
             let names: Vec<&str> = TUNABLES.iter().map(|tunable| tunable.name).collect();
             Error::Invalid(format!("there is no option {name}: choose {REPLICAS}, {}", names.join(", ")))
         })?;
-        let key = [change::OPTION, name.as_bytes()].concat();
+        let key = change::named(change::OPTION, name);
         match value {
             Some(value) if !(low..=high).contains(&value) => {
                 return Err(Error::Invalid(format!("{name} {value}: it can be {low} to {high}")));

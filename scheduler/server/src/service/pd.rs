@@ -4,18 +4,20 @@ use prost::Message;
 use proto::metapb::{self, Peer};
 use proto::pdpb::*;
 use rpc::pdpb::pd_server::Pd;
+use scheduler::Error;
 use scheduler::regions::RegionInfo;
-use scheduler::{Cluster, Error};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::Service;
 use super::streams::Answers;
+use super::{Service, log_change};
 use crate::{control, etcd};
 
 /// Most regions in one answer.
 const SCAN_LIMIT: usize = 1024;
 /// An answer takes no more regions once they have so many bytes: most clients read 4 MiB at most.
 const SCAN_BYTES: usize = 2 << 20;
+/// Reported disk sizes are cut to this many bytes, so that arithmetic on them cannot overflow.
+const DISK_BYTES_MAX: u64 = 1 << 54;
 
 /// The first of `found`, up to the one with which they have `bytes` bytes or more.
 fn up_to_bytes(found: Vec<&RegionInfo>, bytes: usize) -> impl Iterator<Item = &RegionInfo> {
@@ -77,6 +79,7 @@ impl Pd for Service {
         &self,
         request: Request<Streaming<TsoRequest>>,
     ) -> Result<Response<Self::TsoStream>, Status> {
+        self.wait_for_reports().await?;
         self.stream(request, |service, request| service.answer_tso(&request))
     }
 
@@ -104,7 +107,11 @@ impl Pd for Service {
         self.check(request.header.as_ref())?;
         let with_tombstones = !request.exclude_tombstone_stores;
         let stores = self.ask_now(|cluster, now| {
-            cluster.stores(with_tombstones).map(|store| control::heard(cluster, store, now)).collect()
+            let time_ms = self.time_ms(cluster, now);
+            cluster
+                .stores(with_tombstones)
+                .map(|store| control::heard_at(cluster, store, now, time_ms))
+                .collect()
         });
         let stores = stores.await?;
         Ok(Response::new(GetAllStoresResponse { header: self.header(), stores }))
@@ -185,7 +192,7 @@ impl Pd for Service {
         request: Request<GetGcSafePointRequest>,
     ) -> Result<Response<GetGcSafePointResponse>, Status> {
         self.check(request.into_inner().header.as_ref())?;
-        let safe_point = self.ask(|cluster| cluster.gc_safe_point()).await?;
+        let safe_point = self.ask_informed(|cluster, _| cluster.gc_safe_point()).await?;
         Ok(Response::new(GetGcSafePointResponse { header: self.header(), safe_point }))
     }
 
@@ -193,10 +200,19 @@ impl Pd for Service {
         &self,
         request: Request<UpdateGcSafePointRequest>,
     ) -> Result<Response<UpdateGcSafePointResponse>, Status> {
-        let request = request.into_inner();
-        self.check(request.header.as_ref())?;
-        let new_safe_point = self.ask(|cluster| cluster.update_gc_safe_point(request.safe_point)).await?;
-        Ok(Response::new(UpdateGcSafePointResponse { header: self.header(), new_safe_point }))
+        let UpdateGcSafePointRequest { header, safe_point } = request.get_ref();
+        self.check(header.as_ref())?;
+        let moved = self.ask_informed(|cluster, now| {
+            let (before, time_ms) = (cluster.gc_safe_point(), self.time_ms(cluster, now));
+            (before, cluster.advance_gc_safe_point(*safe_point, time_ms))
+        });
+        let (before, moved) = moved.await?;
+        let header = self.header_of(&moved);
+        let new_safe_point = moved.unwrap_or(before);
+        if new_safe_point != before {
+            log_change(&request, format_args!("the GC safe point is {new_safe_point}"));
+        }
+        Ok(Response::new(UpdateGcSafePointResponse { header, new_safe_point }))
     }
 
     async fn bootstrap(&self, _: Request<BootstrapRequest>) -> Result<Response<BootstrapResponse>, Status> {
@@ -216,7 +232,7 @@ impl Pd for Service {
 
     async fn alloc_id(&self, request: Request<AllocIdRequest>) -> Result<Response<AllocIdResponse>, Status> {
         self.check(request.into_inner().header.as_ref())?;
-        let id = self.ask(Cluster::alloc_id).await?;
+        let id = self.ask_informed(|cluster, _| cluster.alloc_id()).await?;
         Ok(Response::new(AllocIdResponse { header: self.header(), id }))
     }
 
@@ -227,9 +243,19 @@ impl Pd for Service {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let store = request.store.unwrap_or_default();
-        log::debug!("store {} registers with address {}", store.id, store.address);
         let dead_after = self.store_dead_after_ms();
-        let answer = self.ask_now(|cluster, now| cluster.put_store(store, now, dead_after)).await?;
+        self.ask(|cluster| cluster.on_contact(store.id)).await?;
+        let answer = self.ask_informed(|cluster, now| {
+            cluster.check_in_use(store.id, 0)?;
+            let (id, address) = (store.id, store.address.clone());
+            let is_new = !cluster.store(id).is_ok_and(|(known, _)| known.address == address);
+            cluster.put_store(store, now, dead_after)?;
+            if is_new {
+                log::info!("store {id} is registered at {address:?}");
+            }
+            Ok(())
+        });
+        let answer = answer.await?;
         match answer {
             // pdpb has no word for it; this is the code of gRPC for *try it again as a whole*.
             Err(error @ Error::MayBeAlive { .. }) => Err(Status::aborted(error.to_string())),
@@ -243,12 +269,18 @@ impl Pd for Service {
     ) -> Result<Response<StoreHeartbeatResponse>, Status> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
-        let stats = request.stats.unwrap_or_default();
+        let mut stats = request.stats.unwrap_or_default();
+        for bytes in [&mut stats.capacity, &mut stats.available, &mut stats.used_size] {
+            *bytes = DISK_BYTES_MAX.min(*bytes);
+        }
         // Stores tell of themselves all the time: so nobody else has to watch the clock.
         let answer = self
             .ask_now(|cluster, now| {
-                cluster.balance(now);
                 let store_id = stats.store_id;
+                cluster.on_contact(store_id);
+                if cluster.check_informed(now).is_ok() {
+                    cluster.balance(now);
+                }
                 cluster.store_heartbeat(stats, now).map(|()| cluster.to_change(store_id))
             })
             .await?;
@@ -278,10 +310,12 @@ impl Pd for Service {
         &self,
         request: Request<PutClusterConfigRequest>,
     ) -> Result<Response<PutClusterConfigResponse>, Status> {
-        let request = request.into_inner();
-        self.check(request.header.as_ref())?;
-        let replicas = request.cluster.unwrap_or_default().max_peer_count;
-        let answer = self.ask(|cluster| cluster.set_replicas(replicas.into())).await?;
+        self.check(request.get_ref().header.as_ref())?;
+        let replicas = request.get_ref().cluster.unwrap_or_default().max_peer_count;
+        let answer = self.ask_informed(|cluster, _| cluster.set_replicas(replicas.into())).await?;
+        if answer.is_ok() {
+            log_change(&request, format_args!("the option replicas is {replicas}"));
+        }
         Ok(Response::new(PutClusterConfigResponse { header: self.header_of(&answer) }))
     }
 
@@ -292,7 +326,7 @@ impl Pd for Service {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let region = request.region.unwrap_or_default();
-        let answer = self.ask(|cluster| cluster.ask_split(&region, 1)).await?;
+        let answer = self.ask_informed(|cluster, _| cluster.ask_split(&region, 1)).await?;
         let header = self.header_of(&answer);
         let SplitId { new_region_id, new_peer_ids } = answer.unwrap_or_default().pop().unwrap_or_default();
         Ok(Response::new(AskSplitResponse { header, new_region_id, new_peer_ids }))
@@ -305,7 +339,7 @@ impl Pd for Service {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
         let region = request.region.unwrap_or_default();
-        let answer = self.ask(|cluster| cluster.ask_split(&region, request.split_count)).await?;
+        let answer = self.ask_informed(|cluster, _| cluster.ask_split(&region, request.split_count)).await?;
         let header = self.header_of(&answer);
         Ok(Response::new(AskBatchSplitResponse { header, ids: answer.unwrap_or_default() }))
     }
@@ -328,9 +362,12 @@ impl Pd for Service {
         &self,
         request: Request<ScatterRegionRequest>,
     ) -> Result<Response<ScatterRegionResponse>, Status> {
-        let request = request.into_inner();
-        self.check(request.header.as_ref())?;
-        let answer = self.ask_now(|cluster, now| cluster.scatter(request.region_id, now)).await?;
+        self.check(request.get_ref().header.as_ref())?;
+        let region_id = request.get_ref().region_id;
+        let answer = self.ask_informed(|cluster, now| cluster.scatter(region_id, now)).await?;
+        if answer.is_ok() {
+            log_change(&request, format_args!("region {region_id} is scattered"));
+        }
         Ok(Response::new(ScatterRegionResponse { header: self.header_of(&answer) }))
     }
 

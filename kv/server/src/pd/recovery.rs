@@ -1,0 +1,77 @@
+//! Requests to the scheduler's service `recoverypb.SchedulerRecovery`.
+
+use std::time::Duration;
+
+use proto::metapb::Region;
+use proto::recoverypb::*;
+use rpc::recoverypb::scheduler_recovery_client::SchedulerRecoveryClient;
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
+
+use super::{Error, Pd, Result};
+
+impl Pd {
+    async fn recovery(&self) -> SchedulerRecoveryClient<Channel> {
+        SchedulerRecoveryClient::new(self.leader.channel().await)
+    }
+
+    fn response<T>(&self, response: std::result::Result<Response<T>, Status>) -> Result<T> {
+        response.map(Response::into_inner).map_err(|status| match status.code() {
+            Code::Unimplemented => {
+                Error::Refused("its version is too old for this request: upgrade it".to_owned())
+            }
+            _ => self.unavailable(&status),
+        })
+    }
+
+    /// Sends a store's report. Returns `None` if the scheduler's version takes no reports.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn report(&mut self, report: ReportRequest) -> Result<Option<ReportResponse>> {
+        match self.recovery().await.report(report).await {
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            response => self.response(response).map(Some),
+        }
+    }
+
+    /// Makes these stores tombstones at once.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn declare_lost(&mut self, store_ids: Vec<u64>) -> Result<()> {
+        self.response(self.recovery().await.declare_lost(DeclareLostRequest { store_ids }).await).map(drop)
+    }
+
+    /// Drops the scheduler's routing entries for the ids and ranges of these regions.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn forget_regions(&mut self, regions: Vec<Region>) -> Result<()> {
+        self.response(self.recovery().await.forget_regions(ForgetRegionsRequest { regions }).await).map(drop)
+    }
+
+    /// Keeps the GC safe point at or below `safe_point` for `ttl`, which is at most a day. This replaces an
+    /// earlier hold of the same name. A TTL of zero releases the hold.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the safe point has passed `safe_point` already; see [`Error`].
+    pub async fn hold_safe_point(&mut self, name: &str, safe_point: u64, ttl: Duration) -> Result<()> {
+        let request =
+            HoldSafePointRequest { name: name.to_owned(), safe_point, ttl_ms: ttl.as_millis() as u64 };
+        self.response(self.recovery().await.hold_safe_point(request).await).map(drop)
+    }
+
+    /// Sets the cluster's key format if it is undecided, or in any case with `overrides`, and returns the format.
+    /// A scheduler whose version has no key formats allows everything, which is [`KeyFormat::Mixed`].
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn claim_key_format(&mut self, wanted: KeyFormat, overrides: bool) -> Result<KeyFormat> {
+        let request = ClaimKeyFormatRequest { wanted: wanted.into(), overrides };
+        match self.recovery().await.claim_key_format(request).await {
+            Err(status) if status.code() == Code::Unimplemented && !overrides => Ok(KeyFormat::Mixed),
+            response => self.response(response).map(|response| response.current()),
+        }
+    }
+}

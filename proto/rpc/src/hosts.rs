@@ -1,0 +1,67 @@
+//! The host names under which a status page is served.
+//!
+//! A web page can point its own DNS name at a private address, and then read what is served there (DNS
+//! rebinding). Its requests still carry its name in the `Host` header, so the pages reject unknown public names.
+
+use std::net::IpAddr;
+
+/// The environment variable with further names, separated by commas. `*` allows all.
+pub const VARIABLE: &str = "TINYKV_ALLOWED_HOSTS";
+/// Suffixes that cannot be registered in the public DNS.
+const PRIVATE_SUFFIXES: [&str; 5] = [".localhost", ".local", ".internal", ".svc", ".home.arpa"];
+
+/// IP addresses, private names, the server's own names, and those in [`VARIABLE`].
+#[derive(Clone, Debug)]
+pub struct AllowedHosts(Vec<String>);
+
+impl AllowedHosts {
+    /// Returns the hosts of a server that listens at or advertises `addresses`.
+    pub fn new(addresses: &[&str]) -> AllowedHosts {
+        let listed = std::env::var(VARIABLE).unwrap_or_default();
+        AllowedHosts(addresses.iter().copied().chain(listed.split(',')).map(name_of).collect())
+    }
+
+    /// Checks the host of a request, with or without a port. Browsers always send one, so a request may omit it.
+    ///
+    /// # Errors
+    /// The text for the response.
+    pub fn check(&self, host: Option<&str>) -> Result<(), String> {
+        let Some(name) = host.map(name_of) else { return Ok(()) };
+        let is_private = !name.contains('.') || PRIVATE_SUFFIXES.iter().any(|suffix| name.ends_with(suffix));
+        if is_private || name.parse::<IpAddr>().is_ok() || self.0.iter().any(|own| *own == name || own == "*")
+        {
+            return Ok(());
+        }
+        Err(format!(
+            "this page is not served under the name {name:.100}: use the server's address, or add the name to the \
+             server's environment variable {VARIABLE}\n"
+        ))
+    }
+}
+
+/// Returns a host in lower case, without its port, brackets and final dot.
+fn name_of(host: &str) -> String {
+    let host = host.trim();
+    let name = match host.strip_prefix('[') {
+        Some(rest) => rest.split(']').next(),
+        None => host.split(':').next(),
+    };
+    name.unwrap_or_default().trim_end_matches('.').to_ascii_lowercase()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_public_names_of_other_servers_are_rejected() {
+        let hosts = AllowedHosts::new(&["0.0.0.0:2379", "pd.example.org:2379"]);
+        for host in ["127.0.0.1:2379", "[::1]:80", "localhost", "pd:1", "PD.Example.org.:8", "pd.db.svc"] {
+            assert_eq!(hosts.check(Some(host)), Ok(()), "{host}");
+        }
+        for host in ["other.example", "127.0.0.1.example.org:2379", "localhost.example.", "x.pd.example.org"]
+        {
+            assert!(hosts.check(Some(host)).unwrap_err().contains(VARIABLE), "{host}");
+        }
+    }
+}

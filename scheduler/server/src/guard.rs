@@ -1,0 +1,35 @@
+//! Keeps web pages away from the scheduler.
+//!
+//! The scheduler serves gRPC and its status pages on one port, so it accepts HTTP/1.1. Any web page can make a
+//! browser send an HTTP/1.1 POST there. Browsers speak no HTTP/2 without TLS, and cannot send gRPC's content type
+//! to another origin, so gRPC requires both.
+
+use axum::extract::{Request, State};
+use axum::http::{Method, StatusCode, Version, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use rpc::hosts::AllowedHosts;
+
+/// Passes on gRPC requests, and requests for a page under one of the `hosts`.
+pub(crate) async fn guard(State(hosts): State<AllowedHosts>, request: Request, next: Next) -> Response {
+    let is_grpc =
+        text(&request, header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("application/grpc"));
+    if request.version() == Version::HTTP_2 && request.method() == Method::POST && is_grpc {
+        return next.run(request).await;
+    }
+    // The path of a gRPC method has two parts, and that of a page has one.
+    let is_page = request.uri().path().matches('/').count() == 1;
+    if !is_page {
+        let why = "gRPC requires a POST over HTTP/2 with the content type application/grpc\n";
+        return (StatusCode::UNSUPPORTED_MEDIA_TYPE, why).into_response();
+    }
+    match hosts.check(text(&request, header::HOST).or(request.uri().host())) {
+        Ok(()) => next.run(request).await,
+        Err(why) => (StatusCode::FORBIDDEN, why).into_response(),
+    }
+}
+
+/// Returns a header. One that is not text becomes a name that no check accepts.
+fn text(request: &Request, name: header::HeaderName) -> Option<&str> {
+    request.headers().get(name).map(|value| value.to_str().unwrap_or("not.text"))
+}

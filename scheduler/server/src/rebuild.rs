@@ -1,0 +1,62 @@
+//! `--rebuild`: starts the state of an existing cluster again, in a directory or in etcd.
+//!
+//! Only the cluster's id is needed here. The stores' reports bring back everything else.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use proto::recoverypb::IdentifyRequest;
+use rpc::recoverypb::store_recovery_client::StoreRecoveryClient;
+use scheduler::Change;
+use scheduler::cluster::{Cluster, ClusterConfig};
+use tonic::transport::Endpoint;
+
+use crate::durable::{Durable, read_cluster};
+
+/// The longest wait for the store that is asked for the cluster's id.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns the id of the cluster that `source` names: the id itself, or the address of a running store.
+///
+/// # Errors
+/// The text is neither, or the store does not respond.
+pub async fn cluster_id_of(source: &str) -> Result<u64> {
+    if let Ok(cluster_id @ 1..) = source.parse() {
+        return Ok(cluster_id);
+    }
+    if rpc::address::check_call(source).is_err() {
+        bail!("--rebuild {source:?}: give the address of a running store, or the cluster's id");
+    }
+    let identified = async {
+        let endpoint = Endpoint::from_shared(format!("http://{source}"))?;
+        let mut store = StoreRecoveryClient::connect(endpoint).await?;
+        anyhow::Ok(store.identify(IdentifyRequest {}).await?.into_inner().cluster_id)
+    };
+    let identified = tokio::time::timeout(TIMEOUT, identified).await.unwrap_or_else(|late| Err(late.into()));
+    identified.with_context(|| {
+        format!(
+            "no store of a cluster serves at {source}. A store that waits for the scheduler does not serve yet: give \
+             --rebuild the cluster's id from that store's log"
+        )
+    })
+}
+
+/// Makes `storage` hold the cluster of `config`. State of that cluster stays, because reports update it. State of
+/// a cluster without stores is replaced: a scheduler creates it when it is restarted on an empty directory.
+///
+/// # Errors
+/// Those of `storage`; state of another cluster that has stores.
+pub(crate) fn prepare(storage: &mut dyn Durable, config: ClusterConfig) -> Result<()> {
+    let (wanted, found) = (config.cluster_id, read_cluster(storage)?);
+    match found.map(|found| (found.config().cluster_id, found.stores(true).count())) {
+        Some((cluster_id, _)) if cluster_id == wanted => return Ok(()),
+        Some((cluster_id, stores @ 1..)) => bail!(
+            "it holds cluster {cluster_id} with {stores} stores, and not cluster {wanted}: rebuild into an empty \
+             directory or etcd"
+        ),
+        _ => {}
+    }
+    log::info!("cluster {wanted} is rebuilt from the reports of its stores");
+    let changes: Vec<Change> = Cluster::rebuilt(config).take_changes();
+    storage.write(changes)
+}

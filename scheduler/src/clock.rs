@@ -1,0 +1,54 @@
+//! The time that timestamps are based on.
+//!
+//! It follows the system clock, but never stops or goes back with it. Locks expire and old versions are
+//! collected by timestamps, so both would wait for as long as the timestamps stood still.
+
+/// While it is ahead of the system clock, the time advances at this percentage of the monotonic clock's speed,
+/// so that the system clock catches up.
+const SLEW_PERCENT: u64 = 99;
+
+/// A clock that combines the system clock with a monotonic one. All times are in milliseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Clock {
+    /// A time since 1970 that has been reached.
+    reached_ms: u64,
+    /// The monotonic clock when it was reached.
+    monotonic_ms: u64,
+}
+
+impl Clock {
+    /// Returns the time since 1970, which is at least `at_least_ms`, and never less than an earlier result.
+    pub fn advance(&mut self, at_least_ms: u64, monotonic_ms: u64) -> u64 {
+        let elapsed_ms = monotonic_ms.saturating_sub(self.monotonic_ms);
+        let by_itself_ms = self.reached_ms + elapsed_ms * SLEW_PERCENT / 100;
+        if at_least_ms > by_itself_ms {
+            *self = Clock { reached_ms: at_least_ms, monotonic_ms };
+        }
+        at_least_ms.max(by_itself_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: u64 = 3_600_000;
+
+    #[test]
+    fn time_goes_on_after_the_system_clock_steps_back() {
+        let mut clock = Clock::default();
+        assert_eq!(clock.advance(10 * HOUR, 0), 10 * HOUR);
+        let times: Vec<u64> = (1..=3000).map(|ms| clock.advance(9 * HOUR + ms, ms)).collect();
+        assert!(times.is_sorted());
+        assert_eq!(times.last(), Some(&(10 * HOUR + 2970)));
+    }
+
+    #[test]
+    fn the_system_clock_catches_up_and_is_followed_again() {
+        let mut clock = Clock::default();
+        clock.advance(HOUR + 3000, 0);
+        assert!(clock.advance(HOUR + 200_000, 200_000) > HOUR + 200_000);
+        assert_eq!(clock.advance(HOUR + 300_000, 300_000), HOUR + 300_000);
+        assert_eq!(clock.advance(2 * HOUR, 300_001), 2 * HOUR);
+    }
+}

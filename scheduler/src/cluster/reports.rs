@@ -1,0 +1,313 @@
+//! Reports of stores, which repair a scheduler whose state is an old copy or was lost.
+//!
+//! A scheduler cannot tell from its own state whether that is the newest. So every store keeps a copy of what
+//! must not go back, and sends it with its heartbeats:
+//!
+//! | the store keeps | the scheduler |
+//! |---|---|
+//! | [`Limits`] on ids and timestamps, and the GC safe point | continues above them |
+//! | [`Decisions`]: stores, tombstones, options | adopts them if their revision is higher than its own |
+//!
+//! After a start, the scheduler allocates and decides nothing until enough stores have reported
+//! ([`Cluster::check_informed`]). Regions need no copy, because their leaders send heartbeats.
+//!
+//! The same exchange works in the other direction. The scheduler remembers each store's *generation*, a counter
+//! that rises while the store writes. A store that reports a lower one was restored from an old copy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::Message;
+use proto::metapb::Store;
+use proto::recoverypb::{Decisions, KeyFormat, Limits, ReportRequest, ReportResponse, StoredPair};
+
+use super::{Cluster, ClusterConfig, is_tombstone};
+use crate::change::{self, Change};
+use crate::error::{Error, Result};
+use crate::ids::BLOCK;
+use crate::tso::{AHEAD_MS, LOGICAL_MAX};
+
+/// After a start, the scheduler waits this many milliseconds for all stores. Then a majority is enough.
+const WAIT_FOR_ALL_MS: u64 = 1000;
+/// After this many milliseconds one store is enough, so that a cluster that lost most stores can be recovered.
+const WAIT_FOR_MAJORITY_MS: u64 = 10_000;
+/// No counter reaches this value by counting, and it leaves room to count on.
+const COUNTER_MAX: u64 = 1 << 53;
+/// The highest time that a report may carry, in milliseconds: the year 2248. Timestamps end in the year 3084.
+const TIME_MS_MAX: u64 = 1 << 43;
+
+/// The scheduler's record of reports.
+#[derive(Debug, Default)]
+pub(super) struct Reports {
+    /// The revision of the decisions. Stored.
+    pub(super) revision: u64,
+    /// The highest generation of each store; 0 for a store of a version that sends no reports. Stored.
+    pub(super) generations: BTreeMap<u64, u64>,
+    /// The stores that have reported since the scheduler started.
+    heard: BTreeSet<u64>,
+    /// Whether enough of them have.
+    pub(super) are_enough: bool,
+}
+
+/// The reason why a scheduler does not allocate or decide anything yet.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the scheduler has just started, and waits for the stores to report the ids and timestamps in use: {heard} \
+     have reported, and {missing:?} have not. Start those stores"
+)]
+pub struct Uninformed {
+    /// The number of stores that have reported.
+    pub heard: usize,
+    /// The ids of the known stores that have not.
+    pub missing: Vec<u64>,
+}
+
+impl Cluster {
+    /// Returns the state for an existing cluster whose scheduler was lost. The stores' reports fill it.
+    pub fn rebuilt(config: ClusterConfig) -> Cluster {
+        let mut cluster = Cluster::new(config);
+        cluster.mark_bootstrapped();
+        cluster
+    }
+
+    pub(super) fn mark_bootstrapped(&mut self) {
+        if !std::mem::replace(&mut self.was_bootstrapped, true) {
+            self.changes.push(Change::put_number(change::BOOTSTRAPPED, 1));
+        }
+    }
+
+    /// Checks that enough stores have reported for the scheduler to allocate and decide. Once this has passed in
+    /// a bootstrapped cluster, it always does. `now_ms` is the time since the scheduler started.
+    ///
+    /// # Errors
+    /// The stores that the scheduler still waits for.
+    pub fn check_informed(&mut self, now_ms: u64) -> std::result::Result<(), Uninformed> {
+        if self.reports.are_enough || !self.is_bootstrapped() {
+            return Ok(());
+        }
+        let expected = self.stores(false).map(|store| store.id);
+        let expected = expected.filter(|id| self.reports.generations.contains_key(id));
+        let (heard, missing): (Vec<u64>, Vec<u64>) = expected.partition(|id| self.reports.heard.contains(id));
+        let has_all = missing.is_empty() && !self.stores.is_empty();
+        let has_majority = heard.len() > missing.len() && now_ms >= WAIT_FOR_ALL_MS;
+        let has_one = !self.reports.heard.is_empty() && now_ms >= WAIT_FOR_MAJORITY_MS;
+        if !(has_all || has_majority || has_one) {
+            return Err(Uninformed { heard: heard.len(), missing });
+        }
+        if !(has_all || has_majority) {
+            log::warn!(
+                "the scheduler continues although stores {missing:?} have not reported. If its state is an old copy, \
+                 it may repeat ids that only those stores know"
+            );
+        }
+        self.reports.are_enough = true;
+        // A copy of the state from before this start is then recognised as outdated.
+        if !self.reports.generations.is_empty() {
+            self.raise_revision();
+        }
+        Ok(())
+    }
+
+    /// Counts a store as heard if its version sends no reports.
+    pub fn on_contact(&mut self, store_id: u64) {
+        if self.reports.generations.get(&store_id) == Some(&0) {
+            self.reports.heard.insert(store_id);
+        }
+    }
+
+    /// Learns from a report, which is the first half of handling it. Returns `false`, and learns nothing, if the
+    /// store has newer decisions and must send them. `now_ms` is the clock of [`Cluster::put_store`].
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for a report of another cluster, or with impossible contents.
+    pub fn learn_from(&mut self, report: &ReportRequest, now_ms: u64) -> Result<bool> {
+        let store_id = self.check_report(report)?;
+        match &report.decisions {
+            Some(decisions) if decisions.revision > self.reports.revision => {
+                self.adopt(decisions, store_id)?
+            }
+            None if report.revision > self.reports.revision => return Ok(false),
+            _ => {}
+        }
+        self.ids.skip_to(report.highest_id.max(store_id) + 1, &mut self.changes);
+        // The limits in later reports come from this scheduler, and following them would chase its own margin.
+        if self.reports.heard.insert(store_id) {
+            let limits = report.limits.unwrap_or_default();
+            self.ids.skip_to(limits.id, &mut self.changes);
+            self.clock.advance(limits.time_ms, now_ms);
+            self.update_gc_safe_point(limits.gc_safe_point);
+        }
+        Ok(true)
+    }
+
+    /// Returns the id of the reporting store.
+    fn check_report(&self, report: &ReportRequest) -> Result<u64> {
+        let (own, theirs) = (self.config.cluster_id, report.cluster_id);
+        let store_id = report.store.as_ref().map_or(0, |store| store.id);
+        if own != theirs {
+            return Err(Error::Invalid(format!(
+                "store {store_id} belongs to cluster {theirs}, and this scheduler serves cluster {own}. If the \
+                 scheduler's state was lost, start the scheduler with --rebuild {theirs}"
+            )));
+        }
+        let limits = report.limits.unwrap_or_default();
+        let revision = report.decisions.as_ref().map_or(report.revision, |decisions| decisions.revision);
+        let counters = [store_id, report.generation, report.highest_id, revision, limits.id];
+        let is_possible = counters.iter().all(|counter| *counter <= COUNTER_MAX)
+            && limits.time_ms <= TIME_MS_MAX
+            && limits.gc_safe_point / LOGICAL_MAX <= limits.time_ms;
+        if store_id == 0 || !is_possible {
+            return Err(Error::Invalid(format!("the report of store {store_id} has impossible numbers")));
+        }
+        Ok(store_id)
+    }
+
+    /// Replaces the decisions by a store's newer copy. Tombstones and generations never go back.
+    fn adopt(&mut self, decisions: &Decisions, store_id: u64) -> Result<()> {
+        let pairs = decisions.pairs.iter().map(|pair| (pair.key.to_vec(), pair.value.to_vec()));
+        let newer = Cluster::load(pairs).ok().flatten().filter(|newer| newer.config.replicas > 0);
+        let newer = newer.filter(|newer| newer.config.cluster_id == self.config.cluster_id);
+        let newer = newer.ok_or_else(|| {
+            Error::Invalid(format!("the copy of the scheduler's state on store {store_id} cannot be read"))
+        })?;
+        log::warn!(
+            "the scheduler's state is outdated or was lost: store {store_id} has revision {} of it, and the scheduler \
+             had {}. The scheduler continues from the store's copy",
+            decisions.revision,
+            self.reports.revision
+        );
+        self.config = newer.config;
+        self.save_config();
+        for store in newer.stores.into_values() {
+            self.ids.skip_to(store.id.min(COUNTER_MAX) + 1, &mut self.changes);
+            if !self.stores.get(&store.id).is_some_and(is_tombstone) {
+                self.save_store(store);
+            }
+        }
+        for (store_id, generation) in newer.reports.generations {
+            self.raise_generation(store_id, generation);
+        }
+        let unset = self.tuned.keys().filter(|name| !newer.tuned.contains_key(*name));
+        self.changes.extend(unset.map(|name| Change::delete(change::named(change::OPTION, name))));
+        self.tuned = newer.tuned;
+        self.changes.extend(self.tuned_changes());
+        self.set_options(self.defaults);
+        self.claim_key_format(newer.key_format, true);
+        if newer.was_bootstrapped {
+            self.mark_bootstrapped();
+        }
+        // The revision does not rise while more stores are awaited, because the next copy may be newer still.
+        self.reports.revision = decisions.revision + u64::from(self.reports.are_enough);
+        self.changes.push(Change::put_number(change::REVISION, self.reports.revision));
+        Ok(())
+    }
+
+    /// Responds to a report, once [`Cluster::learn_from`] has taken it and [`Cluster::check_informed`] passes.
+    /// `time_ms` comes from [`Cluster::time_ms`].
+    pub fn respond_to(&mut self, report: &ReportRequest, time_ms: u64) -> ReportResponse {
+        let store = report.store.clone().unwrap_or_default();
+        // A rebuilt scheduler does not know the stores if none of them had a copy of the decisions.
+        if !report.is_starting && !self.stores.contains_key(&store.id) && self.check_store(&store).is_ok() {
+            self.save_store(store.clone());
+        }
+        let known = self.stores.get(&store.id);
+        let is_tombstone = known.is_some_and(is_tombstone);
+        // A process at another address is a copy or has moved, and `put_store` decides which.
+        let is_registered = known.is_some_and(|known| known.address == store.address);
+        let highest = self.reports.generations.get(&store.id).copied().unwrap_or_default();
+        let outdated_by = (is_registered && report.generation < highest).then_some(highest);
+        // Other stores get a copy of the generation once per start: it changes too often to send every value.
+        if is_registered && self.raise_generation(store.id, report.generation) && report.is_starting {
+            self.raise_revision();
+        }
+        let limits = Limits {
+            id: self.ids.next() + BLOCK,
+            time_ms: time_ms.max(self.tso.physical()) + AHEAD_MS,
+            gc_safe_point: self.gc_safe_point,
+        };
+        self.revise_if_decided();
+        let decisions = (report.revision < self.reports.revision).then(|| self.decisions());
+        ReportResponse { needs_decisions: false, limits: Some(limits), decisions, outdated_by, is_tombstone }
+    }
+
+    /// Returns whether the generation was new.
+    pub(super) fn raise_generation(&mut self, store_id: u64, generation: u64) -> bool {
+        let is_new = self.reports.generations.get(&store_id).is_none_or(|known| *known < generation);
+        if is_new {
+            self.reports.generations.insert(store_id, generation);
+            self.changes.push(Change::put_number(&change::key_of(change::GENERATION, store_id), generation));
+        }
+        is_new
+    }
+
+    /// Raises the revision if a decision has changed since it was last raised, and stores keep copies.
+    pub(super) fn revise_if_decided(&mut self) {
+        let mut since = self.changes.iter().rev().take_while(|change| change.key != change::REVISION);
+        if !self.reports.generations.is_empty() && since.any(Change::is_copied_to_stores) {
+            self.raise_revision();
+        }
+    }
+
+    fn raise_revision(&mut self) {
+        self.reports.revision += 1;
+        self.changes.push(Change::put_number(change::REVISION, self.reports.revision));
+    }
+
+    /// Returns the decisions, with the keys and values that they are stored under.
+    fn decisions(&self) -> Decisions {
+        let store =
+            |store: &Store| Change::put(&change::key_of(change::STORE, store.id), store.encode_to_vec());
+        let generation = |(id, generation): (&u64, &u64)| {
+            Change::put_number(&change::key_of(change::GENERATION, *id), *generation)
+        };
+        let mut all =
+            vec![self.config_change(), Change::put_number(change::KEY_FORMAT, self.key_format as u64)];
+        all.extend(self.is_bootstrapped().then(|| Change::put_number(change::BOOTSTRAPPED, 1)));
+        all.extend(self.stores.values().map(store));
+        all.extend(self.reports.generations.iter().map(generation));
+        all.extend(self.tuned_changes());
+        let pair = |change: Change| StoredPair {
+            key: change.key.into(),
+            value: change.value.unwrap_or_default().into(),
+        };
+        let tombstones = self.stores.values().filter(|store| is_tombstone(store));
+        Decisions {
+            revision: self.reports.revision,
+            pairs: all.into_iter().map(pair).collect(),
+            tombstone_stores: tombstones.map(|store| store.id).collect(),
+        }
+    }
+
+    fn tuned_changes(&self) -> Vec<Change> {
+        let put =
+            |(name, value): (&String, &u64)| Change::put_number(&change::named(change::OPTION, name), *value);
+        self.tuned.iter().map(put).collect()
+    }
+
+    /// Sets the key format if it is undecided, or in any case with `overrides`. Returns the format.
+    pub fn claim_key_format(&mut self, wanted: KeyFormat, overrides: bool) -> KeyFormat {
+        if wanted != self.key_format && (overrides || self.key_format == KeyFormat::Undecided) {
+            self.key_format = wanted;
+            self.changes.push(Change::put_number(change::KEY_FORMAT, wanted as u64));
+        }
+        self.key_format
+    }
+
+    /// Takes note of ids and epoch counters that a store says are in use, so that no id is allocated again.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the highest is far beyond all allocated ids. An epoch grows no faster than ids are
+    /// used, and one that was accepted would make every true heartbeat of its region look stale.
+    pub fn check_in_use(&mut self, highest_id: u64, highest_epoch: u64) -> Result<()> {
+        let (highest, most) = (highest_id.max(highest_epoch), self.ids.next() + 1000 * BLOCK);
+        if highest > most {
+            return Err(Error::Invalid(format!(
+                "the id or epoch {highest} cannot be in use: the highest allocated id is {}",
+                self.ids.next() - 1
+            )));
+        }
+        if !self.reports.generations.is_empty() {
+            self.ids.skip_to(highest_id + 1, &mut self.changes);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,145 @@
+//! Timestamps and the GC safe point, with the bounds that keep one client from disabling all transactions.
+
+use proto::pdpb::Timestamp;
+
+use super::Cluster;
+use crate::change::{self, Change};
+use crate::error::{Error, Result};
+use crate::tso::LOGICAL_MAX;
+
+/// Requests for more timestamps than this are rejected while timestamps are far ahead of the clock.
+const SMALL_BATCH: u32 = 256;
+/// How far large batches may push the timestamps ahead of the clock, in milliseconds.
+const LEAD_MS_MAX: u64 = 60_000;
+/// The longest TTL of a hold, in milliseconds. A program that needs longer renews its hold.
+const HOLD_MS_MAX: u64 = 24 * 3_600_000;
+/// The most holds at one time.
+const HOLDS_MAX: usize = 1000;
+/// The longest name of a hold, in bytes.
+const HOLD_NAME_BYTES_MAX: usize = 256;
+
+/// A request to keep the safe point at or below a timestamp.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Hold {
+    pub(super) safe_point: u64,
+    /// When it expires, by [`Cluster::time_ms`].
+    pub(super) until_ms: u64,
+}
+
+impl Cluster {
+    /// Returns the cluster's time in milliseconds since 1970; see [`crate::clock`]. `system_ms` is the system
+    /// clock, and `now_ms` is the clock of [`Cluster::put_store`].
+    pub fn time_ms(&mut self, system_ms: u64, now_ms: u64) -> u64 {
+        self.clock.advance(system_ms, now_ms)
+    }
+
+    /// Allocates `count` timestamps; see [`Tso::allocate`](crate::tso::Tso::allocate).
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for an impossible count.
+    pub fn timestamp(&mut self, count: u32, now_ms: u64) -> Result<Timestamp> {
+        self.tso.allocate(count, now_ms, &mut self.changes)
+    }
+
+    /// Allocates timestamps for a client. `time_ms` comes from [`Cluster::time_ms`].
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for an impossible count, and for large batches that have pushed the timestamps ahead
+    /// of the clock. Without that limit, a flood of them would move the GC safe point past every transaction.
+    pub fn client_timestamp(&mut self, count: u32, time_ms: u64) -> Result<Timestamp> {
+        if count > SMALL_BATCH && self.tso.physical() > time_ms + LEAD_MS_MAX {
+            return Err(Error::Invalid(format!(
+                "{count} timestamps at once: clients use more than {LOGICAL_MAX} per millisecond. Ask for at most \
+                 {SMALL_BATCH}, or retry later"
+            )));
+        }
+        self.timestamp(count, time_ms)
+    }
+
+    /// Returns the GC safe point. Versions that only older transactions can see may be deleted.
+    pub fn gc_safe_point(&self) -> u64 {
+        self.gc_safe_point
+    }
+
+    /// Moves the safe point forward to `safe_point` without any check, and returns where it is now. Requests of
+    /// clients go through [`Cluster::advance_gc_safe_point`].
+    pub fn update_gc_safe_point(&mut self, safe_point: u64) -> u64 {
+        if safe_point > self.gc_safe_point {
+            self.gc_safe_point = safe_point;
+            self.changes.push(Change::put_number(change::GC, safe_point));
+        }
+        self.gc_safe_point
+    }
+
+    /// Moves the safe point forward to `safe_point`, or as far as the holds allow. Returns where it is now.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for a timestamp in the future, which would have every new transaction rejected.
+    pub fn advance_gc_safe_point(&mut self, safe_point: u64, time_ms: u64) -> Result<u64> {
+        let now = self.timestamp(1, time_ms)?;
+        let now = now.physical as u64 * LOGICAL_MAX + now.logical as u64;
+        if safe_point > now {
+            return Err(Error::Invalid(format!(
+                "the GC safe point {safe_point} is in the future: the current timestamp is {now}. Use a timestamp \
+                 that the scheduler has allocated"
+            )));
+        }
+        self.drop_expired_holds(time_ms);
+        let allowed = self.holds.values().map(|hold| hold.safe_point).fold(safe_point, u64::min);
+        Ok(self.update_gc_safe_point(allowed))
+    }
+
+    /// Keeps the safe point at or below `safe_point` for the next `ttl_ms` milliseconds. This replaces an
+    /// earlier hold of the same name. A TTL of 0 releases the hold.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the safe point has passed `safe_point` already, or a limit is exceeded.
+    pub fn hold_gc_safe_point(
+        &mut self,
+        name: &str,
+        safe_point: u64,
+        ttl_ms: u64,
+        time_ms: u64,
+    ) -> Result<()> {
+        self.drop_expired_holds(time_ms);
+        if ttl_ms == 0 {
+            self.release_hold(name);
+            return Ok(());
+        }
+        let invalid = |what: String| Err(Error::Invalid(what));
+        if name.is_empty() || name.len() > HOLD_NAME_BYTES_MAX {
+            return invalid(format!("the name of a hold must have 1 to {HOLD_NAME_BYTES_MAX} bytes"));
+        }
+        if ttl_ms > HOLD_MS_MAX {
+            return invalid(format!(
+                "a TTL of {ttl_ms} ms exceeds {HOLD_MS_MAX} ms: renew a shorter hold instead"
+            ));
+        }
+        if safe_point < self.gc_safe_point {
+            let reached = self.gc_safe_point;
+            return invalid(format!("the GC safe point is at {reached} and has passed {safe_point} already"));
+        }
+        if self.holds.len() >= HOLDS_MAX && !self.holds.contains_key(name) {
+            return invalid(format!(
+                "{HOLDS_MAX} holds exist already: release one, or wait until one expires"
+            ));
+        }
+        let until_ms = time_ms + ttl_ms;
+        self.holds.insert(name.to_owned(), Hold { safe_point, until_ms });
+        self.changes.push(Change::put_numbers(&change::named(change::HOLD, name), [safe_point, until_ms]));
+        Ok(())
+    }
+
+    fn drop_expired_holds(&mut self, time_ms: u64) {
+        let expired = self.holds.iter().filter(|(_, hold)| hold.until_ms <= time_ms);
+        for name in expired.map(|(name, _)| name.clone()).collect::<Vec<String>>() {
+            self.release_hold(&name);
+        }
+    }
+
+    fn release_hold(&mut self, name: &str) {
+        if self.holds.remove(name).is_some() {
+            self.changes.push(Change::delete(change::named(change::HOLD, name)));
+        }
+    }
+}
