@@ -13,9 +13,11 @@ use crate::config::{Addresses, Config};
 use crate::control::Control;
 use crate::databases::Database;
 use crate::descriptors::Shares;
+use crate::directory;
 use crate::disk::KV_DIR;
 use crate::metrics::Metrics;
 use crate::node::Node;
+use crate::recovery::RecoveryService;
 use crate::service::RaftStreams;
 use crate::space::{self, Guarded};
 use crate::status::{Board, Identity};
@@ -52,6 +54,7 @@ impl Backend {
             let path = config.server.path.join(KV_DIR);
             let times = metrics.databases.kv.clone();
             let database = Database::open(&path, &Cf::ALL, files, board.clone(), times).await?;
+            directory::check_standalone(&config.server.path, &*database.engine())?;
             let (address, status_address) = (addresses.store.clone(), addresses.status.clone());
             let store = Store { address, status_address, ..Store::default() };
             board.set_identity(Identity { store, cluster_id: 0 });
@@ -95,6 +98,14 @@ impl Backend {
         match &self.kind {
             Kind::Standalone(_) => None,
             Kind::Node(node) => Some(node.control()),
+        }
+    }
+
+    /// The service for forced recovery, if the store is part of a cluster.
+    pub fn recovery(&self) -> Option<Arc<RecoveryService>> {
+        match &self.kind {
+            Kind::Standalone(_) => None,
+            Kind::Node(node) => Some(node.recovery()),
         }
     }
 

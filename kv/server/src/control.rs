@@ -14,11 +14,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv::codec::encode_key;
 use kv::raftstore::cmd_resp;
-use kv::raftstore::command::{Command, CommandBody, Cut, EpochParts, Split};
+use kv::raftstore::command::{AdminCommand, Command, CommandBody, Cut, EpochParts, Split};
 use kv::raftstore::context::{Commands, Placement};
-use kv::raftstore::meta::region::check_region_epoch;
+use kv::raftstore::meta::region::{check_region_epoch, ranges_overlap};
 use kv::raftstore::msg::{Callback, RaftCommand};
+use kv::raftstore::restore_guard::ID_MAX;
 use kv::raftstore::system::RaftRouter;
+use proto::eraftpb::ConfChangeType;
 use proto::kvrpcpb::{SplitRegionRequest, SplitRegionResponse};
 use proto::metapb::{Peer, Region};
 use proto::pdpb::RegionHeartbeatResponse;
@@ -31,6 +33,7 @@ use tokio::sync::oneshot;
 use tonic::{Request, Response, Status};
 
 use crate::pd::{self, Pd};
+use crate::reporter::Reporter;
 use crate::status::Board;
 
 /// A region that does not answer within this is without a leader, or far behind.
@@ -44,12 +47,13 @@ pub struct Control {
     board: Arc<Board>,
     runtime: Handle,
     router: OnceLock<RaftRouter>,
+    reporter: OnceLock<Arc<Reporter>>,
 }
 
 impl Control {
     /// For a store that is about to start. To be made on a runtime, where questions are asked.
     pub fn new(pd: Pd, board: Arc<Board>) -> Control {
-        Control { pd, board, runtime: Handle::current(), router: OnceLock::new() }
+        Control { pd, board, runtime: Handle::current(), router: OnceLock::new(), reporter: OnceLock::new() }
     }
 
     /// The scheduler.
@@ -63,6 +67,16 @@ impl Control {
         let _ = self.router.set(router);
     }
 
+    /// Sets the reporter that checks the ids of splits.
+    pub fn set_reporter(&self, reporter: Arc<Reporter>) {
+        self.reporter.get_or_init(|| reporter);
+    }
+
+    /// The store's reporter, once it has been set.
+    pub fn reporter(&self) -> Option<&Arc<Reporter>> {
+        self.reporter.get()
+    }
+
     /// Splits a region that is led from here at `split_keys`, and returns its answer.
     async fn split(
         &self,
@@ -71,6 +85,7 @@ impl Control {
         split_keys: Vec<Bytes>,
     ) -> Result<RaftCmdResponse, Status> {
         let mut pd = self.pd.clone();
+        let seen_before = self.reporter().map_or(0, |reporter| reporter.highest_id(region));
         let ids = pd.ask_split(region.clone(), split_keys.len()).await.map_err(unavailable)?;
         let cut = |(key, ids): (Bytes, proto::pdpb::SplitId)| Cut {
             key,
@@ -78,8 +93,11 @@ impl Control {
             peer_ids: ids.new_peer_ids,
         };
         let cuts = split_keys.into_iter().zip(ids).map(cut).collect();
-        let (answer, callback) = answer();
         let split = Split { cuts, right_derive: RIGHT_DERIVE };
+        if let Some(reporter) = self.reporter() {
+            reporter.admit_split(&split, seen_before).map_err(Status::unavailable)?;
+        }
+        let (answer, callback) = answer();
         self.router()?
             .split_region(region, leader, split, callback)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -165,6 +183,28 @@ impl Control {
         }
     }
 
+    /// Rejects a command from outside whose new ids cannot have come from the scheduler.
+    fn check_new_ids(&self, admin: &AdminCommand) -> Result<(), Status> {
+        let ids: Vec<u64> = match admin {
+            AdminCommand::Split(split) => split
+                .cuts
+                .iter()
+                .flat_map(|cut| cut.peer_ids.iter().copied().chain([cut.region_id]))
+                .collect(),
+            AdminCommand::ChangePeer(change) if change.change_type != ConfChangeType::RemoveNode => {
+                vec![change.peer.id]
+            }
+            _ => Vec::new(),
+        };
+        let is_split = matches!(admin, AdminCommand::Split(_));
+        match ids.into_iter().find(|id| *id > ID_MAX || (is_split && self.board.peer(*id).is_some())) {
+            Some(id) => {
+                Err(Status::invalid_argument(format!("{id} is not a new id: get one from the scheduler")))
+            }
+            None => Ok(()),
+        }
+    }
+
     fn router(&self) -> Result<&RaftRouter, Status> {
         self.router.get().ok_or_else(|| Status::unavailable("the store starts"))
     }
@@ -172,7 +212,9 @@ impl Control {
     async fn ask_whether_gone(&self, region: &Region, peer: Peer) {
         let Ok(known) = self.pd.clone().region(region.id).await else { return };
         let epoch = known.region.region_epoch.unwrap_or_default();
-        if known.region.peers.iter().all(|member| member.id != peer.id)
+        // A region with other keys only shares the id, which an outdated scheduler has allocated twice.
+        if ranges_overlap(&known.region, region)
+            && known.region.peers.iter().all(|member| member.id != peer.id)
             && let Ok(router) = self.router()
         {
             router.report_gone(region.id, peer.id, epoch);
@@ -212,6 +254,9 @@ impl rpc::controlpb::control_server::Control for Control {
         };
         if !matches!(command.body(), CommandBody::Admin(_) | CommandBody::Status(_)) {
             return Err(Status::invalid_argument("data is read and written by the service Tikv"));
+        }
+        if let CommandBody::Admin(admin) = command.body() {
+            self.check_new_ids(admin)?;
         }
         let (answer, callback) = answer();
         self.router()?.send_command(RaftCommand { command, guard_term: 0, callback });

@@ -3,7 +3,7 @@
 //! | when | what |
 //! |---|---|
 //! | a stream to the scheduler was opened, for the first time or again | everything: it may have heard nothing yet |
-//! | at short intervals | that the store lives; regions that the scheduler asks for |
+//! | at short intervals | that the store lives, with [its report](crate::reporter); regions that the scheduler asks for |
 //! | at longer ones | all regions that it leads |
 //! | this store leads one more region, or in another term, or a region that it leads has changed | those regions |
 //!
@@ -34,8 +34,8 @@ use crate::trouble::Trouble;
 
 /// First wait before the scheduler is tried again; each next one is twice as long, …
 const WAIT_MIN: Duration = Duration::from_millis(50);
-/// … up to this.
-const WAIT_MAX: Duration = Duration::from_secs(1);
+/// … up to this, which is less than a restarted scheduler waits for all stores.
+const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Where the news come from, and where they go.
 pub struct Sources {
@@ -93,12 +93,22 @@ impl Sources {
             SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as u32);
         let mut retry = Retry { wait: WAIT_MIN, trouble: Trouble::default() };
         loop {
-            let told = match self.pd.open_heartbeats().await {
-                Ok(mut stream) => self.tell_over(&mut stream, config, start_time, &mut retry).await,
-                Err(error) => Err(error),
+            let told = async {
+                self.report().await?;
+                let mut stream = self.pd.open_heartbeats().await?;
+                self.tell_over(&mut stream, config, start_time, &mut retry).await
             };
+            let told = told.await;
             let why = told.map_or_else(|error| error.to_string(), |never| match never {});
             retry.after(&why).await;
+        }
+    }
+
+    /// Sends the store's report. It precedes all else, so that an outdated scheduler catches up before it acts.
+    async fn report(&mut self) -> pd::Result<()> {
+        match self.control.reporter() {
+            Some(reporter) => reporter.report(&mut self.pd, false).await,
+            None => Ok(()),
         }
     }
 
@@ -124,7 +134,10 @@ impl Sources {
         loop {
             tokio::select! {
                 error = stream.ended() => return Err(error),
-                _ = of_store.tick() => self.tell_store(stream, config, start_time).await?,
+                _ = of_store.tick() => {
+                    self.report().await?;
+                    self.tell_store(stream, config, start_time).await?;
+                }
                 _ = of_regions.tick() => self.tell_of(stream, config, self.board.peers()).await?,
                 leaders = self.board.new_leaders() => self.tell_of(stream, config, leaders).await?,
             }

@@ -4,11 +4,12 @@
 //! |---|---|
 //! | [`config`], [`limits`] | what an operator can set; every limit in bytes, in one place |
 //! | [`server`], [`stopping`] | what is started in which order, and how it stops |
-//! | [`disk`], [`databases`] | where a store's data is, and who looks after it |
+//! | [`disk`], [`directory`], [`databases`] | where a store's data is, what it is for, and who looks after it |
 //! | [`descriptors`] | how many connections and files there may be |
 //! | [`backend`] | what is behind the requests: one engine, or the raftstore |
 //! | [`node`], [`heartbeat`] | a store of a cluster: identity, first region, raftstore, news for the scheduler |
 //! | [`control`], [`regions`] | splits, members and leaders: the store's side, and the operator's |
+//! | [`reporter`], [`recovery`] | directories restored from old copies; forced recovery after a lost majority |
 //! | [`space`] | room on the disk |
 //! | [`garbage`] | old versions of keys, which go after a while |
 //! | [`service`] | the service `tikvpb.Tikv`: requests of clients, streams of other stores |
@@ -31,6 +32,7 @@ pub mod config;
 pub mod control;
 pub mod databases;
 pub mod descriptors;
+pub mod directory;
 pub mod disk;
 pub mod garbage;
 pub mod heartbeat;
@@ -41,7 +43,9 @@ pub mod metrics;
 pub mod node;
 pub mod pd;
 pub mod prompt;
+pub mod recovery;
 pub mod regions;
+pub mod reporter;
 pub mod resolver;
 pub mod server;
 pub mod service;

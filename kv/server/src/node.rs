@@ -2,7 +2,8 @@
 //!
 //! # Start
 //! 1. The databases are opened. A new store gets its id from the scheduler, and writes it down before anybody else hears it.
-//! 2. The store registers with its address, which may be a new one.
+//! 2. The store registers with its address, which may be a new one. The scheduler checks that its directory is not an
+//!    old copy ([`kv::raftstore::restore_guard`]).
 //! 3. A store without any region waits until the scheduler has a first region, which is when all stores of the new cluster
 //!    have registered. If it has a peer here and nothing has happened to it yet, the store creates that peer.
 //! 4. The raftstore starts, then time: ticks and heartbeats.
@@ -19,8 +20,10 @@ use kv::engine::{Cf, Engines};
 use kv::raftstore::bootstrap::{
     bootstrap_store, check_store_ident, clear_prepare_bootstrap, prepare_bootstrap,
 };
+use kv::raftstore::forced::Replicas;
 use kv::raftstore::meta::states;
 use kv::raftstore::peer_message::PeerMessage;
+use kv::raftstore::restore_guard::RestoreGuard;
 use kv::raftstore::system::{RaftRouter, StoreBuilder, ThreadStore};
 use kv::raftstore::{INIT_EPOCH_CONF_VER, INIT_EPOCH_VERSION};
 use kv::snap::RealFiles;
@@ -36,8 +39,10 @@ use crate::control::{Asking, Control};
 use crate::databases::Database;
 use crate::disk::{KV_DIR, RAFT_DIR, SNAP_DIR};
 use crate::heartbeat;
-use crate::metrics::Metrics;
+use crate::metrics::{DatabaseTimes, Metrics};
 use crate::pd::{self, Pd};
+use crate::recovery::RecoveryService;
+use crate::reporter::Reporter;
 use crate::resolver::Resolver;
 use crate::service::RaftStreams;
 use crate::status::{Board, Identity};
@@ -54,6 +59,8 @@ pub struct Node {
     storage: Arc<dyn Storage>,
     streams: Arc<RaftStreams>,
     control: Arc<Control>,
+    reporter: Arc<Reporter>,
+    recovery: Arc<RecoveryService>,
     board: Arc<Board>,
     store: ThreadStore,
     safe_point: u64,
@@ -82,17 +89,10 @@ impl Node {
         let kv = Database::open(&kv, &Cf::ALL, open_files, board.clone(), times.kv.clone()).await?;
         let engines = Engines { raft: raft.engine(), kv: kv.engine() };
         let mut pd = find_scheduler(&config.server.scheduler, &board).await?;
-        let store_id = identify(&engines, &pd, &board).await.with_context(|| in_path(config))?;
-        let store = Store {
-            id: store_id,
-            address: addresses.store.clone(),
-            status_address: addresses.status.clone(),
-            ..Store::default()
-        };
-        board.set_identity(Identity { store: store.clone(), cluster_id: pd.cluster_id() });
-        register(&pd, &store, &board).await?;
-        // What this store may have removed, in an earlier life or by way of others, and must not be asked for.
-        let safe_point = patiently(&board, &pd, |mut pd| async move { pd.gc_safe_point().await }).await?;
+        let (store, reporter, safe_point) = join(&engines, addresses, &pd, &board, times.raft.clone())
+            .await
+            .with_context(|| in_path(config))?;
+        let store_id = store.id;
         create_first_region(&engines, store_id, &mut pd, &board).await?;
 
         let cluster_id = pd.cluster_id();
@@ -104,13 +104,14 @@ impl Node {
         )?;
         let transport = Arc::new(transport);
         let control = Arc::new(Control::new(pd.clone(), board.clone()));
+        control.set_reporter(reporter.clone());
         let builder = StoreBuilder {
             config: RaftStoreConfig {
                 disk_reserve_bytes: config.server.reserve_bytes,
                 ..config.raftstore.clone()
             },
             store: store.clone(),
-            engines,
+            engines: engines.clone(),
             snap_files: Arc::new(RealFiles::open(path.join(SNAP_DIR))?),
             transport: transport.clone(),
             placement: Arc::new(Asking(control.clone())),
@@ -121,10 +122,12 @@ impl Node {
             tokio::task::block_in_place(|| builder.start_threads()).with_context(|| in_path(config))?;
         let (router, snapshots) = (store.router(), store.snap_manager().clone());
         control.attach(router.clone());
-        let inbox: Arc<dyn RaftInbox> = Arc::new(Inbox(router.clone()));
+        let inbox: Arc<dyn RaftInbox> = Arc::new(Inbox(router.clone(), reporter.clone()));
         transport.attach(inbox.clone(), snapshots.clone());
         let ident = StoreIdent { cluster_id, store_id };
         let streams = RaftStreams::new(ident, inbox, snapshots, metrics, stopping.clone());
+        let replicas = Replicas::new(engines, store.local_reader());
+        let recovery = Arc::new(RecoveryService::new(replicas, board.clone(), pd.clone(), reporter.clone()));
         let sources = heartbeat::Sources {
             pd,
             control: control.clone(),
@@ -138,6 +141,8 @@ impl Node {
             storage: Arc::new(RaftStorage::new(Arc::new(store.local_reader()))),
             streams: Arc::new(streams),
             control,
+            reporter,
+            recovery,
             board,
             raft,
             kv,
@@ -167,6 +172,11 @@ impl Node {
         self.control.clone()
     }
 
+    /// The service for forced recovery.
+    pub fn recovery(&self) -> Arc<RecoveryService> {
+        self.recovery.clone()
+    }
+
     /// Sees to it that others lead what this store leads; gives up after `patience`. Returns whether there is somebody else.
     pub async fn hand_over(&self, patience: Duration) -> bool {
         let began = Instant::now();
@@ -184,6 +194,8 @@ impl Node {
     pub fn close(self, is_sound: bool) -> Result<()> {
         drop((self.ticks, self.storage, self.streams, self.control));
         drop(self.store);
+        self.recovery.close();
+        self.reporter.close(is_sound).context("the data may not be safe")?;
         if is_sound {
             self.raft.engine().sync().context("the raft log may not be safe")?;
             self.kv.engine().sync().context("the data may not be safe")?;
@@ -215,7 +227,8 @@ async fn identify(engines: &Engines, pd: &Pd, board: &Board) -> Result<u64> {
     let known = tokio::task::block_in_place(|| check_store_ident(engines))?;
     if let Some(ident) = known.as_ref().filter(|ident| ident.cluster_id != cluster_id) {
         bail!(
-            "it belongs to cluster {}, and the scheduler serves cluster {cluster_id}: check --scheduler and --path",
+            "it belongs to cluster {0}, and the scheduler serves cluster {cluster_id}: check --scheduler and --path. If \
+             the scheduler's state was lost, start the scheduler with --rebuild {0}",
             ident.cluster_id
         );
     }
@@ -227,12 +240,37 @@ async fn identify(engines: &Engines, pd: &Pd, board: &Board) -> Result<u64> {
     Ok(store_id)
 }
 
-async fn register(pd: &Pd, store: &Store, board: &Board) -> Result<()> {
-    let put_store = |mut pd: Pd| {
-        let store = store.clone();
-        async move { pd.put_store(store).await }
+/// Identifies and registers the store, and makes sure that it is not an old copy. Returns the store, its reporter,
+/// and the GC safe point.
+async fn join(
+    engines: &Engines,
+    addresses: &Addresses,
+    pd: &Pd,
+    board: &Arc<Board>,
+    raftdb: Arc<DatabaseTimes>,
+) -> Result<(Store, Arc<Reporter>, u64)> {
+    let store = Store {
+        id: identify(engines, pd, board).await?,
+        address: addresses.store.clone(),
+        status_address: addresses.status.clone(),
+        ..Store::default()
     };
-    patiently(board, pd, put_store).await
+    board.set_identity(Identity { store: store.clone(), cluster_id: pd.cluster_id() });
+    let guard = tokio::task::block_in_place(|| RestoreGuard::open(engines))?;
+    let reporter = Arc::new(Reporter::new(guard, board.clone(), raftdb));
+    board.set_reporter(&reporter);
+    // Each attempt begins with a report, because the scheduler may have restarted and wait for one.
+    let (own, reports) = (&store, &*reporter);
+    let register = |mut pd: Pd| async move {
+        reports.report(&mut pd, true).await?;
+        pd.put_store(own.clone()).await?;
+        reports.report(&mut pd, true).await?;
+        reports.checkpoint()?;
+        reports.report(&mut pd, true).await?;
+        pd.gc_safe_point().await
+    };
+    let safe_point = patiently(board, pd, register).await?;
+    Ok((store, reporter, safe_point))
 }
 
 /// Asks the scheduler until it answers. It may be that another one leads, or that it waits for something itself.
@@ -282,10 +320,14 @@ async fn first_region(pd: &mut Pd, board: &Board) -> Result<Region> {
 }
 
 /// The raftstore as the transport sees it.
-struct Inbox(RaftRouter);
+struct Inbox(RaftRouter, Arc<Reporter>);
 
 impl RaftInbox for Inbox {
     fn deliver(&self, message: Box<PeerMessage>) -> Result<(), Box<PeerMessage>> {
+        // A store that was declared lost may still run, with a history that the cluster has given up.
+        if self.1.is_tombstone(message.from.store_id) {
+            return Ok(());
+        }
         self.0.try_send_raft_message(message)
     }
 

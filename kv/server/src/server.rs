@@ -20,6 +20,8 @@ use kv::service::KvService;
 use rpc::address;
 use rpc::connections::{self, Seats};
 use rpc::controlpb::control_server::ControlServer;
+use rpc::hosts::AllowedHosts;
+use rpc::recoverypb::store_recovery_server::StoreRecoveryServer;
 use rpc::tikvpb::tikv_server::TikvServer;
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
@@ -29,6 +31,7 @@ use tonic::transport::server::Router;
 use crate::backend::Backend;
 use crate::config::{Addresses, Config};
 use crate::descriptors::Shares;
+use crate::directory;
 use crate::garbage::Collector;
 use crate::metrics::Metrics;
 use crate::service::{Coming, CommandStreams, Gate, Held, LongReads, OffThread, Service, Ways, Work};
@@ -75,6 +78,7 @@ pub async fn start(config: Config) -> Result<Running> {
     config.validate()?;
     let listener = bind(&config.server.addr, "addr").await?;
     let addr = listener.local_addr()?;
+    directory::claim(&config.server.path, config.server.standalone)?;
     let (board, metrics) = (Arc::new(Board::default()), Arc::new(Metrics::default()));
     let ((stop, stopping), (close, closing)) = (stopping::channel(), stopping::channel());
     let status_addr = serve_status(&config, &board, &metrics, closing.clone()).await?;
@@ -130,7 +134,13 @@ async fn serve_status(
         disk: Arc::new(disk),
     };
     let listener = Seated { listener, seats: Seats::new(STATUS_CONNECTIONS_MAX) };
-    let pages = axum::serve(listener, status::router(status));
+    let pages = {
+        let server = &config.server;
+        let advertised = server.advertise_addr.as_deref().unwrap_or_default();
+        let hosts = AllowedHosts::new(&[&server.addr, &server.status_addr, advertised]);
+        let check = axum::middleware::from_fn_with_state(hosts, status::check_host);
+        axum::serve(listener, status::router(status).layer(check))
+    };
     tokio::spawn(async move {
         tokio::select! {
             served = pages => log::warn!("the status page is gone: {served:?}"),
@@ -177,6 +187,7 @@ impl Parts {
         let service = self.service(&backend, &requests, &work, ended.clone());
         let router = self.server().add_service(service).add_service(health_service);
         let router = router.add_optional_service(backend.control().map(ControlServer::from_arc));
+        let router = router.add_optional_service(backend.recovery().map(StoreRecoveryServer::from_arc));
         self.collect_garbage(&backend, requests, ended.clone());
         let mut server = tokio::spawn(self.serve(router, listener, ended));
         self.board.set_phase(SERVING);

@@ -47,7 +47,8 @@ impl<W: Write> Printer<W> {
         &mut self.out
     }
 
-    fn print(&mut self, line: String, object: Value) -> Result<()> {
+    /// Prints `line`, or `object` if JSON is wanted.
+    pub(crate) fn print(&mut self, line: String, object: Value) -> Result<()> {
         if self.is_json { writeln!(self.out, "{object}") } else { writeln!(self.out, "{line}") }
     }
 

@@ -21,14 +21,15 @@ use super::peer_storage::{RoundWrites, clear_meta, write_initial_apply_state, wr
 use super::{RegionId, StoreId};
 use crate::engine::{self, AFTER_DAMAGE, Cf, Engine, Engines, Read, WriteBatch};
 
-/// Version of everything that the raftstore writes. A store refuses another one.
-pub const FORMAT_VERSION: u32 = 1;
+/// The version of everything that the raftstore writes. A store rejects a newer one. Version 2 adds the records of
+/// [`super::restore_guard`], which upgrades a store of version 1 when it starts.
+pub const FORMAT_VERSION: u32 = 2;
 
 /// Who this store is; `None` if its databases are empty.
 ///
 /// # Errors
 /// [`Error::Corrupt`] if the databases belong to different stores, were written in another format, or hold data without an
-/// identity, or if raftdb is gone; the engine's.
+/// identity, or if one of them is gone; the engine's.
 pub fn check_store_ident(engines: &Engines) -> Result<Option<StoreIdent>> {
     let in_raftdb = load_ident(&*engines.raft, "raftdb", &[Cf::Raft])?;
     let in_kvdb = load_ident(&*engines.kv, "kvdb", &Cf::ALL)?;
@@ -39,6 +40,9 @@ pub fn check_store_ident(engines: &Engines) -> Result<Option<StoreIdent>> {
         // raftdb gets it first, so this one has lost its votes and its log since.
         (None, Some(kv)) => {
             Err(Error::Corrupt(format!("kvdb is of {}, but raftdb is empty; {AFTER_DAMAGE}", named(&kv))))
+        }
+        (Some(raft), None) if has_more_than_ident(&*engines.raft)? => {
+            Err(Error::Corrupt(format!("raftdb is of {}, but kvdb is empty; {AFTER_DAMAGE}", named(&raft))))
         }
         // Without kvdb, the bootstrap was stopped in between.
         (raft, _) => Ok(raft),
@@ -135,12 +139,22 @@ fn load_ident(db: &dyn Engine, name: &str, cfs: &[Cf]) -> Result<Option<StoreIde
         return Err(Error::Corrupt(format!("{name} holds data, but no identity: it belongs to no store")));
     };
     match states::load_format_version(db)? {
-        Some(FORMAT_VERSION) => Ok(Some(ident)),
+        Some(1..=FORMAT_VERSION) => Ok(Some(ident)),
         found => Err(Error::Corrupt(format!(
-            "{name} has format {}, but this program knows format {FORMAT_VERSION} only",
+            "{name} has format {}, but this program knows formats up to {FORMAT_VERSION}",
             found.map_or("none".to_owned(), |version| version.to_string())
         ))),
     }
+}
+
+/// Returns whether the store has ever gone beyond [`bootstrap_store`].
+fn has_more_than_ident(raftdb: &dyn Read) -> engine::Result<bool> {
+    for pair in raftdb.range(Cf::Raft, Bound::Unbounded, Bound::Unbounded)? {
+        if ![keys::store_ident_key(), keys::format_version_key()].contains(&pair?.0) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn is_empty(db: &dyn Read, cfs: &[Cf]) -> engine::Result<bool> {

@@ -203,6 +203,8 @@ pub trait Observer: Send + Sync {
     fn on_peer(&self, status: PeerStatus);
     /// A write has come to a place where a crash is worth a test. Named as in TiKV.
     fn on_fail_point(&self, _name: &'static str) {}
+    /// A leader has shown that this store lacks entries that it had acknowledged. The store should stop.
+    fn on_entries_lost(&self, _evidence: &str) {}
 }
 
 /// Stops a store for good. After a write or a sync has failed, nobody knows what is on disk, and whatever the store still said

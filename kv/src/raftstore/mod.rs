@@ -69,6 +69,7 @@
 //! | `runner/` | background workers: snapshots, ranges to be cleared, log entries to be deleted |
 //! | `ticker.rs` | periodic jobs |
 //! | `bootstrap.rs`, `system.rs` | first steps of a store; the whole put together, with threads or without |
+//! | `restore_guard.rs`, `forced.rs` | directories restored from old copies; recovery after a lost majority |
 //!
 //! # What always holds
 //!
@@ -93,6 +94,7 @@ pub mod command;
 pub mod context;
 pub mod disk;
 pub mod error;
+pub mod forced;
 pub mod fsm;
 pub mod handed_log;
 pub mod heirs;
@@ -109,6 +111,7 @@ pub mod peer_storage;
 pub mod proposals;
 pub mod reads;
 pub mod region_size;
+pub mod restore_guard;
 pub mod router;
 pub mod runner;
 pub mod silences;

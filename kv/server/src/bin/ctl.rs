@@ -114,6 +114,8 @@ enum Command {
     /// Look at regions, and change them
     #[command(subcommand)]
     Region(RegionCommand),
+    /// Make regions serve again after a majority of their stores is permanently lost; may lose writes
+    Recover(server::recovery::Args),
     /// Describe the directory of a stopped store: regions, Raft logs, data, snapshots
     Inspect {
         /// The directory
@@ -282,6 +284,9 @@ async fn run(flags: Flags) -> Result<ExitCode> {
         Command::Region(command) => {
             let regions = Regions::new(client.pd().clone(), Duration::from_secs(flags.timeout));
             run_region(command, client.pd(), regions, &mut printer).await?;
+        }
+        Command::Recover(args) => {
+            server::recovery::run(&args, client.pd().clone(), &mut io::stdin().lock(), &mut printer).await?;
         }
         Command::Inspect { .. } => bail!("inspect needs no cluster"),
     }

@@ -19,11 +19,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
-use axum::response::{Html, IntoResponse};
+use axum::middleware::Next;
+use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use rpc::connections::{Connection, Seats};
+use rpc::hosts::AllowedHosts;
 use tokio::net::TcpListener;
 
 use crate::metrics::Metrics;
@@ -80,6 +82,15 @@ pub fn router(status: Status) -> Router {
         .route("/metrics", get(metrics))
         .route("/healthz", get(health))
         .with_state(status)
+}
+
+/// Rejects requests for a host name that is not among `hosts`.
+pub async fn check_host(State(hosts): State<AllowedHosts>, request: Request, next: Next) -> Response {
+    let host = request.headers().get(header::HOST).map(|host| host.to_str().unwrap_or("not.text"));
+    match hosts.check(host.or(request.uri().host())) {
+        Ok(()) => next.run(request).await,
+        Err(why) => (StatusCode::FORBIDDEN, why).into_response(),
+    }
 }
 
 async fn page(State(status): State<Status>) -> Html<String> {

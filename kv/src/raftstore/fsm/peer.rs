@@ -1,12 +1,14 @@
 //! The table of the peer FSM: who handles which message. (TinyKV has it as `peer_msg_handler`.)
 
+use proto::eraftpb::MessageType;
+
 use crate::batch::Fsm;
 use crate::raftstore::RegionId;
 use crate::raftstore::context::StoreContext;
 use crate::raftstore::error::Error;
 use crate::raftstore::msg::{CasualMsg, PeerMsg};
 use crate::raftstore::peer::Peer;
-use crate::raftstore::peer_message::PeerContent;
+use crate::raftstore::peer_message::{PeerContent, PeerMessage};
 use crate::raftstore::peer_storage::RoundWrites;
 
 /// The raft side of one region's replica, as its poller sees it.
@@ -57,7 +59,10 @@ impl PeerFsm {
             log::debug!("{} wakes up", peer.tag());
         }
         match message {
-            PeerMsg::RaftMessage(message) => peer.on_raft_message(ctx, *message),
+            PeerMsg::RaftMessage(message) => {
+                check_log_is_complete(ctx, peer, &message);
+                peer.on_raft_message(ctx, *message);
+            }
             PeerMsg::RaftCommand(command) => peer.propose_raft_command(ctx, *command),
             PeerMsg::Tick => peer.on_base_tick(ctx),
             PeerMsg::ApplyRes(res) => peer.on_apply_res(ctx, *res),
@@ -115,6 +120,25 @@ impl PeerFsm {
         if let PeerMsg::RaftCommand(command) = message {
             command.callback.outcome_unknown();
         }
+    }
+}
+
+/// Tells the observer if a heartbeat commits an entry that the peer lacks. A heartbeat commits no more than its
+/// receiver has acknowledged, so the peer's log has gone back in time.
+fn check_log_is_complete(ctx: &StoreContext, peer: &Peer, message: &PeerMessage) {
+    let PeerContent::Raft(heartbeat) = &message.content else { return };
+    if heartbeat.msg_type() != MessageType::MsgHeartbeat
+        || message.to.id != peer.peer_id()
+        || !peer.is_alive()
+    {
+        return;
+    }
+    let (acknowledged, last) = (heartbeat.commit, peer.raft_group.last_index());
+    if acknowledged > last && heartbeat.term >= peer.raft_group.term() {
+        let region_id = message.region_id;
+        ctx.observer.on_entries_lost(&format!(
+            "it had acknowledged entry {acknowledged} of region {region_id}, and its log now ends at {last}"
+        ));
     }
 }
 

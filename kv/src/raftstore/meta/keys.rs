@@ -12,6 +12,9 @@
 //! | [`store_ident_key`] | 01 01 | `StoreIdent` | both |
 //! | [`prepare_bootstrap_key`] | 01 02 | `Region` | kvdb |
 //! | [`format_version_key`] | 01 04 | `u32` | both |
+//! | [`store_progress_key`] | 01 05 | `StoreProgress`; in kvdb, only its run | both |
+//! | [`scheduler_limits_key`] | 01 06 | `Limits` | raftdb |
+//! | [`scheduler_decisions_key`] | 01 07 | `Decisions` | raftdb |
 //!
 //! Ids and indexes are big-endian, so that keys sort as numbers do: the entries of a region stand side by side in the order
 //! of their indexes.
@@ -32,6 +35,9 @@ const REGION_META: u8 = 0x03;
 const STORE_IDENT: [u8; 2] = [LOCAL, 0x01];
 const PREPARE_BOOTSTRAP: [u8; 2] = [LOCAL, REGION_RAFT];
 const FORMAT_VERSION: [u8; 2] = [LOCAL, 0x04];
+const STORE_PROGRESS: [u8; 2] = [LOCAL, 0x05];
+const SCHEDULER_LIMITS: [u8; 2] = [LOCAL, 0x06];
+const SCHEDULER_DECISIONS: [u8; 2] = [LOCAL, 0x07];
 
 const LOG_SUFFIX: u8 = 0x01;
 const RAFT_STATE_SUFFIX: u8 = 0x02;
@@ -53,6 +59,21 @@ pub fn store_ident_key() -> Bytes {
 /// Version of the format of this database.
 pub fn format_version_key() -> Bytes {
     Bytes::from_static(&FORMAT_VERSION)
+}
+
+/// The counters that show whether a database is an old copy.
+pub fn store_progress_key() -> Bytes {
+    Bytes::from_static(&STORE_PROGRESS)
+}
+
+/// The highest ids and timestamps that the scheduler may have allocated.
+pub fn scheduler_limits_key() -> Bytes {
+    Bytes::from_static(&SCHEDULER_LIMITS)
+}
+
+/// The store's copy of the scheduler's decisions.
+pub fn scheduler_decisions_key() -> Bytes {
+    Bytes::from_static(&SCHEDULER_DECISIONS)
 }
 
 /// First region of the cluster, while it is not certain that the cluster took it.
@@ -110,6 +131,11 @@ pub fn decode_region_state_key(key: &[u8]) -> Option<RegionId> {
     let rest = key.strip_prefix(&[LOCAL, REGION_META])?;
     let (region_id, suffix) = split_u64(rest)?;
     (suffix == [REGION_STATE_SUFFIX]).then_some(region_id)
+}
+
+/// Returns the region of a key in some [`region_raft_range`], or `None` for any other key.
+pub fn decode_region_raft_key(key: &[u8]) -> Option<RegionId> {
+    Some(split_u64(key.strip_prefix(&PREPARE_BOOTSTRAP)?)?.0)
 }
 
 /// Region and index that a log key is about; `None` for any other key.

@@ -25,13 +25,13 @@ use proto::raft_cmdpb::{AdminCmdType, AdminResponse, BatchSplitResponse};
 use proto::raft_serverpb::{PeerState, RegionLocalState};
 
 use crate::config::RaftStoreConfig;
-use crate::engine::Cf;
+use crate::engine::{self, Cf};
 use crate::raftstore::apply::{Apply, ApplyContext};
 use crate::raftstore::cmd_resp;
 use crate::raftstore::command::{Command, Cut, Split};
 use crate::raftstore::context::StoreContext;
 use crate::raftstore::error::{Error, Result};
-use crate::raftstore::meta::region::{check_key_in_region_exclusive, find_peer};
+use crate::raftstore::meta::region::{check_key_in_region_exclusive, find_peer, ranges_overlap};
 use crate::raftstore::meta::{keys, states};
 use crate::raftstore::msg::{Birth, Callback, ExecResult, StoreMsg};
 use crate::raftstore::peer::Peer;
@@ -184,8 +184,25 @@ impl Apply {
         let Some(own) = find_peer(region, store.store_id) else { return Ok(false) };
         // In this order: a peer that ends leaves its tombstone before it is forgotten.
         let may = store.lock_meta().newcomers.begin_birth(region.id, own.id);
-        Ok(may && states::load_region_state(&*store.engines.kv, region.id)?.is_none())
+        let stored = states::load_region_state(&*store.engines.kv, region.id)?;
+        if let Some(other) = stored.as_ref().and_then(|stored| stored.region.as_ref()) {
+            check_same_region(region, other)?;
+        }
+        Ok(may && stored.is_none())
     }
+}
+
+/// Checks that `stored`, which has the id of a new `part`, is a later state of that part. Otherwise the id was
+/// allocated twice, and every store would take the part for one that lives elsewhere and delete its data.
+///
+/// # Errors
+/// An error of the engine, because those stop the store before the entry counts as applied.
+fn check_same_region(part: &Region, stored: &Region) -> Result<()> {
+    if ranges_overlap(part, stored) {
+        return Ok(());
+    }
+    let what = "a split creates it again for other keys. The scheduler has allocated its id twice".to_owned();
+    Err(engine::Error::Corrupt { place: format!("region {}", part.id), what }.into())
 }
 
 #[cfg(test)]

@@ -1,0 +1,91 @@
+//! The service `recoverypb.StoreRecovery`, through which `tinykv-ctl recover` reaches a surviving store.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use kv::raftstore::forced::Replicas;
+use proto::recoverypb::force_request::Action;
+use proto::recoverypb::*;
+use rpc::recoverypb::store_recovery_server::StoreRecovery;
+use tonic::{Request, Response, Status};
+
+use crate::pd::Pd;
+use crate::reporter::Reporter;
+use crate::status::Board;
+
+/// The service of one store.
+pub struct RecoveryService {
+    /// `None` once the store has closed its databases.
+    replicas: Mutex<Option<Replicas>>,
+    board: Arc<Board>,
+    pd: Pd,
+    reporter: Arc<Reporter>,
+}
+
+impl RecoveryService {
+    /// Returns the service of the store whose identity is on `board`.
+    pub fn new(replicas: Replicas, board: Arc<Board>, pd: Pd, reporter: Arc<Reporter>) -> RecoveryService {
+        RecoveryService { replicas: Mutex::new(Some(replicas)), board, pd, reporter }
+    }
+
+    /// Lets go of the databases.
+    pub fn close(&self) {
+        self.replicas.lock().unwrap_or_else(PoisonError::into_inner).take();
+    }
+
+    fn with<T>(&self, act: impl FnOnce(&Replicas) -> kv::raftstore::Result<T>) -> Result<T, Status> {
+        let result = tokio::task::block_in_place(|| {
+            self.replicas.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(act)
+        });
+        let result = result.ok_or_else(|| Status::unavailable("the store is stopping"))?;
+        result.map_err(|error| Status::failed_precondition(error.to_string()))
+    }
+}
+
+#[tonic::async_trait]
+impl StoreRecovery for RecoveryService {
+    async fn identify(&self, _: Request<IdentifyRequest>) -> Result<Response<IdentifyResponse>, Status> {
+        let identity = self.board.identity();
+        Ok(Response::new(IdentifyResponse { cluster_id: identity.cluster_id, store_id: identity.store.id }))
+    }
+
+    async fn list_replicas(
+        &self,
+        _: Request<ListReplicasRequest>,
+    ) -> Result<Response<ListReplicasResponse>, Status> {
+        // The report brings the newest tombstones, so that lost stores cannot change what is listed.
+        let reported = self.reporter.report(&mut self.pd.clone(), false).await;
+        reported.map_err(|error| Status::unavailable(error.to_string()))?;
+        let (identity, replicas) = (self.board.identity(), self.with(Replicas::list)?);
+        let (cluster_id, store_id) = (identity.cluster_id, identity.store.id);
+        Ok(Response::new(ListReplicasResponse { cluster_id, store_id, replicas }))
+    }
+
+    async fn force(&self, request: Request<ForceRequest>) -> Result<Response<ForceResponse>, Status> {
+        let ForceRequest { replica: Some(replica), action: Some(action) } = request.into_inner() else {
+            return Err(Status::invalid_argument("the request needs a replica and an action"));
+        };
+        if !self.reporter.knows_tombstones() {
+            return Err(Status::failed_precondition(
+                "no store has been declared lost: use `tinykv-ctl recover`",
+            ));
+        }
+        let region = replica.region.clone().unwrap_or_default();
+        let (region_id, what) = (region.id, describe(&action));
+        self.with(|replicas| match action {
+            Action::Commit(commit) => replicas.commit(&replica, commit),
+            Action::Destroy(_) => replicas.destroy(&replica),
+            Action::Create(_) => replicas.create(region),
+        })?;
+        self.board.tell(format!("region {region_id}: forced recovery {what}"));
+        Ok(Response::new(ForceResponse {}))
+    }
+}
+
+fn describe(action: &Action) -> &'static str {
+    match action {
+        Action::Commit(ForceCommit { command: None, .. }) => "commits the replica's log",
+        Action::Commit(_) => "changes the region without a quorum",
+        Action::Destroy(_) => "destroys the replica",
+        Action::Create(_) => "creates it empty",
+    }
+}

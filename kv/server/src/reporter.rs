@@ -1,0 +1,142 @@
+//! Sends a store's reports to the scheduler, and stops a store that turns out to be an old copy.
+//!
+//! [`kv::raftstore::restore_guard`] explains the protocol. This module connects it to the scheduler's client.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+
+use kv::raftstore::command::Split;
+use kv::raftstore::restore_guard::RestoreGuard;
+use proto::metapb::Region;
+use proto::recoverypb::ReportResponse;
+
+use crate::metrics::DatabaseTimes;
+use crate::pd::{self, Pd};
+use crate::status::Board;
+
+/// The reports of one store.
+pub struct Reporter {
+    /// `None` once the store has closed its databases.
+    guard: Mutex<Option<RestoreGuard>>,
+    board: Arc<Board>,
+    raftdb: Arc<DatabaseTimes>,
+    /// The number of syncs of raftdb when the generation last rose.
+    /// It is locked during a report, because one that overtook another would make the store look outdated.
+    syncs: tokio::sync::Mutex<u64>,
+    tombstones: RwLock<BTreeSet<u64>>,
+}
+
+impl Reporter {
+    /// Returns the reporter of the store whose identity is on `board`. `raftdb` counts that database's syncs.
+    pub fn new(guard: RestoreGuard, board: Arc<Board>, raftdb: Arc<DatabaseTimes>) -> Reporter {
+        let tombstones = RwLock::new(guard.tombstone_stores().iter().copied().collect());
+        Reporter { guard: Mutex::new(Some(guard)), board, raftdb, syncs: 0.into(), tombstones }
+    }
+
+    /// Runs `act`, which may wait for the disk. An error stops the store, so the result is `None` then.
+    fn with<T>(&self, act: impl FnOnce(&mut RestoreGuard) -> kv::raftstore::Result<T>) -> Option<T> {
+        let result = tokio::task::block_in_place(|| {
+            self.guard.lock().unwrap_or_else(PoisonError::into_inner).as_mut().map(act)
+        });
+        result?.map_err(|error| self.board.fail(error.to_string())).ok()
+    }
+
+    /// Raises the run and the generation; see [`RestoreGuard::checkpoint`].
+    ///
+    /// # Errors
+    /// The store has stopped.
+    pub fn checkpoint(&self) -> pd::Result<()> {
+        self.with(RestoreGuard::checkpoint).ok_or_else(stopped)
+    }
+
+    /// Lets go of the databases. If the store `is_sound`, copies that were made while it ran become outdated.
+    ///
+    /// # Errors
+    /// The engine's.
+    pub fn close(&self, is_sound: bool) -> kv::raftstore::Result<()> {
+        let guard = self.guard.lock().unwrap_or_else(PoisonError::into_inner).take();
+        guard.filter(|_| is_sound).map_or(Ok(()), |mut guard| guard.checkpoint())
+    }
+
+    /// Sends one report, and stores the response.
+    ///
+    /// # Errors
+    /// Those of the scheduler. [`pd::Error::Refused`] also if the response has made the store stop.
+    pub async fn report(&self, pd: &mut Pd, is_starting: bool) -> pd::Result<()> {
+        let mut syncs = self.syncs.lock().await;
+        let (store, peers) = (self.board.identity().store, self.board.peers());
+        let prepared = self.with(|guard| {
+            peers.iter().for_each(|peer| _ = guard.observe(&peer.region));
+            if !is_starting && self.raftdb.syncs.count() != *syncs {
+                guard.advance()?;
+                *syncs = self.raftdb.syncs.count();
+            }
+            Ok(())
+        });
+        prepared.ok_or_else(stopped)?;
+        for with_decisions in [false, true] {
+            let report = self.with(|guard| Ok(guard.report(&store, is_starting, with_decisions)));
+            match pd.report(report.ok_or_else(stopped)?).await? {
+                Some(response) if response.needs_decisions => {}
+                Some(response) => return self.on_response(&response, !peers.is_empty()),
+                None => return Ok(()),
+            }
+        }
+        Err(pd::Error::NotYet("the scheduler has not taken the store's copy of its state".to_owned()))
+    }
+
+    fn on_response(&self, response: &ReportResponse, has_replicas: bool) -> pd::Result<()> {
+        let tombstones = self.with(|guard| {
+            guard.on_response(response)?;
+            Ok(guard.tombstone_stores().iter().copied().collect())
+        });
+        *self.tombstones.write().unwrap_or_else(PoisonError::into_inner) = tombstones.ok_or_else(stopped)?;
+        if response.is_tombstone && has_replicas {
+            self.board.fail(format!(
+                "store {} was declared lost or has left the cluster, so its replicas are obsolete. Start a new store \
+                 with an empty directory",
+                self.board.identity().store.id
+            ));
+            return Err(stopped());
+        }
+        Ok(())
+    }
+
+    /// Returns whether a store has left the cluster or was declared lost. Its messages must be ignored.
+    pub fn is_tombstone(&self, store_id: u64) -> bool {
+        self.tombstones.read().unwrap_or_else(PoisonError::into_inner).contains(&store_id)
+    }
+
+    /// Returns whether any store has left the cluster or was declared lost.
+    pub fn knows_tombstones(&self) -> bool {
+        !self.tombstones.read().unwrap_or_else(PoisonError::into_inner).is_empty()
+    }
+
+    /// Stops the store permanently, because a leader has shown that it lacks entries that it had acknowledged.
+    pub fn stop_outdated(&self, evidence: &str) {
+        if let Some(reason) = self.with(|guard| guard.mark_outdated(evidence)) {
+            self.board.fail(reason);
+        }
+    }
+
+    /// Returns the highest region or peer id that the store has seen, including those of `region`.
+    pub fn highest_id(&self, region: &Region) -> u64 {
+        self.with(|guard| Ok(guard.observe(region))).unwrap_or(u64::MAX)
+    }
+
+    /// Checks the ids of a split; see [`RestoreGuard::admit_split`].
+    ///
+    /// # Errors
+    /// The reason why the split must not be proposed.
+    pub fn admit_split(&self, split: &Split, seen_before: u64) -> Result<(), String> {
+        let admitted = self.with(|guard| match guard.admit_split(split, seen_before) {
+            Err(kv::raftstore::Error::Invalid(why)) => Ok(Err(why)),
+            other => other.map(Ok),
+        });
+        admitted.unwrap_or_else(|| Err(stopped().to_string()))
+    }
+}
+
+fn stopped() -> pd::Error {
+    pd::Error::Refused("the store has stopped".to_owned())
+}
