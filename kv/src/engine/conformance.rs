@@ -3,9 +3,14 @@
 //!
 //! What an engine cannot be put through (nothing survives in memory; nobody pulls the plug of a real machine) its rig says by
 //! answering `false`, and the case ends there.
+//!
+//! An engine with background threads should also run the suite with memtables of a few kilobytes, so that
+//! flushes and compactions finish while the cases write and read.
 
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
 
 use bytes::Bytes;
 
@@ -53,8 +58,13 @@ pub const CASES: &[(&str, Case)] = &[
     ("ranges_keep_their_bounds", ranges_keep_their_bounds),
     ("ranges_run_both_ways_and_from_both_ends", ranges_run_both_ways_and_from_both_ends),
     ("ranges_that_hold_nothing_are_empty", ranges_that_hold_nothing_are_empty),
+    ("range_bounds_may_be_longer_than_any_key", range_bounds_may_be_longer_than_any_key),
     ("an_iterator_sees_one_moment", an_iterator_sees_one_moment),
     ("snapshots_stand_still", snapshots_stand_still),
+    ("old_snapshots_survive_many_overwrites", old_snapshots_survive_many_overwrites),
+    ("concurrent_snapshots_see_whole_batches", concurrent_snapshots_see_whole_batches),
+    ("concurrent_ranges_see_whole_batches", concurrent_ranges_see_whole_batches),
+    ("concurrent_point_reads_see_whole_batches", concurrent_point_reads_see_whole_batches),
     ("what_is_written_survives_the_process", what_is_written_survives_the_process),
     ("what_is_synced_survives_a_power_cut", what_is_synced_survives_a_power_cut),
     ("a_power_cut_takes_a_suffix_of_whole_batches", a_power_cut_takes_a_suffix_of_whole_batches),
@@ -98,7 +108,7 @@ fn a_batch_is_visible_at_once_and_everywhere(rig: &mut dyn Rig) {
     for cf in Cf::ALL {
         assert_eq!(get(&*engine, cf, "key").as_deref(), Some(cf.name()));
     }
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         scope.spawn(|| assert_eq!(get(&*engine, Cf::Write, "key").as_deref(), Some("write")));
     });
 }
@@ -227,6 +237,17 @@ fn ranges_that_hold_nothing_are_empty(rig: &mut dyn Rig) {
     assert!(keys(&*engine, Unbounded, Excluded(b"a")).is_empty());
 }
 
+fn range_bounds_may_be_longer_than_any_key(rig: &mut dyn Rig) {
+    let engine = rig.engine();
+    let longest = "b".repeat(KEY_BYTES_MAX);
+    put(&*engine, Cf::Default, &[("a", "1"), (&longest, "2"), ("c", "3")]);
+    let too_long = vec![b'b'; KEY_BYTES_MAX + 1];
+    for bound in [Included(&too_long[..]), Excluded(&too_long[..])] {
+        assert_eq!(keys(&*engine, bound, Unbounded), ["c"]);
+        assert_eq!(keys(&*engine, Unbounded, bound), ["a", &longest]);
+    }
+}
+
 fn an_iterator_sees_one_moment(rig: &mut dyn Rig) {
     let engine = rig.engine();
     put(&*engine, Cf::Default, &[("a", "1"), ("c", "1")]);
@@ -259,6 +280,118 @@ fn snapshots_stand_still(rig: &mut dyn Rig) {
     assert_eq!(get(&*after, Cf::Lock, "c").as_deref(), Some("2"));
     assert_eq!(all_keys(&*after), ["a"]);
     assert_eq!(get(&*engine, Cf::Default, "a").as_deref(), Some("3"));
+}
+
+/// Number of concurrent writers. Each overwrites its own keys once per round.
+const WRITERS: usize = 2;
+const ROUNDS: usize = 40;
+/// Keys per writer and column family. A batch must be large enough for a flush to finish while it is applied.
+const KEYS: usize = 200;
+
+fn key_of(writer: usize, index: usize) -> String {
+    format!("{writer}/{index:03}")
+}
+
+/// Sets all keys of `writer` to `round` in one batch, from the first key of [`Cf::Default`] to the last key
+/// of [`Cf::Write`].
+fn write_round(engine: &dyn Engine, writer: usize, round: usize) {
+    let mut batch = WriteBatch::new();
+    for cf in Cf::DATA {
+        (0..KEYS).for_each(|index| batch.put(cf, key_of(writer, index), round.to_string()));
+    }
+    engine.write(batch).expect("a healthy engine takes a batch");
+}
+
+/// Returns the rounds that wrote the first and the last key of `writer`, read in that order.
+fn first_and_last_round(read: &dyn Read, writer: usize) -> [usize; 2] {
+    [(Cf::Default, 0), (Cf::Write, KEYS - 1)].map(|(cf, index)| {
+        let value = get(read, cf, &key_of(writer, index)).expect("round 0 wrote every key");
+        value.parse().expect("values are round numbers")
+    })
+}
+
+/// Scans the keys of `writer` in `cf`, checks that one round wrote all of them, and returns that round.
+fn scanned_round(read: &dyn Read, cf: Cf, writer: usize) -> usize {
+    let (first, last) = (key_of(writer, 0), key_of(writer, KEYS - 1));
+    let pairs = read.range(cf, Included(first.as_bytes()), Included(last.as_bytes()));
+    let pairs = pairs.expect("a healthy engine can be read");
+    let mut rounds: Vec<Bytes> = pairs.map(|pair| pair.expect("a healthy engine can be read").1).collect();
+    assert_eq!(rounds.len(), KEYS, "a scan omitted or repeated keys");
+    rounds.dedup();
+    assert_eq!(rounds.len(), 1, "a scan saw part of a batch: it returned values of the rounds {rounds:?}");
+    text(&rounds[0]).parse().expect("values are round numbers")
+}
+
+/// Calls `read` repeatedly, on one thread per writer, while the writers run. `read` receives the writer's
+/// number and returns the round that it saw, which must not precede a round already acknowledged or seen.
+fn read_during_writes(rig: &dyn Rig, read: fn(&dyn Engine, usize) -> usize) {
+    let engine = &*rig.engine();
+    let visible = &[const { AtomicUsize::new(0) }; WRITERS];
+    (0..WRITERS).for_each(|writer| write_round(engine, writer, 0));
+    thread::scope(|scope| {
+        for (writer, visible) in visible.iter().enumerate() {
+            let writing = scope.spawn(move || {
+                for round in 1..=ROUNDS {
+                    write_round(engine, writer, round);
+                    visible.fetch_max(round, Ordering::SeqCst);
+                }
+            });
+            scope.spawn(move || {
+                let mut is_last_read = false;
+                while !is_last_read {
+                    is_last_read = writing.is_finished();
+                    let expected = visible.load(Ordering::SeqCst);
+                    let seen = read(engine, writer);
+                    assert!(seen >= expected, "a read saw round {seen} after round {expected} was visible");
+                    visible.fetch_max(seen, Ordering::SeqCst);
+                    thread::yield_now();
+                }
+            });
+        }
+    });
+}
+
+fn old_snapshots_survive_many_overwrites(rig: &mut dyn Rig) {
+    let engine = rig.engine();
+    let empty = engine.snapshot();
+    let mut snapshots = Vec::new();
+    for round in 0..ROUNDS {
+        write_round(&*engine, 0, round);
+        if round % 8 == 0 {
+            snapshots.push((round, engine.snapshot()));
+        }
+    }
+    assert!(all_keys(&*empty).is_empty());
+    for (round, snapshot) in snapshots {
+        assert_eq!(first_and_last_round(&*snapshot, 0), [round; 2]);
+        assert_eq!(scanned_round(&*snapshot, Cf::Lock, 0), round);
+    }
+}
+
+fn concurrent_snapshots_see_whole_batches(rig: &mut dyn Rig) {
+    read_during_writes(rig, |engine, writer| {
+        let snapshot = engine.snapshot();
+        let [first, last] = first_and_last_round(&*snapshot, writer);
+        assert_eq!(first, last, "a snapshot saw part of a batch");
+        assert_eq!(scanned_round(&*snapshot, Cf::Lock, writer), first, "a snapshot changed");
+        first
+    });
+}
+
+fn concurrent_ranges_see_whole_batches(rig: &mut dyn Rig) {
+    read_during_writes(rig, |engine, writer| {
+        let rounds = Cf::DATA.map(|cf| scanned_round(engine, cf, writer));
+        assert!(rounds.is_sorted(), "successive scans saw the rounds {rounds:?}");
+        rounds[2]
+    });
+}
+
+fn concurrent_point_reads_see_whole_batches(rig: &mut dyn Rig) {
+    read_during_writes(rig, |engine, writer| {
+        let [first, last] = first_and_last_round(engine, writer);
+        assert!(last >= first, "a reader saw the first key of round {first}, then the last of round {last}");
+        last
+    });
 }
 
 fn what_is_written_survives_the_process(rig: &mut dyn Rig) {

@@ -1,4 +1,10 @@
 //! The engine of production: one fjall database, with one of its keyspaces for each column family.
+//!
+//! fjall alone does not keep the durability contract while its background thread runs. This module adds two
+//! rules:
+//!
+//! - No fjall snapshot is taken during a commit: see `Open::commit`.
+//! - No memtable is flushed before the journal is synced up to its last batch: see `Open::make_room`.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -6,7 +12,7 @@ use std::iter;
 use std::ops::Bound;
 use std::panic;
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::thread;
 use std::time::Duration;
 
@@ -14,7 +20,9 @@ use bytes::Bytes;
 use fjall::{AbstractTree as _, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable};
 
 use super::directory::{Directory, at};
-use super::{Cf, Engine, Error, Iter, Op, Read, Result, Snapshot, WriteBatch, check_key, is_empty_range};
+use super::{
+    Cf, Engine, Error, Iter, KEY_BYTES_MAX, Op, Read, Result, Snapshot, WriteBatch, check_key, is_empty_range,
+};
 
 /// An engine in a directory. A clone shares the database, which is closed when the last clone and the last snapshot are gone;
 /// until then the directory stays locked.
@@ -24,7 +32,9 @@ pub struct FjallEngine(Arc<Open>);
 /// What an operator can set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FjallOptions {
-    /// Threads that write memory to disk and merge files; at least 1.
+    /// Threads that write memory to disk and merge files; at least 1. Keep it at 1 if the data must survive a
+    /// power loss: one thread can flush a memtable that another has sealed since the last sync of the
+    /// journal, which breaks guarantees 1 and 2.
     pub worker_threads: usize,
     /// Cache for blocks, in bytes.
     pub cache_bytes: u64,
@@ -46,14 +56,21 @@ impl Default for FjallOptions {
 struct Open {
     // Only ever used through `Open`, as a keyspace whose database is gone takes writes and forgets them.
     keyspaces: Keyspaces,
+    /// The snapshot that readers use while a commit is in progress. The lock is never held during I/O.
+    before_commit: RwLock<Option<fjall::Snapshot>>,
     db: Database,
     /// Why it is not used any more: the first write, sync or read that has failed (guarantee 7). fjall has a flag of that kind, but not for
     /// all failures.
     failure: OnceLock<String>,
     /// See [`FjallOptions`].
     memtable_bytes: u64,
-    /// Held by the writer that passes memory on.
-    passing_on: Mutex<()>,
+    /// One lock per column family, taken in the order of [`Cf::ALL`]. A writer holds the locks of its batch's
+    /// column families from `make_room` to the end of the commit.
+    cf_locks: [Mutex<()>; Cf::ALL.len()],
+    /// Serializes commits, as fjall's journal lock does, and so gives `before_commit` a single writer.
+    commit_lock: Mutex<()>,
+    /// Serializes syncs, so that each sync sees the failure of the previous one.
+    sync_lock: Mutex<()>,
     directory: Directory,
 }
 
@@ -79,13 +96,19 @@ impl FjallEngine {
             Some(made) => made,
             None => open_database(path, &directory.db(), cfs, options)?,
         };
+        // An empty database reopens at sequence number 0. While a snapshot with that number is open, fjall
+        // miscalculates the oldest open snapshot and discards versions that other snapshots need.
+        db.supervisor.snapshot_tracker.publish(db.supervisor.seqno.next());
         let memtable_bytes = options.memtable_bytes;
         Ok(FjallEngine(Arc::new(Open {
             keyspaces,
+            before_commit: RwLock::default(),
             db,
             failure: OnceLock::new(),
             memtable_bytes,
-            passing_on: Mutex::new(()),
+            cf_locks: Default::default(),
+            commit_lock: Mutex::default(),
+            sync_lock: Mutex::default(),
             directory,
         })))
     }
@@ -181,9 +204,8 @@ impl Engine for FjallEngine {
     fn write(&self, batch: WriteBatch) -> Result<()> {
         batch.check_keys()?;
         self.0.check_usable()?;
-        let touches = |cf: Cf| batch.ops().iter().any(|op| op.cf() == cf);
-        for cf in Cf::ALL.into_iter().filter(|cf| touches(*cf)) {
-            self.0.make_room(self.0.keyspace(cf)?)?;
+        if batch.is_empty() {
+            return Ok(());
         }
         let mut written = self.0.db.batch().durability(Some(PersistMode::Buffer));
         // Copies: what is handed over may be a piece of something larger, as a key that was read is of its block, and would keep all
@@ -194,13 +216,19 @@ impl Engine for FjallEngine {
                 Op::Delete { cf, key } => written.remove(self.0.keyspace(*cf)?, &key[..]),
             }
         }
-        self.0.poison_if_failed(written.commit())
+        let touched = Cf::ALL.map(|cf| batch.ops().iter().any(|op| op.cf() == cf));
+        // The copies replace the batch, which must not occupy memory while this writer waits.
+        drop(batch);
+        let mut cf_guards = [const { None }; Cf::ALL.len()];
+        for cf in Cf::ALL.into_iter().filter(|cf| touched[*cf as usize]) {
+            cf_guards[cf as usize] = Some(self.0.cf_locks[cf as usize].lock().map_err(|_| Error::Poisoned)?);
+            self.0.make_room(self.0.keyspace(cf)?)?;
+        }
+        self.0.commit(written)
     }
 
     fn sync(&self) -> Result<()> {
-        self.0.check_usable()?;
-        // SyncData is enough: it also covers a file's new length, and leaves out only its times.
-        self.0.poison_if_failed(self.0.db.persist(PersistMode::SyncData))
+        self.0.sync()
     }
 
     fn snapshot(&self) -> Snapshot {
@@ -223,8 +251,17 @@ impl FjallEngine {
         self.0.keyspace(cf).expect("tests ask for families that are there")
     }
 
+    /// The fjall database, for tests that control its timing.
+    #[cfg(test)]
+    pub(super) fn database(&self) -> &Database {
+        &self.0.db
+    }
+
     fn view(&self) -> View {
-        View { snapshot: self.0.db.snapshot(), open: self.0.clone() }
+        // The guard keeps a commit from starting until the snapshot is taken.
+        let before_commit = self.0.before_commit.read().unwrap_or_else(PoisonError::into_inner);
+        let snapshot = before_commit.clone().unwrap_or_else(|| self.0.db.snapshot());
+        View { snapshot, open: self.0.clone() }
     }
 }
 
@@ -240,26 +277,60 @@ const UNCOUNTED_BYTES: u64 = 128;
 const WAIT: Duration = Duration::from_millis(5);
 
 impl Open {
+    /// Commits `batch`, and hides it from readers until all of it is in the memtables.
+    ///
+    /// A fjall snapshot shows every change below the visible sequence number. A flush or compaction that
+    /// finishes during a commit raises that number past the batch, so a snapshot taken then would show the
+    /// keys inserted so far, and later the rest. Readers therefore share a snapshot from before the commit.
+    fn commit(&self, batch: fjall::OwnedWriteBatch) -> Result<()> {
+        // After a panic in a commit, readers keep the snapshot from before it and writes fail.
+        let _commit = self.commit_lock.lock().map_err(|_| Error::Poisoned)?;
+        self.check_usable()?;
+        let before_commit = || self.before_commit.write().unwrap_or_else(PoisonError::into_inner);
+        *before_commit() = Some(self.db.snapshot());
+        let committed = self.poison_if_failed(batch.commit());
+        // Dropping a snapshot can run fjall's garbage collection, so it happens after the lock is released.
+        let snapshot = before_commit().take();
+        drop(snapshot);
+        committed
+    }
+
+    /// Syncs the journal.
+    ///
+    /// The operating system reports lost pages to one fsync only, and the next fsync succeeds. fjall checks
+    /// for earlier failures before it waits for the journal, so it misses an fsync that fails during that
+    /// wait.
+    fn sync(&self) -> Result<()> {
+        let _sync = self.sync_lock.lock().map_err(|_| Error::Poisoned)?;
+        self.check_usable()?;
+        // SyncData is enough: it also covers a file's new length, and leaves out only its times.
+        self.poison_if_failed(self.db.persist(PersistMode::SyncData))?;
+        // The background thread syncs too. This call writes nothing, and fails if that thread has failed.
+        self.poison_if_failed(self.db.persist(PersistMode::Buffer))
+    }
+
     /// If a family's memory is full, passes it on to be written to a file, after those that are waiting already if they are too many.
     /// So a writer cannot be faster than the disk for long, whatever it writes. fjall itself passes it on by a message to its
     /// threads, and until they have merged the files that they are at, the memory would grow without bound.
+    ///
+    /// The journal is synced before a memtable is sealed or flushed. Otherwise a power loss could keep one
+    /// column family's part of a batch in a table, and lose the rest with the journal. The background
+    /// thread's own sync is not enough, because that thread also flushes memtables that are sealed after it.
+    /// The caller holds the column family's lock, so no batch enters the memtable after the sync.
     fn make_room(&self, keyspace: &Keyspace) -> Result<()> {
         let is_full = || {
             let memtable = keyspace.tree.active_memtable();
             memtable.size() + memtable.len() as u64 * UNCOUNTED_BYTES >= self.memtable_bytes
         };
-        if !is_full() {
-            return Ok(());
-        }
-        let _one_of_us = self.passing_on.lock().unwrap_or_else(PoisonError::into_inner);
         while is_full() {
             let unmerged = keyspace.tree.l0_run_count();
             // One at a time takes less memory, and is less to wait for; but it makes twice as many files.
             let waiting_max = if unmerged < UNMERGED_MAX / 2 { 1 } else { WAITING_MAX };
             if keyspace.sealed_memtable_count() < waiting_max {
+                self.sync()?;
                 self.poison_if_failed(keyspace.rotate_memtable())?;
             } else if unmerged < UNMERGED_MAX {
-                self.poison_if_failed(self.flush(keyspace))?;
+                self.flush(keyspace)?;
             } else {
                 #[expect(
                     clippy::disallowed_methods,
@@ -276,12 +347,11 @@ impl Open {
 
     /// Writes the memtables that wait to a file. fjall's thread would, after the merge that it is at; but that may take seconds, and a leader
     /// that waits so long for its log is deposed. A second thread of fjall's is no help: it spins while the first one merges.
-    fn flush(&self, keyspace: &Keyspace) -> fjall::Result<()> {
+    fn flush(&self, keyspace: &Keyspace) -> Result<()> {
         let one_at_a_time = keyspace.tree.get_flush_lock();
-        // A file that is ahead of the journal would keep one family's part of a batch over a power cut, without the rest.
-        self.db.persist(PersistMode::SyncData)?;
+        self.sync()?;
         let unseen_below = self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
-        keyspace.tree.flush(&one_at_a_time, unseen_below)?;
+        self.poison_if_failed(keyspace.tree.flush(&one_at_a_time, unseen_below).map_err(fjall::Error::from))?;
         Ok(())
     }
 
@@ -326,6 +396,10 @@ impl View {
     fn pairs(&self, cf: Cf, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<Iter<'static>> {
         self.open.check_usable()?;
         let keyspace = self.open.keyspace(cf)?;
+        // fjall panics on a bound that is longer than any key. No key lies between such a bound and its
+        // prefix.
+        let lower = prefix_if_too_long(lower).map_or(lower, Bound::Excluded);
+        let upper = prefix_if_too_long(upper).map_or(upper, Bound::Included);
         if is_empty_range(lower, upper) {
             return Ok(Box::new(iter::empty()));
         }
@@ -335,6 +409,16 @@ impl View {
             Ok((key, value)) => Ok((key.into(), value.into())),
             Err(error) => open.poison_if_failed(Err(error)),
         })))
+    }
+}
+
+/// Returns the first [`KEY_BYTES_MAX`] bytes of `bound` if it is longer than that.
+fn prefix_if_too_long(bound: Bound<&[u8]>) -> Option<&[u8]> {
+    match bound {
+        Bound::Included(key) | Bound::Excluded(key) if key.len() > KEY_BYTES_MAX => {
+            Some(&key[..KEY_BYTES_MAX])
+        }
+        _ => None,
     }
 }
 

@@ -47,7 +47,8 @@ pub const KEY_BYTES_MAX: usize = 65_535;
 /// Pairs of a range in key order; `.rev()` runs backwards.
 pub type Iter<'a> = Box<dyn DoubleEndedIterator<Item = Result<(Bytes, Bytes)>> + Send + 'a>;
 
-/// Reading, from an engine as it is now or from a [`Snapshot`] of it.
+/// Reading, from an engine as it is now or from a [`Snapshot`] of it. Once a read of the engine has seen one
+/// change of a batch, every later read of the engine sees the whole batch.
 pub trait Read: Send + Sync {
     /// The value of `key`, if there is one.
     ///

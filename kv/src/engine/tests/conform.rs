@@ -1,13 +1,24 @@
 //! Both engines through the conformance suite.
 
 use std::fs;
+use std::panic::{self, AssertUnwindSafe};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::super::conformance::{CASES, Rig};
-use super::super::{Cf, Engine, FjallEngine, Iter, MemEngine, Read, Result, Snapshot, WriteBatch};
-use super::{copy_directory, journals, written_length};
+use super::super::{
+    Cf, Engine, FjallEngine, FjallOptions, Iter, MemEngine, Read, Result, Snapshot, WriteBatch,
+};
+use super::{copy_directory, flush_and_compact, journals, written_length};
+
+/// Runs each case on a new rig, and names all cases that fail.
+fn run_all_cases<R: Rig>(rig: impl Fn() -> R) {
+    let failed =
+        CASES.iter().filter(|(_, case)| panic::catch_unwind(AssertUnwindSafe(|| case(&mut rig()))).is_err());
+    let failed: Vec<&str> = failed.map(|(name, _)| *name).collect();
+    assert!(failed.is_empty(), "these cases failed: {failed:?}");
+}
 
 struct Memory(MemEngine);
 
@@ -19,14 +30,23 @@ impl Rig for Memory {
 
 #[test]
 fn the_memory_engine_conforms() {
-    for (name, case) in CASES {
-        println!("{name}");
-        case(&mut Memory(MemEngine::new()));
-    }
+    run_all_cases(|| Memory(MemEngine::new()));
+}
+
+/// Where fjall keeps the data while a case runs.
+#[derive(Clone, Copy, PartialEq)]
+enum Layout {
+    /// In memtables of the default size, which no case fills.
+    Memtables,
+    /// In small memtables and in the tables that the background thread flushes and compacts.
+    Background,
+    /// In tables only: every write is followed by a flush and a compaction into the last level.
+    Tables,
 }
 
 /// fjall in a temporary directory. A kill goes on with a copy of the directory as it is; a power cut cuts the copy's journal
-/// somewhere behind the last sync.
+/// somewhere behind the last sync. A directory cannot be copied during a compaction, so with tables a kill is
+/// a clean restart. The `crash` module covers real crashes with tables.
 struct OnDisk {
     root: tempfile::TempDir,
     engine: Watched,
@@ -37,14 +57,15 @@ struct OnDisk {
 #[derive(Clone)]
 struct Watched {
     path: PathBuf,
+    layout: Layout,
     engine: Option<FjallEngine>,
     synced: Arc<AtomicU64>,
 }
 
 impl OnDisk {
-    fn new() -> OnDisk {
+    fn new(layout: Layout) -> OnDisk {
         let root = super::directory();
-        let engine = Watched::open(root.path().join("0"));
+        let engine = Watched::open(root.path().join("0"), layout);
         OnDisk { root, engine, lives: 0 }
     }
 
@@ -55,7 +76,7 @@ impl OnDisk {
         copy_directory(&self.engine.path, &next);
         change(&self.engine, next.clone());
         self.engine.engine = None;
-        self.engine = Watched::open(next);
+        self.engine = Watched::open(next, self.engine.layout);
         true
     }
 }
@@ -66,10 +87,16 @@ impl Rig for OnDisk {
     }
 
     fn kill(&mut self) -> bool {
+        if self.engine.layout != Layout::Memtables {
+            self.engine.engine = None;
+        }
         self.go_on_with_a_copy(|_, _| {})
     }
 
     fn cut_power(&mut self) -> bool {
+        if self.engine.layout != Layout::Memtables {
+            return false;
+        }
         let round = self.lives;
         self.go_on_with_a_copy(|watched, copy| {
             let journal = journals(&copy).pop().unwrap();
@@ -82,10 +109,14 @@ impl Rig for OnDisk {
 }
 
 impl Watched {
-    fn open(path: PathBuf) -> Watched {
-        let engine = FjallEngine::open(&path, &Cf::ALL).unwrap();
+    fn open(path: PathBuf, layout: Layout) -> Watched {
+        let mut options = FjallOptions::default();
+        if layout == Layout::Background {
+            options.memtable_bytes = 1 << 10;
+        }
+        let engine = FjallEngine::open_with(&path, &Cf::ALL, &options).unwrap();
         let synced = written_length(&journals(&path).pop().unwrap());
-        Watched { path, engine: Some(engine), synced: Arc::new(AtomicU64::new(synced)) }
+        Watched { path, layout, engine: Some(engine), synced: Arc::new(AtomicU64::new(synced)) }
     }
 
     fn inner(&self) -> &FjallEngine {
@@ -110,7 +141,11 @@ impl Read for Watched {
 
 impl Engine for Watched {
     fn write(&self, batch: WriteBatch) -> Result<()> {
-        self.inner().write(batch)
+        self.inner().write(batch)?;
+        if self.layout == Layout::Tables {
+            Cf::ALL.into_iter().for_each(|cf| flush_and_compact(self.inner(), cf));
+        }
+        Ok(())
     }
 
     fn sync(&self) -> Result<()> {
@@ -126,8 +161,15 @@ impl Engine for Watched {
 
 #[test]
 fn fjall_conforms() {
-    for (name, case) in CASES {
-        println!("{name}");
-        case(&mut OnDisk::new());
-    }
+    run_all_cases(|| OnDisk::new(Layout::Memtables));
+}
+
+#[test]
+fn fjall_conforms_during_flushes_and_compactions() {
+    run_all_cases(|| OnDisk::new(Layout::Background));
+}
+
+#[test]
+fn fjall_conforms_with_all_data_in_tables() {
+    run_all_cases(|| OnDisk::new(Layout::Tables));
 }

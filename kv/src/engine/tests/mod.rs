@@ -1,14 +1,42 @@
 //! Both engines through the conformance suite, against each other, and the directories of the one on disk.
 
 mod conform;
+mod crash;
 mod directory;
 mod health;
 mod mirror;
 mod resources;
 mod room;
+mod snapshots;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use fjall::AbstractTree as _;
+
+use super::{Cf, FjallEngine};
+
+/// Polls `condition` until it holds. Panics after about a minute.
+fn wait_until(description: &str, condition: impl Fn() -> bool) {
+    for _ in 0..60_000 {
+        if condition() {
+            return;
+        }
+        #[expect(clippy::disallowed_methods, reason = "fjall does not signal its background work")]
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    panic!("timed out waiting until {description}");
+}
+
+/// Flushes the memtable of `cf` and compacts its tables into the last level, unless the memtable is empty.
+fn flush_and_compact(engine: &FjallEngine, cf: Cf) {
+    let keyspace = engine.keyspace_of(cf);
+    if keyspace.rotate_memtable().unwrap() {
+        keyspace.tree.flush(&keyspace.tree.get_flush_lock(), 0).unwrap();
+        keyspace.major_compact().unwrap();
+    }
+}
 
 /// A directory for one test, in memory where the system has such: these tests sync thousands of times, and none of them needs
 /// a disk that keeps its word.
