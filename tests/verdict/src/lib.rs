@@ -22,7 +22,9 @@ pub use beyond::{BeyondKnobs, Demand};
 pub use failure::{Failure, FailureKind, Finding, Strength, tame};
 pub use plan::{Fault, Knobs, Operation, Plan, Step, Timed};
 pub use regions::{RegionAct, RegionChange, RegionKnobs, SplitPlace};
-pub use store::{ClientRequest, FailPoint, Oddity, Request, StoreFault, StoreKnobs};
+pub use store::{
+    ClientRequest, FailPoint, Oddity, Request, RestoreFault, RestoredPart, StoreFault, StoreKnobs,
+};
 pub use trace::{Event, EventKind, Trace};
 pub use txn::TxnAct;
 

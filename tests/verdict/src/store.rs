@@ -168,6 +168,51 @@ pub enum StoreFault {
     },
     /// The scheduler starts again, with nothing but what it has saved. Never in a student's run.
     SchedulerRestart,
+    /// A directory is lost, copied or restored. Never in a student's run.
+    Restore(RestoreFault),
+}
+
+/// What an administrator or a failing disk does to a directory. A store is killed for it, and started again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RestoreFault {
+    /// A store's directory is copied.
+    CopyStore {
+        /// The store.
+        node: u64,
+    },
+    /// A part of a store's directory is replaced by the last copy.
+    RestoreStore {
+        /// The store.
+        node: u64,
+        /// The part.
+        part: RestoredPart,
+    },
+    /// A part of a store's directory is deleted.
+    LoseStore {
+        /// The store.
+        node: u64,
+        /// The part.
+        part: RestoredPart,
+    },
+    /// The scheduler is stopped, its state is copied, and it is started again.
+    CopyScheduler,
+    /// The scheduler restarts from the last copy of its state.
+    RestoreScheduler,
+    /// The scheduler's state is deleted, and it is started with `--rebuild`.
+    RebuildScheduler,
+}
+
+/// A part of a store's directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RestoredPart {
+    /// The Raft logs.
+    Raftdb,
+    /// The data.
+    Kvdb,
+    /// Both databases.
+    Both,
 }
 
 /// Named places in a store's writes, in the order in which a write passes them. The names are those of TiKV's fail points.

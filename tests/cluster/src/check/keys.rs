@@ -29,7 +29,7 @@ impl LocalKey {
     pub fn parse(key: &[u8]) -> Option<LocalKey> {
         let number = |bytes: &[u8]| Some(u64::from_be_bytes(bytes.try_into().ok()?));
         match key {
-            [1, 1] | [1, 4] => Some(LocalKey::Store),
+            [1, 1 | 4..=7] => Some(LocalKey::Store),
             [1, 2] => Some(LocalKey::PrepareBootstrap),
             [1, 2, rest @ ..] if rest.len() == 17 && rest[8] == 1 => {
                 Some(LocalKey::Log(number(&rest[..8])?, number(&rest[9..])?))

@@ -106,6 +106,7 @@ impl World<'_> {
                 self.die(i, true, 0);
             }
             StoreFault::SchedulerRestart => self.scheduler.iter_mut().for_each(Scheduler::restart),
+            StoreFault::Restore(fault) => self.on_restore_fault(fault),
         }
     }
 

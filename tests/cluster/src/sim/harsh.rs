@@ -49,6 +49,12 @@ fn draw_byte_limits(plan: &mut Plan, dice: &mut Dice) {
 /// Store `node`, one of the first three, is wiped, and its machine comes back as the last store: empty, and with an id of its own. The
 /// scheduler has the replicas made anew.
 fn replace_store(plan: &mut Plan, node: u64, at_us: u64) {
+    prepare_replacement(plan, at_us);
+    plan.faults.push(Timed { at_us, what: Fault::Store(StoreFault::Lost { node }) });
+}
+
+/// Makes a plan in which the scheduler can replace one lost store by the last store, which starts at `at_us`.
+pub fn prepare_replacement(plan: &mut Plan, at_us: u64) {
     let regions = &mut plan.knobs.store.beyond.regions;
     (regions.replicas, regions.places) = (3, true);
     // Regions that sleep miss their leader after three times as long.
@@ -59,5 +65,4 @@ fn replace_store(plan: &mut Plan, node: u64, at_us: u64) {
     });
     let not_yet = Fault::Crash { node: plan.knobs.nodes, down_ms: at_us / 1_000 };
     plan.faults.insert(0, Timed { at_us: 0, what: not_yet });
-    plan.faults.push(Timed { at_us, what: Fault::Store(StoreFault::Lost { node }) });
 }

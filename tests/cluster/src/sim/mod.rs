@@ -8,7 +8,7 @@
 //! | `deed.rs` | what stores do, written down for a judge |
 //! | `net.rs`, `transfer.rs` | messages and snapshots on their way |
 //! | `client.rs`, `request.rs` | what clients ask for, and what they make of the answers |
-//! | `faults.rs`, `strays.rs` | what goes wrong |
+//! | `faults.rs`, `strays.rs`, `restores.rs` | what goes wrong |
 //! | `scheduler.rs`, `reshape.rs`, `many.rs` | clusters whose regions split and move |
 //! | `teller.rs`, `desk.rs`, `money.rs` | clients that have transactions |
 //! | `garbage.rs` | how old versions go |
@@ -50,6 +50,7 @@ mod play;
 pub mod profile;
 mod request;
 mod reshape;
+mod restores;
 mod route;
 mod scheduler;
 pub mod script;

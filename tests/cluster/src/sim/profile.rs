@@ -39,6 +39,8 @@ pub struct Profile {
     pub transactions: bool,
     /// See `harsh.rs`.
     pub harsh: bool,
+    /// See `restores.rs`.
+    pub restores: bool,
 }
 
 /// What regions do while clients work.
@@ -122,6 +124,7 @@ impl Profile {
         regions: Regions::One,
         transactions: false,
         harsh: false,
+        restores: false,
     };
     /// Whatever can go wrong with a log that is never compacted.
     pub const CHAOS: Profile = Profile {
@@ -212,6 +215,11 @@ pub static PLACED: StoreTest = StoreTest::new("soak::placement", Profile::REGION
 /// Transactions over regions that split and move.
 pub static TRANSACTIONS: StoreTest =
     StoreTest::new("soak::transactions", Profile::REGIONS.clients(&[1, 3]).transactions());
+/// Directories of stores and of the scheduler are lost, or restored from old copies.
+pub static RESTORES: StoreTest = StoreTest::new(
+    "soak::restores",
+    Profile { restores: true, ..Profile::REGIONS.regions(Regions::Placed).stores(&[4, 5]).transactions() },
+);
 /// Leases, with clocks that differ as much as they may.
 pub static LEASES: StoreTest =
     StoreTest::new("soak::leases", Profile::beyond(Story::Leases).stores(&[3, 3, 3, 5]));

@@ -25,6 +25,9 @@ impl World<'_> {
             return Ok(());
         }
         let Some(scheduler) = &mut self.scheduler else { return Ok(()) };
+        if !scheduler.is_informed(self.now / 1_000) {
+            return Ok(());
+        }
         let Some(info) = scheduler.region_at(&key_at(act.key)) else { return Ok(()) };
         let Some((leader, admin)) = info.leader.zip(command(scheduler, &info, act)) else { return Ok(()) };
         self.ask_leader(&info.region, leader, admin)

@@ -3,6 +3,8 @@
 //! Leaders tell it of their regions; stores and clients ask it, and whoever gets no answer asks again. When it starts again, it
 //! knows only what it has saved.
 
+mod restored;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -51,12 +53,17 @@ const HASTY: Options = Options {
     warm_up_ms: 300,
 };
 
+/// What a scheduler has saved.
+pub type Saved = BTreeMap<Vec<u8>, Vec<u8>>;
+
 /// The scheduler.
 pub struct Scheduler {
     /// What it knows. It is code under test: all that the world hears of it goes through [`answer`].
     core: Cluster,
     /// What it has saved.
-    disk: BTreeMap<Vec<u8>, Vec<u8>>,
+    disk: Saved,
+    /// When it was last started from a copy or from nothing, in milliseconds.
+    restored_ms: Option<u64>,
     /// What it is started with.
     options: Options,
     /// So far may restarts have taken timestamps ahead of the clock.
@@ -208,6 +215,7 @@ impl Scheduler {
         let mut scheduler = Scheduler {
             core,
             disk: BTreeMap::new(),
+            restored_ms: None,
             options,
             skipped_ms: 0,
             made_up_ms: 0,
@@ -280,6 +288,9 @@ impl Scheduler {
 
     /// Answers a word, if it is to be answered.
     fn reply(&mut self, word: Word, now_ms: u64) -> Option<Word> {
+        if !self.is_informed(now_ms) && !matches!(word, Word::Where { .. } | Word::Find { .. }) {
+            return None;
+        }
         match word {
             Word::Heartbeat { from: to, info } => {
                 let (region, leader) = (info.region.clone(), info.leader?);
@@ -307,7 +318,8 @@ impl Scheduler {
             }
             Word::Where { client, key, below } => Some(Word::There { client, info: self.find(&key, below) }),
             Word::Now { teller, wish } => {
-                let stamp = self.core.timestamp(1, now_ms + self.made_up_ms).ok()?;
+                let time_ms = self.time_ms(now_ms);
+                let stamp = self.core.timestamp(1, time_ms).ok()?;
                 let ts = ((stamp.physical as u64) << LOGICAL_BITS) + stamp.logical as u64;
                 Some(Word::Timestamp { teller, wish, ts })
             }
@@ -419,6 +431,7 @@ impl World<'_> {
     pub fn on_heartbeat(&mut self, i: usize) {
         let heartbeat_ms = self.plan.knobs.store.beyond.regions.heartbeat_ms;
         self.queue.push(self.now + heartbeat_ms * 1_000, Event::Heartbeat { store: i });
+        self.send_report(i);
         if self.plan.knobs.store.beyond.regions.places && self.stores[i].is_up() && self.stores[i].paused == 0
         {
             self.say(Word::Alive { store_id: i as u64 + 1 });

@@ -368,5 +368,6 @@ fn fault_in_words(fault: &Fault) -> String {
         }
         StoreFault::Lost { node } => format!("n{node} is gone for good"),
         StoreFault::SchedulerRestart => "the scheduler starts again".to_owned(),
+        StoreFault::Restore(fault) => super::restores::describe(fault),
     }
 }

@@ -49,6 +49,9 @@ pub fn draw_plan(test: &StoreTest, seed: u64) -> Plan {
     if test.profile.harsh {
         harsh::draw(test, seed, &mut plan);
     }
+    if test.profile.restores {
+        super::restores::draw(test, seed, &mut plan);
+    }
     plan
 }
 

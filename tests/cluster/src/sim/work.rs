@@ -39,7 +39,7 @@ const REPORT_US: u64 = 3_000;
 impl World<'_> {
     /// Starts a store from its disks, if it is down.
     pub fn start(&mut self, i: usize) -> Result<(), Stop> {
-        if self.stores[i].is_up() || self.stores[i].is_lost {
+        if self.stores[i].is_up() || self.stores[i].is_lost || !self.admit(i) {
             return Ok(());
         }
         let store = &mut self.stores[i];

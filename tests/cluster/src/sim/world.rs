@@ -22,6 +22,7 @@ use super::bootstrap;
 use super::client::Clients;
 use super::event::{Bell, Event};
 use super::net::Net;
+use super::restores::Restores;
 use super::scheduler::Scheduler;
 use super::seam::{Seam, Shared};
 use super::store::{Disks, Store, first_region};
@@ -71,6 +72,8 @@ pub struct World<'a> {
     pub region: Region,
     /// The scheduler, where regions split and move.
     pub scheduler: Option<Scheduler>,
+    /// Guards and copies, where directories are lost or restored.
+    pub restores: Option<Restores>,
     /// Peers that have started or gone so far.
     pub comings_and_goings: u64,
     /// What passes between stores and world, and the checks on it.
@@ -126,6 +129,7 @@ impl<'a> World<'a> {
             stores: Vec::new(),
             region: first.unwrap_or_else(|| first_region(nodes)),
             scheduler,
+            restores: Restores::of(plan),
             comings_and_goings: 0,
             shared: Shared::new(nodes, noise, plan.knobs.slow_disk_ppm, checker),
             clients: Clients::new(plan),

@@ -18,8 +18,8 @@ use harness::suite::{SOAK, Suites, Test, simulated};
 
 use crate::sim::many::SWEEP as REGION_SWEEP;
 use crate::sim::profile::{
-    AWAY, FLOOD, FULL_DISK, LEASES, PLACED, Profile, REGIONS, Regions, SLOW_STORE, StoreTest, Story,
-    TRANSACTIONS,
+    AWAY, FLOOD, FULL_DISK, LEASES, PLACED, Profile, REGIONS, RESTORES, Regions, SLOW_STORE, StoreTest,
+    Story, TRANSACTIONS,
 };
 use crate::sim::script::{NAMED, SWEEP};
 
@@ -69,6 +69,7 @@ const BEYOND: &[Test] = &[
     simulated(SOAK, "flood", 0, HANDOUT, "whatever clients send, what a store holds is bounded", &FLOOD, 40),
     simulated(SOAK, "tight_limits", 0, HANDOUT, "limits in bytes that are hit all the time lose nothing, and stop nobody", &StoreTest::new("soak::tight_limits", Profile::EXTENSIONS.harsh()), 200),
     simulated(SOAK, "lost_store", 0, HANDOUT, "a store is wiped, and an empty one takes its place", &StoreTest::new("soak::lost_store", Profile::REGIONS.regions(Regions::Placed).stores(&[4, 5]).harsh()), 200),
+    simulated(SOAK, "restores", 0, HANDOUT, "no acknowledged write is lost when a database is deleted, or a store or the scheduler is restored from a copy", &RESTORES, 200),
     simulated(SOAK, "harsh_transactions", 0, HANDOUT, "no money is made or lost, while the scheduler starts again, too", &StoreTest::new("soak::harsh_transactions", Profile::REGIONS.clients(&[1, 3]).transactions().harsh()), 200),
     simulated(SOAK, "leases", 0, HANDOUT, "no read is stale, however clocks differ and leaders change", &LEASES, 200),
     simulated(SOAK, "power_sweep", 0, HANDOUT, "a store gets over a power loss at every boundary between two writes", &StoreTest::new("soak::power_sweep", SCRIPTED.story(Story::PowerSweep)), SWEEP),
