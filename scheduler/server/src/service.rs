@@ -10,6 +10,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use proto::pdpb::*;
+use rpc::connections::Seat;
 use scheduler::regions::RegionInfo;
 use scheduler::{Cluster, Error};
 use tonic::{Request, Response, Status};
@@ -311,7 +312,8 @@ pub(crate) fn rejected(why: impl Display) -> Status {
 
 /// Logs an administrative change, with the address that asked for it.
 pub(crate) fn log_change<T>(request: &Request<T>, change: Arguments<'_>) {
-    let from = request.remote_addr().map_or("this process".to_owned(), |addr| addr.to_string());
+    let from = request.extensions().get::<Arc<Seat>>().and_then(|seat| seat.ends.remote_addr);
+    let from = from.map_or("an unknown address".to_owned(), |addr| addr.to_string());
     log::info!("administrative change from {from}: {change}");
 }
 

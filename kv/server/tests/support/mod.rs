@@ -5,6 +5,7 @@
 pub mod cluster;
 pub mod killing;
 pub mod raw_codec;
+pub mod site;
 pub mod small_disk;
 
 use std::net::SocketAddr;

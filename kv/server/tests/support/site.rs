@@ -1,0 +1,283 @@
+//! A cluster of the real programs, laid out as in the operating guide, and used only through their command lines.
+//!
+//! `TINYKV_PROGRAMS=dir` tests the programs of another build, such as those of an earlier release.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::Write;
+use std::net::TcpListener;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use serde_json::Value;
+use tempfile::TempDir;
+
+/// Nothing takes longer than this unless it never happens.
+const PATIENCE: Duration = Duration::from_secs(120);
+/// The ports in the guide's commands. Each stands for a free port.
+const PORTS: [u16; 14] =
+    [2379, 2479, 20161, 20162, 20163, 20164, 20165, 20166, 20181, 20182, 20183, 20184, 20185, 20186];
+/// Stores send heartbeats and hold elections sooner than by default.
+const CONFIG: &str =
+    "[server]\nreserve_bytes = 0\n[raftstore]\nstore_heartbeat_ticks = 5\nregion_heartbeat_ticks = 10\n";
+
+/// Dropping it kills every process, and prints their logs if the test has failed.
+pub struct Site {
+    dir: TempDir,
+    /// The address for each of [`PORTS`].
+    addresses: BTreeMap<u16, String>,
+    running: BTreeMap<String, Child>,
+    /// Scripts that may have left processes in their groups.
+    scripts: Vec<u32>,
+}
+
+fn programs() -> PathBuf {
+    if let Some(dir) = std::env::var_os("TINYKV_PROGRAMS") {
+        return dir.into();
+    }
+    let dir = Path::new(env!("CARGO_BIN_EXE_tinykv-server")).parent().unwrap();
+    let scheduler = dir.join("tinyscheduler-server");
+    assert!(
+        scheduler.exists(),
+        "add `-p tinyscheduler-server` to the command, so that cargo builds the scheduler"
+    );
+    dir.to_owned()
+}
+
+/// Calls `attempt` until it succeeds.
+pub fn until<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let began = Instant::now();
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(why) => assert!(began.elapsed() < PATIENCE, "timed out waiting until {what}: {why}"),
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+impl Site {
+    /// An empty directory, and free ports.
+    pub fn new() -> Site {
+        let listeners = PORTS.map(|port| (port, TcpListener::bind("127.0.0.1:0").unwrap()));
+        let addresses = listeners.iter().map(|(port, free)| (*port, free.local_addr().unwrap().to_string()));
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("store.toml"), CONFIG).unwrap();
+        Site { dir, addresses: addresses.collect(), running: BTreeMap::new(), scripts: Vec::new() }
+    }
+
+    /// A cluster of stores 1 to `stores`, which is also the number of replicas.
+    pub fn start(stores: u16, scheduler_flags: &str) -> Site {
+        let mut site = Site::new();
+        site.start_scheduler(&format!("--replicas {stores} {scheduler_flags}"));
+        for n in 1..=stores {
+            site.spawn_store(n);
+            // One after the other, so that each gets its number as its id.
+            until("the store registers", || {
+                let known = site.json("stores")?.len();
+                if known == n as usize { Ok(()) } else { Err(format!("{known} stores")) }
+            });
+        }
+        site
+    }
+
+    /// The path of something in the site's directory.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    /// The address that stands for a port of the guide.
+    pub fn address(&self, port: u16) -> &str {
+        &self.addresses[&port]
+    }
+
+    /// Lets a port of the guide stand for `address`.
+    pub fn set_address(&mut self, port: u16, address: &str) {
+        self.addresses.insert(port, address.to_owned());
+    }
+
+    /// Returns a shell for `script`, in which each program's arguments have their ports replaced.
+    fn shell(&self, script: &str) -> Command {
+        let replace = |(port, address): (&u16, &String)| format!("a=${{a//127.0.0.1:{port}/@{address}}}; ");
+        let replacements: String =
+            self.addresses.iter().map(replace).collect::<String>().replace("@127.0.0.1", "@");
+        let mut prelude = format!(
+            "run() {{ local a all=(); for a; do {replacements} all+=(\"${{a//@/127.0.0.1}}\"); done; $HOW \"${{all[@]}}\"; }}\n"
+        );
+        for program in ["tinykv-server", "tinykv-ctl", "tinyscheduler-server"] {
+            prelude += &format!("{program}() {{ run \"$PROGRAMS/{program}\" \"$@\"; }}\n");
+        }
+        let mut shell = Command::new("bash");
+        shell.args(["-e", "-c", &(prelude + script)]).current_dir(self.dir.path());
+        shell.env("PROGRAMS", programs()).env("TINYKV_SCHEDULER", self.address(2379)).env("HOW", "");
+        shell
+    }
+
+    /// Starts one program in the background, with its output in `name.log`.
+    pub fn spawn(&mut self, name: &str, command: &str) {
+        let log = File::options().create(true).append(true).open(self.path(&format!("{name}.log"))).unwrap();
+        let mut shell = self.shell(command);
+        shell.env("HOW", "exec").stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        assert!(self.running.insert(name.to_owned(), shell.spawn().unwrap()).is_none(), "{name} runs");
+    }
+
+    /// Starts the scheduler, and waits until it listens.
+    pub fn start_scheduler(&mut self, flags: &str) {
+        self.spawn(
+            "scheduler",
+            &format!("tinyscheduler-server --addr 127.0.0.1:2379 --path data/scheduler {flags}"),
+        );
+        until("the scheduler listens", || {
+            std::net::TcpStream::connect(self.address(2379)).map_err(|e| e.to_string())
+        });
+    }
+
+    /// Starts store `n`, and does not wait for it.
+    pub fn spawn_store(&mut self, n: u16) {
+        let addresses =
+            format!("--addr 127.0.0.1:2016{n} --status-addr 127.0.0.1:2018{n} --scheduler 127.0.0.1:2379");
+        self.spawn(
+            &format!("store{n}"),
+            &format!("tinykv-server --config store.toml --path data/store{n} {addresses}"),
+        );
+    }
+
+    /// Starts store `n`, and waits until it serves.
+    pub fn start_store(&mut self, n: u16) {
+        let name = format!("store{n}");
+        let starts = |site: &Site| site.log(&name).matches("store listens on").count();
+        let before = starts(self);
+        self.spawn_store(n);
+        until("the store serves", || if starts(self) > before { Ok(()) } else { Err(self.log(&name)) });
+    }
+
+    /// Makes sure that a store has a copy of the scheduler's newest decisions, without waiting for a heartbeat.
+    pub fn spread_decisions(&mut self) {
+        self.kill("store3");
+        self.start_store(3);
+    }
+
+    /// Sends a signal to a process.
+    pub fn signal(&self, name: &str, signal: Signal) {
+        kill_process(Pid::from_child(&self.running[name]), signal).unwrap();
+    }
+
+    /// Kills a process with SIGKILL.
+    pub fn kill(&mut self, name: &str) {
+        self.signal(name, Signal::KILL);
+        self.running.remove(name).unwrap().wait().unwrap();
+    }
+
+    /// Waits until a process fails by itself, and checks that its last lines contain `reason`.
+    pub fn expect_failure(&mut self, name: &str, reason: &str) {
+        let process = self.running.get_mut(name).unwrap();
+        let status =
+            until(&format!("{name} ends"), || process.try_wait().unwrap().ok_or("it runs".to_owned()));
+        self.running.remove(name);
+        let log = self.log(name);
+        assert!(!status.success() && log.lines().rev().take(3).any(|line| line.contains(reason)), "{log}");
+    }
+
+    /// The log of a process, over all its starts.
+    pub fn log(&self, name: &str) -> String {
+        fs::read_to_string(self.path(&format!("{name}.log"))).unwrap_or_default()
+    }
+
+    /// Runs a script with `input`. Returns its output, as an error if it fails. It may leave programs running.
+    pub fn run_with_input(&mut self, script: &str, input: &str) -> Result<String, String> {
+        let name = format!("script{}", self.scripts.len());
+        let log = File::create(self.path(&format!("{name}.log"))).unwrap();
+        let mut shell = self.shell(script);
+        shell.process_group(0).stdin(Stdio::piped()).stdout(log.try_clone().unwrap()).stderr(log);
+        let mut child = shell.spawn().unwrap();
+        self.scripts.push(child.id());
+        // A script that reads nothing may have ended already.
+        drop(child.stdin.take().unwrap().write_all(input.as_bytes()));
+        if child.wait().unwrap().success() { Ok(self.log(&name)) } else { Err(self.log(&name)) }
+    }
+
+    /// Runs a script that leaves nothing running. Returns its standard output, or all output if it fails.
+    pub fn run(&self, script: &str) -> Result<String, String> {
+        let output = self.shell(script).stdin(Stdio::null()).output().unwrap();
+        let [out, errors] =
+            [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        if output.status.success() { Ok(out) } else { Err(out + &errors) }
+    }
+
+    /// Runs `tinykv-ctl` until it succeeds.
+    pub fn ctl(&self, args: &str) -> String {
+        until(&format!("`{args}` succeeds"), || self.run(&format!("tinykv-ctl {args}")))
+    }
+
+    /// The objects that `tinykv-ctl --json` prints.
+    pub fn json(&self, args: &str) -> Result<Vec<Value>, String> {
+        let output = self.run(&format!("tinykv-ctl --json {args}"))?;
+        Ok(output.lines().map(|line| serde_json::from_str(line).unwrap()).collect())
+    }
+
+    /// Runs the shell blocks under a heading of a page of the book, as an administrator would: in order, answering
+    /// "yes", and repeating a command that fails because a server is still starting. Returns their output.
+    pub fn follow(&mut self, page: &str, heading: &str) -> String {
+        let text =
+            fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/src").join(page));
+        let text = text.unwrap();
+        let section =
+            text.split("\n## ").find(|section| section.starts_with(&format!("{heading}\n"))).unwrap();
+        let blocks: Vec<&str> =
+            section.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
+        assert!(!blocks.is_empty(), "{page} has no commands under {heading:?}");
+        blocks.into_iter().map(|block| until(block, || self.run_with_input(block, "yes\n"))).collect()
+    }
+
+    /// Kills the programs that scripts have left running.
+    pub fn kill_scripts(&mut self) {
+        for group in &self.scripts {
+            // A group without processes no longer exists.
+            let _ = kill_process_group(Pid::from_raw(*group as i32).unwrap(), Signal::KILL);
+        }
+    }
+
+    /// Writes the keys `a` to `z`, each with the value `value`.
+    pub fn put_letters(&self, value: &str) {
+        ('a'..='z').for_each(|key| _ = self.ctl(&format!("put {key} {value}")));
+    }
+
+    /// Checks that the keys `a` to `z` have the value `value`, and that there are no others.
+    pub fn expect_letters(&self, value: &str) {
+        assert_eq!(self.ctl("scan"), ('a'..='z').map(|key| format!("{key}\t{value}\n")).collect::<String>());
+    }
+
+    /// Waits until every region has voters on exactly `count` stores, none of which is in `absent`.
+    pub fn expect_replicas(&self, count: usize, absent: &[u64]) {
+        until("every region has its replicas", || {
+            let regions = self.json("region list")?;
+            let is_whole = |region: &Value| {
+                let peers = region["peers"].as_array().unwrap();
+                let is_good =
+                    |peer: &Value| peer["role"] != "learner" && !absent.iter().any(|id| peer["store"] == *id);
+                peers.len() == count && peers.iter().all(is_good)
+            };
+            if regions.iter().all(is_whole) { Ok(()) } else { Err(format!("{regions:?}")) }
+        });
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        self.kill_scripts();
+        for process in self.running.values_mut() {
+            // Errors mean that it has ended by itself.
+            drop(process.kill());
+            drop(process.wait());
+        }
+        let files = fs::read_dir(self.dir.path()).unwrap().flatten().map(|entry| entry.path());
+        for log in files.filter(|path| std::thread::panicking() && path.extension() == Some("log".as_ref())) {
+            let text = fs::read_to_string(&log).unwrap_or_default();
+            let lines: Vec<&str> = text.lines().collect();
+            println!("--- {}\n{}", log.display(), lines[lines.len().saturating_sub(25)..].join("\n"));
+        }
+    }
+}
