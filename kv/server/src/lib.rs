@@ -18,6 +18,7 @@
 //! | [`status`], [`metrics`], [`trouble`] | looking at a store from outside; what its log says, and how often |
 //! | [`local`] | a cluster of processes on this machine |
 //! | [`inspect`] | a stopped store's directory in words |
+//! | [`backup`] | backup, restore and verification of all data of a cluster |
 //! | [`show`] | what `tinykv-ctl` prints |
 //! | [`client`] | a client that follows regions and leaders, with raw requests and transactions |
 //! | [`bank`], [`prompt`] | transactions to look at: money that moves, and a prompt |
@@ -25,6 +26,7 @@
 //! Everything that decides lies in the package `tinykv-kv`; this one only connects it to sockets, files, clocks and signals.
 
 pub mod backend;
+pub mod backup;
 pub mod bank;
 pub mod client;
 pub mod clock;

@@ -86,6 +86,7 @@ macro_rules! calls {
 calls! {
     RawGetRequest RawGetResponse raw_get "RawGet" true true RawGet;
     RawPutRequest RawPutResponse raw_put "RawPut" false true RawPut;
+    RawBatchPutRequest RawBatchPutResponse raw_batch_put "RawBatchPut" false true;
     RawDeleteRequest RawDeleteResponse raw_delete "RawDelete" false true RawDelete;
     RawScanRequest RawScanResponse raw_scan "RawScan" true true;
     RawCasRequest RawCasResponse raw_compare_and_swap "RawCompareAndSwap" false false;

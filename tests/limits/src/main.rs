@@ -14,6 +14,7 @@
 //! | `idle-connections` | more clients than the process may have descriptors, and all of them idle |
 //! | `absent-client` | clients vanish without a word amid what they were doing |
 //! | `regions` | one region becomes ten thousand, at work and idle |
+//! | `backup` | only with `ONLY=backup`: `tinykv-ctl` backs up 1 GB and restores it into a new cluster |
 //!
 //! # How it measures
 //!
@@ -117,7 +118,7 @@ async fn run(flags: Flags) -> Result<bool> {
     let data = flags.data.unwrap_or_else(std::env::temp_dir);
     let data = data.canonicalize().with_context(|| format!("there is no {}", data.display()))?;
     let (programs, progress) = (Programs::beside()?, Progress::start());
-    let scenarios = if flags.only.is_empty() { Scenario::all() } else { flags.only };
+    let scenarios = if flags.only.is_empty() { Scenario::by_default() } else { flags.only };
     let (mut rows, mut kept) = (Rows::default(), Vec::new());
     for scenario in scenarios {
         rows.begin(scenario.name());

@@ -20,7 +20,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("tests/cluster", &["proto", "raft", "kv", "scheduler", "verdict", "harness", "raft-tests"]),
     ("tests/tidy", &[]),
     // Sees processes from outside; the server's package has the client and the cluster of processes.
-    ("tests/limits", &["proto", "rpc", "server"]),
+    ("tests/limits", &["proto", "rpc", "kv", "server"]),
     // Reads source text and runs programs: shares the records with the workers, and nothing else.
     ("labs", &["verdict"]),
     ("labs/grader", &["labs"]),
@@ -115,7 +115,7 @@ const SERVER: &[&[&str]] = &[
     &["clock", "config", "descriptors", "disk", "metrics", "pd", "stopping", "trouble"],
     &["client", "resolver", "show", "status"],
     &["bank", "control", "databases", "local", "prompt", "regions", "space", "transport"],
-    &["garbage", "heartbeat", "inspect", "limits", "service"],
+    &["backup", "garbage", "heartbeat", "inspect", "limits", "service"],
     &["node"],
     &["backend"],
     &["server"],

@@ -116,6 +116,8 @@ enum Command {
     Region(RegionCommand),
     /// Make regions serve again after a majority of their stores is permanently lost; may lose writes
     Recover(server::recovery::Args),
+    #[command(flatten)]
+    Backup(server::backup::Command),
     /// Describe the directory of a stopped store: regions, Raft logs, data, snapshots
     Inspect {
         /// The directory
@@ -225,6 +227,11 @@ async fn run(flags: Flags) -> Result<ExitCode> {
         printer.out().write_all(inspect(path, *entries)?.as_bytes())?;
         return Ok(ExitCode::SUCCESS);
     }
+    if let Command::Backup(command) = flags.command {
+        let summary = command.run(&flags.scheduler, Duration::from_secs(flags.timeout), flags.json).await?;
+        writeln!(printer.out(), "{summary}")?;
+        return Ok(ExitCode::SUCCESS);
+    }
     let options = Options { timeout: Duration::from_secs(flags.timeout), ..Options::default() };
     let mut client = Client::connect(&flags.scheduler, options).await?;
     let cf = flags.cf.as_str();
@@ -288,7 +295,7 @@ async fn run(flags: Flags) -> Result<ExitCode> {
         Command::Recover(args) => {
             server::recovery::run(&args, client.pd().clone(), &mut io::stdin().lock(), &mut printer).await?;
         }
-        Command::Inspect { .. } => bail!("inspect needs no cluster"),
+        Command::Inspect { .. } | Command::Backup(_) => bail!("this command is handled without a client"),
     }
     Ok(ExitCode::SUCCESS)
 }

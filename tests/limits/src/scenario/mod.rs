@@ -1,6 +1,7 @@
 //! The scenarios, each in a file that reads like the note of a trial: what is promised, what is done, what is looked at.
 
 mod absent_client;
+mod backup;
 mod big_writes;
 mod catch_up;
 mod delete_range;
@@ -37,12 +38,14 @@ pub enum Scenario {
     AbsentClient,
     /// One region becomes thousands.
     Regions,
+    /// A gigabyte is backed up and restored. Runs only if it is named.
+    Backup,
 }
 
 impl Scenario {
-    /// All of them, in the order of the table.
-    pub fn all() -> Vec<Scenario> {
-        Scenario::value_variants().to_vec()
+    /// Returns the scenarios that run if none is named, in the order of the table.
+    pub fn by_default() -> Vec<Scenario> {
+        Scenario::value_variants().iter().copied().filter(|scenario| *scenario != Scenario::Backup).collect()
     }
 
     /// As it is written on the command line.
@@ -57,6 +60,7 @@ impl Scenario {
             Scenario::IdleConnections => "idle-connections",
             Scenario::AbsentClient => "absent-client",
             Scenario::Regions => "regions",
+            Scenario::Backup => "backup",
         }
     }
 
@@ -72,6 +76,7 @@ impl Scenario {
             Scenario::IdleConnections => idle_connections::run(bench, rows).await,
             Scenario::AbsentClient => absent_client::run(bench, rows).await,
             Scenario::Regions => regions::run(bench, rows).await,
+            Scenario::Backup => backup::run(bench, rows).await,
         }
     }
 }
@@ -82,7 +87,7 @@ mod tests {
 
     #[test]
     fn names_are_those_of_the_command_line() {
-        for scenario in Scenario::all() {
+        for &scenario in Scenario::value_variants() {
             assert_eq!(Scenario::from_str(scenario.name(), false), Ok(scenario));
         }
     }

@@ -1,0 +1,125 @@
+//! The commands `tinykv-ctl backup`, `restore` and `verify-backup`. `docs/src/backup.md` states their
+//! guarantees and the format.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `export.rs` | the backup: three passes over the cluster, one for each column family |
+//! | `import.rs` | the restore, which keeps its progress in the target cluster |
+//! | `snapshot.rs` | the snapshot timestamp, and the hold that keeps garbage collection (GC) below it |
+//! | `mvcc.rs` | recognizing the records of transactions, and resolving their locks |
+//! | `cluster.rs` | requests with retries, scans in pages of bounded size, the rate limit |
+//! | `directory.rs` | locking, writing and verifying a backup directory |
+//! | `manifest.rs`, `chunk.rs` | the two file formats |
+//! | `progress.rs` | the progress bar |
+
+mod chunk;
+mod cluster;
+mod directory;
+mod export;
+mod import;
+mod manifest;
+mod mvcc;
+mod progress;
+mod snapshot;
+
+use std::num::NonZeroU64;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::{Subcommand, value_parser};
+use indicatif::HumanBytes;
+use serde_json::json;
+
+use cluster::Cluster;
+use directory::Directory;
+use manifest::Manifest;
+
+/// The raw key, in `default`, that exists in a cluster while a restore into it is unfinished.
+pub const RESTORE_MARKER: &str = "tinykv-ctl/unfinished-restore";
+
+/// The subcommands of `tinykv-ctl` that work on backups.
+#[derive(Subcommand)]
+pub enum Command {
+    /// Copy all raw and transactional data of a running cluster into a directory
+    Backup {
+        /// A new or empty directory, or an unfinished backup to resume
+        directory: PathBuf,
+        /// Time for which garbage collection still waits after an interruption
+        #[arg(
+            long, value_name = "SECONDS", default_value_t = 3600,
+            value_parser = value_parser!(u64).range(1..=86_400)
+        )]
+        resume_within: u64,
+        /// Size at which a data file is closed and the progress is saved
+        #[arg(
+            long, value_name = "BYTES", default_value_t = 8 << 20,
+            value_parser = value_parser!(u64).range(1..=64 << 20)
+        )]
+        chunk_bytes: u64,
+        /// Maximum number of bytes to read per second
+        #[arg(long, value_name = "BYTES")]
+        rate_limit: Option<NonZeroU64>,
+    },
+    /// Verify a backup and write it into an empty cluster, or resume doing so
+    Restore {
+        /// The directory of the backup
+        directory: PathBuf,
+        /// Maximum number of bytes to write per second
+        #[arg(long, value_name = "BYTES")]
+        rate_limit: Option<NonZeroU64>,
+    },
+    /// Check that a backup is complete and undamaged; needs no cluster
+    VerifyBackup {
+        /// The directory of the backup
+        directory: PathBuf,
+    },
+}
+
+impl Command {
+    /// Runs the command and returns its summary: one line of text, or a JSON object if `is_json`. Progress
+    /// goes to standard error. A failing request is retried for `timeout`.
+    ///
+    /// # Errors
+    /// The directory or the cluster is not suitable, the backup is damaged, or the cluster stays unavailable.
+    pub async fn run(self, scheduler: &str, timeout: Duration, is_json: bool) -> Result<String> {
+        let (verb, path, manifest) = match self {
+            Command::Backup { directory, resume_within, chunk_bytes, rate_limit } => {
+                let cluster = Cluster::connect(scheduler, timeout, rate_limit).await?;
+                let hold_ttl = Duration::from_secs(resume_within);
+                let manifest = export::run(cluster, &directory, chunk_bytes as usize, hold_ttl).await?;
+                ("backed up", directory, manifest)
+            }
+            Command::Restore { directory, rate_limit } => {
+                let (source, manifest) = Directory::open_complete(&directory)?;
+                let cluster = Cluster::connect(scheduler, timeout, rate_limit).await?;
+                import::run(cluster, &source, &manifest).await?;
+                ("restored", directory, manifest)
+            }
+            Command::VerifyBackup { directory } => {
+                let (source, manifest) = Directory::open_complete(&directory)?;
+                source.verify(&manifest).await?;
+                ("verified", directory, manifest)
+            }
+        };
+        Ok(summary(verb, &path, &manifest, is_json))
+    }
+}
+
+fn summary(verb: &str, path: &Path, manifest: &Manifest, is_json: bool) -> String {
+    let Manifest { cluster_id, snapshot_ts, txn_keys, raw_keys, chunks, bytes, .. } = manifest;
+    let line = format!(
+        "{verb} {txn_keys} transactional and {raw_keys} raw keys ({} in {}, \
+         snapshot timestamp {snapshot_ts})",
+        HumanBytes(*bytes),
+        path.display()
+    );
+    if !is_json {
+        return line;
+    }
+    let object = json!({
+        "done": line, "cluster_id": cluster_id, "snapshot_ts": snapshot_ts, "txn_keys": txn_keys,
+        "raw_keys": raw_keys, "chunks": chunks, "bytes": bytes,
+    });
+    object.to_string()
+}

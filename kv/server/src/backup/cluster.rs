@@ -1,0 +1,236 @@
+//! Requests that outlast splits, elections and restarts, and whose responses have a bounded size.
+
+use std::fmt::Display;
+use std::num::NonZeroU64;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use bytes::Bytes;
+use kv::client::{Call, Link, Lost};
+use kv::engine::{Cf, KEY_BYTES_MAX};
+use proto::kvrpcpb::{KvPair, RawScanRequest};
+use tokio::time::Instant;
+
+use crate::client::{Client, Options};
+use crate::pd::{self, Pd};
+
+/// The longest wait for one response. Requests and responses here have megabytes.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+const BACKOFF_MIN: Duration = Duration::from_millis(5);
+const BACKOFF_MAX: Duration = Duration::from_millis(200);
+/// The size that a response should have. Stores reject those above `answer_bytes_max`.
+const PAGE_BYTES: usize = 2 << 20;
+const PAGE_PAIRS_FIRST: usize = 128;
+const PAGE_PAIRS_MAX: usize = 4096;
+
+/// A connection to a cluster. Clones share the rate limit.
+#[derive(Clone)]
+pub(super) struct Cluster {
+    pub client: Client,
+    /// The time for which a failing request is retried.
+    pub timeout: Duration,
+    /// Bytes per second.
+    rate_limit: Option<NonZeroU64>,
+    /// The time at which the rate limit has allowed all bytes so far.
+    allowed_at: Arc<Mutex<Instant>>,
+}
+
+impl Cluster {
+    pub async fn connect(
+        scheduler: &str,
+        timeout: Duration,
+        rate_limit: Option<NonZeroU64>,
+    ) -> Result<Cluster> {
+        let options =
+            Options { timeout, attempt_timeout: timeout.min(ATTEMPT_TIMEOUT), repeat_unknown: true };
+        let client = Client::connect(scheduler, options).await?;
+        Ok(Cluster { client, timeout, rate_limit, allowed_at: Arc::new(Mutex::new(Instant::now())) })
+    }
+
+    /// Waits until the rate limit allows `bytes` more bytes. Idle time earns no burst.
+    pub async fn throttle(&self, bytes: usize) {
+        let Some(rate) = self.rate_limit else { return };
+        let cost = Duration::from_secs_f64(bytes as f64 / rate.get() as f64);
+        let until = {
+            let mut allowed_at = self.allowed_at.lock().unwrap_or_else(PoisonError::into_inner);
+            *allowed_at = (*allowed_at + cost).max(Instant::now());
+            *allowed_at
+        };
+        tokio::time::sleep_until(until).await;
+    }
+
+    /// Sends an idempotent request to the scheduler, and retries while the scheduler is unavailable.
+    pub async fn ask_scheduler<T>(&mut self, ask: impl AsyncFn(&mut Pd) -> pd::Result<T>) -> Result<T> {
+        let mut backoff = Backoff::new(self.timeout);
+        loop {
+            match ask(self.client.pd()).await {
+                Ok(response) => return Ok(response),
+                Err(error @ pd::Error::Refused(_)) => return Err(error.into()),
+                Err(error) => backoff.wait(error).await?,
+            }
+        }
+    }
+
+    /// Sends an idempotent request for a prefix of `items`, which are sorted and not empty. The prefix lies
+    /// in one region and fits the store's limits. Returns its length and the response. `route` returns the
+    /// key by which regions know an item.
+    pub async fn send_prefix<T, C: Call>(
+        &mut self,
+        items: &[T],
+        route: impl Fn(&T) -> Vec<u8>,
+        request: impl Fn(&[T]) -> C,
+    ) -> Result<(usize, C::Answer)> {
+        let build = |region_end: &[u8], count: usize| {
+            let is_inside = |item: &T| region_end.is_empty() || route(item)[..] < *region_end;
+            let count = items[..count].partition_point(is_inside);
+            (count, request(&items[..count]))
+        };
+        let (count, response, _) = self.send(&route(&items[0]), items.len(), build).await?;
+        Ok((count, response))
+    }
+
+    /// Sends a request for at most `count_max` items to the region that holds `key`. `build` gets the end of
+    /// the region and a maximum count, and returns the count that it used and the request. A rejected request
+    /// may have been too large, so it is retried with half the count. Returns the count, the response, and
+    /// the end of the region that responded.
+    async fn send<C: Call>(
+        &mut self,
+        key: &[u8],
+        mut count_max: usize,
+        build: impl Fn(&[u8], usize) -> (usize, C),
+    ) -> Result<(usize, C::Answer, Bytes)> {
+        let mut backoff = Backoff::new(self.timeout);
+        loop {
+            let mut count = 0;
+            let attempt = async {
+                let request;
+                (count, request) = build(&self.client.region_end(key).await?, count_max);
+                let response = self.client.send(key, request).await?;
+                Ok((response, self.client.region_end(key).await?))
+            };
+            match attempt.await {
+                Ok((response, region_end)) => return Ok((count, response, region_end)),
+                Err(Lost { is_refused: true, .. }) if count > 1 => count_max = count / 2,
+                Err(Lost { is_refused: true, why, .. }) => return Err(Rejected(why).into()),
+                Err(Lost { why, .. }) => backoff.wait(why).await?,
+            }
+        }
+    }
+}
+
+/// A request that the cluster will not accept, however small it is.
+#[derive(Debug, thiserror::Error)]
+#[error("the cluster rejects a request: {0}")]
+pub(super) struct Rejected(pub String);
+
+/// Exponential backoff that gives up `timeout` after the first failure.
+pub(super) struct Backoff {
+    timeout: Duration,
+    first_failure: Option<Instant>,
+    pause: Duration,
+}
+
+impl Backoff {
+    pub fn new(timeout: Duration) -> Backoff {
+        Backoff { timeout, first_failure: None, pause: BACKOFF_MIN }
+    }
+
+    /// Pauses before the next attempt, or fails with `why` if the time is up.
+    pub async fn wait(&mut self, why: impl Display) -> Result<()> {
+        if self.first_failure.get_or_insert_with(Instant::now).elapsed() > self.timeout {
+            let seconds = self.timeout.as_secs();
+            bail!(
+                "no progress for {seconds} s: {why}. Run the same command again to resume; --timeout sets \
+                 how long it retries"
+            );
+        }
+        tokio::time::sleep(self.pause).await;
+        self.pause = (self.pause * 2).min(BACKOFF_MAX);
+        Ok(())
+    }
+}
+
+/// The number of pairs to request at once. Stores limit a response in bytes but a request can only name a
+/// count, so the count follows the size of recent pairs.
+pub(super) struct PageSize(pub usize);
+
+impl PageSize {
+    pub fn new() -> PageSize {
+        PageSize(PAGE_PAIRS_FIRST)
+    }
+
+    /// Adapts the count after a request for `count` pairs returned `pairs`. Returns their size in bytes.
+    pub fn adapt(&mut self, count: usize, pairs: &[KvPair]) -> usize {
+        let bytes: usize = pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum();
+        let fitting = PAGE_BYTES / (bytes / pairs.len().max(1)).max(1);
+        self.0 = fitting.min(2 * count).clamp(1, PAGE_PAIRS_MAX);
+        bytes
+    }
+}
+
+/// A raw scan of one column family across regions, a page at a time.
+pub(super) struct Scan {
+    cf: Cf,
+    /// The start of the next page, or `None` after the last page.
+    from: Option<Bytes>,
+    end: Bytes,
+    size: PageSize,
+}
+
+impl Scan {
+    /// Scans from `start` (inclusive) to `end` (exclusive). An empty key is no bound.
+    pub fn range(cf: Cf, start: &[u8], end: &[u8]) -> Scan {
+        let (from, end) = (Some(Bytes::copy_from_slice(start)), Bytes::copy_from_slice(end));
+        Scan { cf, from, end, size: PageSize::new() }
+    }
+
+    /// Scans all keys greater than `key`.
+    pub fn after(cf: Cf, key: &[u8]) -> Scan {
+        Scan { from: successor(key), ..Scan::range(cf, b"", b"") }
+    }
+
+    /// Returns the next page, which is never empty, or `None` at the end.
+    pub async fn next(&mut self, cluster: &mut Cluster) -> Result<Option<Vec<KvPair>>> {
+        while let Some(from) = self.from.take().filter(|from| self.end.is_empty() || *from < self.end) {
+            let build = |_: &[u8], count: usize| {
+                let (start_key, end_key, cf) = (from.clone(), self.end.clone(), self.cf.name().to_owned());
+                (count, RawScanRequest { start_key, end_key, cf, limit: count as u32, ..Default::default() })
+            };
+            let (count, response, region_end) = cluster.send(&from, self.size.0, build).await?;
+            let page = response.kvs;
+            self.from = match page.last() {
+                Some(last) if page.len() == count => successor(&last.key),
+                _ => Some(region_end).filter(|end| !end.is_empty()),
+            };
+            if !page.is_empty() {
+                cluster.throttle(self.size.adapt(count, &page)).await;
+                return Ok(Some(page));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Returns the smallest valid key greater than `key`, if there is one.
+pub(super) fn successor(key: &[u8]) -> Option<Bytes> {
+    if key.len() < KEY_BYTES_MAX {
+        return Some([key, &[0]].concat().into());
+    }
+    let last = key.iter().rposition(|byte| *byte < u8::MAX)?;
+    Some([&key[..last], &[key[last] + 1]].concat().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_successor_of_a_longest_key_is_a_valid_key() {
+        assert_eq!(successor(b"a").unwrap(), b"a\0"[..]);
+        let mut longest = vec![u8::MAX; KEY_BYTES_MAX];
+        assert_eq!(successor(&longest), None);
+        longest[1] = 7;
+        assert_eq!(successor(&longest).unwrap(), [u8::MAX, 8][..]);
+    }
+}

@@ -1,0 +1,300 @@
+//! The backup: three passes over the cluster, each a raw scan of one column family.
+//!
+//! | pass | with pairs of transactions, it | with raw pairs, it |
+//! |---|---|---|
+//! | `lock` | resolves the locks that are older than the snapshot | copies them |
+//! | `write` | reads each key at the snapshot timestamp, and copies the value | copies them |
+//! | `default` | skips them | copies them |
+//!
+//! A transaction that commits before the snapshot timestamp has locked all its keys before that timestamp was
+//! allocated. After the first pass, each of those keys therefore has a write record, and the second pass
+//! finds it.
+//!
+//! The keys come from a raw scan because a transactional scan fails in a cluster that has raw pairs in `lock`
+//! or `write`, or a region boundary at a raw key. Such a cluster needs a backup as much as any other.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use indicatif::HumanBytes;
+use kv::codec::{encode_key, split_version};
+use kv::engine::Cf;
+use proto::kvrpcpb::{BatchGetRequest, KeyError, KvPair};
+use proto::recoverypb::KeyFormat;
+
+use super::RESTORE_MARKER;
+use super::chunk::{Kind, Record};
+use super::cluster::{Cluster, PageSize, Rejected, Scan};
+use super::directory::Directory;
+use super::manifest::{Manifest, Pass, Position};
+use super::mvcc;
+use super::progress::{Progress, note};
+use super::snapshot::Snapshot;
+use crate::regions::Regions;
+
+/// The position is saved after this many pages even if they have not filled a chunk.
+const PAGES_PER_CHECKPOINT: u32 = 64;
+const PASSES: u64 = 3;
+
+/// Starts or resumes the backup in `path`, and returns its final manifest.
+pub(super) async fn run(
+    mut cluster: Cluster,
+    path: &Path,
+    chunk_bytes: usize,
+    hold_ttl: Duration,
+) -> Result<Manifest> {
+    let (directory, unfinished) = Directory::open_for_backup(path)?;
+    let manifest = match unfinished {
+        Some(manifest) => check_resumable(&mut cluster, &directory, manifest)?,
+        None => begin(&mut cluster, &directory, hold_ttl).await?,
+    };
+    let snapshot = Snapshot { ts: manifest.snapshot_ts, ttl: hold_ttl };
+    let position = manifest.unfinished.clone().unwrap_or_default();
+    let needs_snapshot = !manifest.raw_only && position.pass != Pass::Default;
+    let mut pd = cluster.client.pd().clone();
+    let mut export = Export {
+        cluster,
+        directory,
+        manifest,
+        position,
+        chunk: Vec::new(),
+        chunk_bytes,
+        pages_since_checkpoint: 0,
+        reads: PageSize::new(),
+        region_starts: Vec::new(),
+    };
+    if needs_snapshot {
+        snapshot.renew(&mut export.cluster).await?;
+        tokio::select! {
+            copied = export.copy_lock_and_write() => if let Err(error) = copied {
+                return Err(snapshot.explain(&mut pd, error).await);
+            },
+            lost = snapshot.keep(pd.clone()) => return Err(lost),
+        }
+        // A raw scan does not notice keys that GC has removed, so the copy counts only after this check.
+        snapshot.renew(&mut export.cluster).await?;
+    } else {
+        export.copy_lock_and_write().await?;
+    }
+    export.checkpoint()?;
+    snapshot.release(&mut export.cluster).await?;
+    export.copy(Pass::Default).await?;
+    export.manifest.unfinished = None;
+    export.directory.commit(&mut export.manifest, &export.chunk)?;
+    Ok(export.manifest)
+}
+
+async fn begin(cluster: &mut Cluster, directory: &Directory, hold_ttl: Duration) -> Result<Manifest> {
+    let marker = cluster.client.get(Cf::Default.name(), RESTORE_MARKER.as_bytes()).await?;
+    check_no_restore(marker.is_some())?;
+    let format =
+        cluster.ask_scheduler(async |pd| pd.claim_key_format(KeyFormat::Undecided, false).await).await?;
+    let mut manifest = Manifest {
+        cluster_id: cluster.client.pd().cluster_id(),
+        snapshot_ts: Snapshot::take(cluster, hold_ttl).await?.ts,
+        raw_only: format == KeyFormat::Raw,
+        unfinished: Some(Position::default()),
+        ..Manifest::default()
+    };
+    if let Err(error) = directory.commit(&mut manifest, &[]) {
+        // Without a manifest, no resume can use the hold. If the release fails too, the hold expires.
+        let _ = Snapshot { ts: manifest.snapshot_ts, ttl: hold_ttl }.release(cluster).await;
+        return Err(error);
+    }
+    Ok(manifest)
+}
+
+fn check_resumable(cluster: &mut Cluster, directory: &Directory, manifest: Manifest) -> Result<Manifest> {
+    let (name, cluster_id) = (directory.path().display(), cluster.client.pd().cluster_id());
+    ensure!(
+        manifest.cluster_id == cluster_id,
+        "{name} holds an unfinished backup of cluster {}, but the scheduler belongs to cluster {cluster_id}: \
+         correct --scheduler, or choose a new directory",
+        manifest.cluster_id
+    );
+    note(&format!("resuming the backup in {name} after {} chunks", manifest.chunks));
+    Ok(manifest)
+}
+
+fn check_no_restore(has_marker: bool) -> Result<()> {
+    ensure!(
+        !has_marker,
+        "a restore into this cluster is unfinished: complete it first, or accept the partial data with \
+         `tinykv-ctl delete {RESTORE_MARKER}`"
+    );
+    Ok(())
+}
+
+/// A running backup.
+struct Export {
+    cluster: Cluster,
+    directory: Directory,
+    /// Its key counts include `chunk`, so it is only written together with that.
+    manifest: Manifest,
+    position: Position,
+    /// The encoded records since the last checkpoint.
+    chunk: Vec<u8>,
+    chunk_bytes: usize,
+    pages_since_checkpoint: u32,
+    /// The number of keys per transactional read.
+    reads: PageSize,
+    /// The start keys of the regions when this run began. They only serve to estimate the progress.
+    region_starts: Vec<Bytes>,
+}
+
+impl Export {
+    /// Checks the chunks of earlier runs, and completes the first two passes.
+    async fn copy_lock_and_write(&mut self) -> Result<()> {
+        self.directory.verify(&self.manifest).await?;
+        let mut regions = Regions::new(self.cluster.client.pd().clone(), self.cluster.timeout);
+        let regions = regions.list().await.unwrap_or_default();
+        self.region_starts = regions.into_iter().map(|info| info.region.start_key).collect();
+        for (pass, next) in [(Pass::Lock, Pass::Write), (Pass::Write, Pass::Default)] {
+            if self.position.pass == pass {
+                self.copy(pass).await?;
+                self.position = Position { pass: next, ..Position::default() };
+            }
+        }
+        Ok(())
+    }
+
+    /// Continues `pass` from the current position to its end.
+    async fn copy(&mut self, pass: Pass) -> Result<()> {
+        let cf = match pass {
+            Pass::Lock => Cf::Lock,
+            Pass::Write => Cf::Write,
+            Pass::Default => Cf::Default,
+        };
+        let mut progress = Progress::new("backing up", PASSES * self.regions());
+        self.report(&mut progress);
+        let mut scan = Scan::after(cf, &self.position.last_key);
+        while let Some(mut page) = scan.next(&mut self.cluster).await? {
+            let last_key = page.last().map(|pair| pair.key.to_vec()).unwrap_or_default();
+            match pass {
+                _ if self.manifest.raw_only => self.push_raw(cf, &page)?,
+                Pass::Lock => self.copy_locks(page).await?,
+                Pass::Write => self.copy_writes(&page, &mut progress).await?,
+                Pass::Default => {
+                    mvcc::retain_raw(&mut self.cluster, &mut page).await?;
+                    self.push_raw(cf, &page)?;
+                }
+            }
+            self.position.last_key = last_key;
+            self.pages_since_checkpoint += 1;
+            if self.pages_since_checkpoint >= PAGES_PER_CHECKPOINT {
+                self.checkpoint()?;
+            }
+            self.report(&mut progress);
+        }
+        Ok(())
+    }
+
+    async fn copy_locks(&mut self, mut page: Vec<KvPair>) -> Result<()> {
+        let locks = page.iter().filter_map(mvcc::as_lock);
+        let blocking = locks.filter(|(_, lock)| lock.blocks(self.manifest.snapshot_ts));
+        mvcc::resolve(&mut self.cluster, blocking.map(|(key, lock)| lock.info(&key))).await?;
+        page.retain(|pair| mvcc::as_lock(pair).is_none());
+        self.push_raw(Cf::Lock, &page)
+    }
+
+    /// Copies the raw pairs and the keys of a page of `write`, in the order of the page.
+    async fn copy_writes(&mut self, page: &[KvPair], progress: &mut Progress) -> Result<()> {
+        // The versions of one key can span pages. The key is copied with the first of them.
+        let mut previous = Bytes::from(self.position.last_txn_key.clone());
+        let mut keys = Vec::new();
+        for pair in page {
+            match mvcc::as_write(pair) {
+                Some((key, _)) if previous == key => {}
+                Some((key, _)) => {
+                    previous = key.clone();
+                    keys.push((key, pair.key.clone()));
+                }
+                None => {
+                    self.copy_values(&std::mem::take(&mut keys), progress).await?;
+                    self.push_raw(Cf::Write, std::slice::from_ref(pair))?;
+                }
+            }
+        }
+        self.copy_values(&keys, progress).await
+    }
+
+    /// Copies the values that `keys` have in the snapshot. Each client's key comes with its position in
+    /// `write`.
+    async fn copy_values(&mut self, mut keys: &[(Bytes, Bytes)], progress: &mut Progress) -> Result<()> {
+        let version = self.manifest.snapshot_ts;
+        let request = |keys: &[(Bytes, Bytes)]| {
+            let keys = keys.iter().map(|(key, _)| key.clone()).collect();
+            BatchGetRequest { keys, version, ..Default::default() }
+        };
+        while !keys.is_empty() {
+            let wanted = &keys[..keys.len().min(self.reads.0)];
+            let (count, response) =
+                self.cluster.send_prefix(wanted, |(key, _)| encode_key(key), request).await?;
+            let of_pairs = response.pairs.iter().filter_map(|pair| pair.error.as_deref().cloned());
+            let errors: Vec<KeyError> = response.error.into_iter().chain(of_pairs).collect();
+            if let Some(error) = errors.iter().find(|error| error.locked.is_none()) {
+                return Err(Rejected(format!("{}{}", error.abort, error.retryable)).into());
+            }
+            if !errors.is_empty() {
+                mvcc::resolve(&mut self.cluster, errors.into_iter().filter_map(|error| error.locked)).await?;
+                continue;
+            }
+            self.cluster.throttle(self.reads.adapt(count, &response.pairs)).await;
+            // The response keeps the order of the request, and omits keys without a value.
+            let mut pairs = response.pairs.into_iter().peekable();
+            for (key, stored) in &keys[..count] {
+                self.position.last_txn_key = key.to_vec();
+                if let Some(KvPair { key, value, .. }) = pairs.next_if(|pair| pair.key == key) {
+                    self.manifest.txn_keys += 1;
+                    self.push(&Record { kind: Kind::Txn, key, value }, stored)?;
+                }
+            }
+            ensure!(pairs.next().is_none(), "a store returned keys in another order than requested");
+            keys = &keys[count..];
+            self.report(progress);
+        }
+        Ok(())
+    }
+
+    fn push_raw(&mut self, cf: Cf, pairs: &[KvPair]) -> Result<()> {
+        for KvPair { key, value, .. } in pairs {
+            check_no_restore(cf == Cf::Default && key == RESTORE_MARKER)?;
+            self.manifest.raw_keys += 1;
+            self.manifest.raw_overlaps_txn |= cf != Cf::Default || split_version(key).is_some();
+            self.push(&Record { kind: Kind::Raw(cf), key: key.clone(), value: value.clone() }, key)?;
+        }
+        Ok(())
+    }
+
+    /// Appends a record that the current pass found at the key `stored`.
+    fn push(&mut self, record: &Record, stored: &[u8]) -> Result<()> {
+        record.encode(&mut self.chunk)?;
+        stored.clone_into(&mut self.position.last_key);
+        if self.chunk.len() >= self.chunk_bytes { self.checkpoint() } else { Ok(()) }
+    }
+
+    /// Makes all records so far and the position durable.
+    fn checkpoint(&mut self) -> Result<()> {
+        self.manifest.unfinished = Some(self.position.clone());
+        self.directory.commit(&mut self.manifest, &self.chunk)?;
+        self.chunk.clear();
+        self.pages_since_checkpoint = 0;
+        Ok(())
+    }
+
+    fn regions(&self) -> u64 {
+        self.region_starts.len().max(1) as u64
+    }
+
+    fn report(&self, progress: &mut Progress) {
+        let started = self.region_starts.partition_point(|start| *start <= self.position.last_key);
+        let steps = self.position.pass as u64 * self.regions() + started.saturating_sub(1) as u64;
+        let keys = self.manifest.txn_keys + self.manifest.raw_keys;
+        progress.update(
+            steps,
+            format!("{keys} keys, {}", HumanBytes(self.manifest.bytes + self.chunk.len() as u64)),
+        );
+    }
+}

@@ -1,0 +1,230 @@
+//! The restore: verifies a backup, then writes it chunk by chunk into an empty cluster.
+//!
+//! The backup may be read-only, so the progress is kept in the cluster, under the raw key [`RESTORE_MARKER`].
+//! The marker is created before the first write and deleted after the last. Writing a chunk twice is
+//! harmless, so a resume starts with the first chunk that the marker does not count.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use anyhow::{Context, Result, bail, ensure};
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use indicatif::HumanBytes;
+use kv::client::{self, Transaction};
+use kv::engine::Cf;
+use proto::kvrpcpb::{KvPair, RawBatchPutRequest};
+use proto::recoverypb::KeyFormat;
+use serde::{Deserialize, Serialize};
+
+use super::RESTORE_MARKER;
+use super::chunk::{Kind, Record};
+use super::cluster::{Backoff, Cluster, Rejected, Scan};
+use super::directory::Directory;
+use super::manifest::Manifest;
+use super::mvcc;
+use super::progress::{Progress, note};
+
+/// The number of batches in flight.
+const WORKERS: usize = 4;
+/// The limits of a batch. A larger record is a batch of its own.
+const BATCH_BYTES_MAX: usize = 768 << 10;
+const BATCH_RECORDS_MAX: usize = 4096;
+
+/// The value of [`RESTORE_MARKER`].
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Marker {
+    /// The identity of the backup.
+    cluster_id: u64,
+    snapshot_ts: u64,
+    /// The number of chunks that are completely written.
+    chunks: u64,
+    /// A timestamp that identifies the running command. A resume changes it, which stops an older command.
+    run: u64,
+}
+
+/// Starts or resumes the restore of the backup in `directory`.
+pub(super) async fn run(mut cluster: Cluster, directory: &Directory, manifest: &Manifest) -> Result<()> {
+    // The verification can take long. The first check reports a wrong cluster early; the second one counts.
+    check_target(&mut cluster, manifest).await?;
+    directory.verify(manifest).await?;
+    let found = check_target(&mut cluster, manifest).await?;
+    claim_key_format(&mut cluster, manifest).await?;
+    let mut marker = Marker {
+        cluster_id: manifest.cluster_id,
+        snapshot_ts: manifest.snapshot_ts,
+        chunks: found.as_ref().map_or(0, |(marker, _)| marker.chunks),
+        run: cluster.ask_scheduler(async |pd| pd.timestamp().await).await?,
+    };
+    if found.is_some() {
+        note(&format!("resuming the restore after {} of {} chunks", marker.chunks, manifest.chunks));
+    }
+    let mut stored = replace_marker(&mut cluster, found.map(|(_, stored)| stored), marker).await?;
+    let mut workers = vec![cluster.clone(); WORKERS];
+    let mut progress = Progress::new("restoring", manifest.chunks);
+    while marker.chunks < manifest.chunks {
+        let detail =
+            format!("{} of {} chunks ({})", marker.chunks, manifest.chunks, HumanBytes(manifest.bytes));
+        progress.update(marker.chunks, detail);
+        let (records, _) = directory.read_chunk(manifest, marker.chunks)?;
+        write_chunk(&mut workers, &records).await?;
+        marker.chunks += 1;
+        stored = replace_marker(&mut cluster, Some(stored), marker).await?;
+    }
+    if manifest.txn_keys > 0 {
+        // Secondary keys are committed on a best-effort basis.
+        mvcc::resolve_range(&mut cluster, b"", b"").await?;
+    }
+    let deleted = cluster.client.delete(Cf::Default.name(), RESTORE_MARKER.as_bytes()).await;
+    deleted.with_context(|| {
+        format!("all data is restored, but `tinykv-ctl delete {RESTORE_MARKER}` remains to be run")
+    })
+}
+
+/// Checks that the cluster is empty or holds an unfinished restore of this backup. In the second case,
+/// returns the marker and its stored form.
+async fn check_target(cluster: &mut Cluster, backup: &Manifest) -> Result<Option<(Marker, Bytes)>> {
+    if let Some(stored) = cluster.client.get(Cf::Default.name(), RESTORE_MARKER.as_bytes()).await?
+        && let Ok(marker) = serde_json::from_slice::<Marker>(&stored)
+    {
+        ensure!(
+            (marker.cluster_id, marker.snapshot_ts) == (backup.cluster_id, backup.snapshot_ts),
+            "the cluster holds an unfinished restore of another backup (snapshot timestamp {}): resume that \
+             one, or restore into a new cluster",
+            marker.snapshot_ts
+        );
+        return Ok(Some((marker, stored)));
+    }
+    for cf in Cf::DATA {
+        if let Some(page) = Scan::range(cf, b"", b"").next(cluster).await? {
+            bail!(
+                "the cluster already has data, such as the key {} in the column family {}: restore into a \
+                 new cluster, and name it with --scheduler",
+                page[0].key.escape_ascii(),
+                cf.name()
+            );
+        }
+    }
+    Ok(None)
+}
+
+/// Gives the cluster a key format that allows all records of the backup.
+async fn claim_key_format(cluster: &mut Cluster, backup: &Manifest) -> Result<()> {
+    let needed = match (backup.txn_keys > 0, backup.raw_overlaps_txn) {
+        (false, false) => return Ok(()),
+        (false, true) => KeyFormat::Raw,
+        (true, false) => KeyFormat::Transactional,
+        (true, true) => KeyFormat::Mixed,
+    };
+    let format = cluster.ask_scheduler(async |pd| pd.claim_key_format(needed, false).await).await?;
+    ensure!(
+        format == needed || format == KeyFormat::Mixed,
+        "the backup needs the key format {needed:?}, but the cluster has {format:?}: use a new cluster"
+    );
+    Ok(())
+}
+
+/// Replaces the marker if it still has the value `expected`. Returns the new value.
+async fn replace_marker(cluster: &mut Cluster, expected: Option<Bytes>, marker: Marker) -> Result<Bytes> {
+    let (key, value) = (RESTORE_MARKER.as_bytes(), Bytes::from(serde_json::to_vec(&marker)?));
+    let mut backoff = Backoff::new(cluster.timeout);
+    loop {
+        match cluster.client.compare_and_swap(Cf::Default.name(), key, expected.as_deref(), &value).await {
+            // An earlier attempt with an unknown outcome may have succeeded.
+            Ok((is_swapped, found)) if is_swapped || found.as_ref() == Some(&value) => return Ok(value),
+            Ok(_) => bail!("another `tinykv-ctl restore` has taken over this cluster: let that one finish"),
+            Err(crate::client::Error::Refused(why)) => return Err(Rejected(why).into()),
+            Err(error) => backoff.wait(error).await?,
+        }
+    }
+}
+
+async fn write_chunk(workers: &mut [Cluster], records: &[Record]) -> Result<()> {
+    let (batches, next) = (&batches(records), &AtomicUsize::new(0));
+    let work = workers.iter_mut().map(|cluster| async move {
+        while let Some(batch) = batches.get(next.fetch_add(1, Ordering::Relaxed)) {
+            cluster.throttle(batch.iter().map(Record::encoded_len).sum()).await;
+            write_batch(cluster, batch).await?;
+        }
+        anyhow::Ok(())
+    });
+    try_join_all(work).await.map(drop)
+}
+
+/// Cuts `records` into batches of one kind each. The records of one kind are sorted by key.
+fn batches(records: &[Record]) -> Vec<&[Record]> {
+    let mut batches = Vec::new();
+    for mut left in records.chunk_by(|a, b| a.kind == b.kind) {
+        while !left.is_empty() {
+            let mut bytes = 0;
+            let fitting = left.iter().take(BATCH_RECORDS_MAX).take_while(|record| {
+                bytes += record.encoded_len();
+                bytes <= BATCH_BYTES_MAX
+            });
+            let batch;
+            (batch, left) = left.split_at(fitting.count().max(1));
+            batches.push(batch);
+        }
+    }
+    batches
+}
+
+async fn write_batch(cluster: &mut Cluster, mut left: &[Record]) -> Result<()> {
+    while let Some(first) = left.first() {
+        let written = match first.kind {
+            Kind::Txn => commit_prefix(cluster, left).await,
+            Kind::Raw(cf) => put_prefix(cluster, cf, left).await,
+        };
+        let count = written.map_err(|error| match error.downcast::<Rejected>() {
+            Ok(Rejected(why)) => anyhow::anyhow!(
+                "the cluster rejects the key {} with its value of {} bytes ({why}). Give the stores limits \
+                 at least as high as in the original cluster, such as raft_entry_bytes_max, then run the \
+                 same command again",
+                first.key.escape_ascii(),
+                first.value.len()
+            ),
+            Err(error) => error,
+        })?;
+        left = &left[count..];
+    }
+    Ok(())
+}
+
+/// Writes a prefix of `records` with one raw request, and returns its length.
+async fn put_prefix(cluster: &mut Cluster, cf: Cf, records: &[Record]) -> Result<usize> {
+    let pair = |record: &Record| KvPair { key: record.key.clone(), value: record.value.clone(), error: None };
+    let request = |records: &[Record]| RawBatchPutRequest {
+        context: None,
+        pairs: records.iter().map(pair).collect(),
+        cf: cf.name().to_owned(),
+    };
+    let (count, response) = cluster.send_prefix(records, |record| record.key.to_vec(), request).await?;
+    if response.error.is_empty() { Ok(count) } else { Err(Rejected(response.error).into()) }
+}
+
+/// Writes a prefix of `records` in one transaction, and returns its length.
+async fn commit_prefix(cluster: &mut Cluster, mut records: &[Record]) -> Result<usize> {
+    let mut backoff = Backoff::new(cluster.timeout);
+    let (start, end) = mvcc::encoded_range(&records[0].key, &records[records.len() - 1].key);
+    loop {
+        // An interrupted run or a failed attempt may have left locks. A prewrite would resolve them one by
+        // one.
+        mvcc::resolve_range(cluster, &start, &end).await?;
+        let attempt = async {
+            let mut txn = Transaction::begin(&mut cluster.client).await?;
+            for record in records {
+                txn.put(record.key.clone(), record.value.clone());
+            }
+            txn.commit().await
+        };
+        match attempt.await {
+            Ok(committed) => {
+                committed.tidy(&mut cluster.client).await;
+                return Ok(records.len());
+            }
+            // The batch may exceed a limit that is configured lower than its default.
+            Err(client::Error::Refused(_)) if records.len() > 1 => records = &records[..records.len() / 2],
+            Err(client::Error::Refused(why)) => return Err(Rejected(why).into()),
+            Err(error) => backoff.wait(error).await?,
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! The manifest of a backup: its origin, its totals, and how far an unfinished backup has come.
+//!
+//! The file has three lines: `tinykv-backup` and the format version, a JSON object, and the BLAKE3 hash of
+//! the first two lines. Its size does not depend on the size of the backup.
+
+use anyhow::{Context, Result, bail, ensure};
+use serde::{Deserialize, Serialize};
+
+/// The format version that this program writes, and the highest that it reads.
+const FORMAT: u32 = 1;
+const MAGIC: &str = "tinykv-backup ";
+/// The end of every error message about a damaged backup.
+pub(super) const ADVICE: &str = "use another copy of the backup, or take a new one";
+
+/// The description of a backup. It counts only chunks that are synced to disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Manifest {
+    /// The cluster that was backed up.
+    pub cluster_id: u64,
+    /// The timestamp at which transactional data was read. With `cluster_id`, it identifies the backup.
+    pub snapshot_ts: u64,
+    /// Whether the cluster's key format ruled out transactions, so that every pair is raw data.
+    pub raw_only: bool,
+    pub txn_keys: u64,
+    pub raw_keys: u64,
+    /// Whether a raw pair is in `lock` or `write`, or has the key of a version. A cluster with transactions
+    /// accepts such pairs only if its key format is mixed.
+    pub raw_overlaps_txn: bool,
+    /// The number of chunks. They are numbered from 0.
+    pub chunks: u64,
+    /// The total size of the chunks.
+    pub bytes: u64,
+    /// The size of the largest chunk. A reader never loads more than this.
+    pub chunk_bytes_max: u64,
+    /// A hash chain over the checksums of all chunks; see [`chain`].
+    pub digest: String,
+    /// The position from which the backup continues, or `None` if it is complete.
+    pub unfinished: Option<Position>,
+}
+
+/// A position in the passes over the cluster. Everything up to it is in the chunks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Position {
+    pub pass: Pass,
+    /// The last stored key that the pass has handled; empty at its start.
+    pub last_key: Vec<u8>,
+    /// The last client's key that the pass has read from the snapshot. More versions of it may follow
+    /// `last_key`.
+    pub last_txn_key: Vec<u8>,
+}
+
+/// The passes of a backup in their order, each named after the column family that it scans.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Pass {
+    #[default]
+    Lock,
+    Write,
+    Default,
+}
+
+impl Manifest {
+    pub fn encode(&self) -> Result<Vec<u8>> {
+        let body = format!("{MAGIC}{FORMAT}\n{}\n", serde_json::to_string(self)?);
+        Ok(format!("{body}{}\n", blake3::hash(body.as_bytes())).into_bytes())
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Manifest> {
+        let mut lines = bytes.split_inclusive(|byte| *byte == b'\n');
+        let (head, json) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
+        let Some(format) = format_of(head) else {
+            bail!("it is damaged or not a manifest, because it does not start with {MAGIC:?}: {ADVICE}");
+        };
+        // The version comes first, because a newer format may have another checksum.
+        ensure!(
+            format <= FORMAT,
+            "it declares format {format}, and this program reads formats up to {FORMAT}: \
+             use a newer tinykv-ctl"
+        );
+        let (body, checksum) = bytes.split_at(head.len() + json.len());
+        let is_intact = checksum == format!("{}\n", blake3::hash(body)).as_bytes();
+        ensure!(is_intact, "it is damaged, because its checksum does not match: {ADVICE}");
+        serde_json::from_slice(json).with_context(|| format!("it is not valid in format {format}"))
+    }
+}
+
+fn format_of(head: &[u8]) -> Option<u32> {
+    str::from_utf8(head).ok()?.strip_prefix(MAGIC)?.strip_suffix('\n')?.parse().ok()
+}
+
+/// Extends `digest`, which is empty before the first chunk, with the checksum of the next chunk.
+pub(super) fn chain(digest: &str, checksum: &blake3::Hash) -> String {
+    blake3::hash(format!("{digest}{checksum}").as_bytes()).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_flipped_bit_and_every_other_length_is_rejected() {
+        let unfinished = Some(Position { pass: Pass::Write, last_key: vec![0, 255], last_txn_key: vec![0] });
+        let manifest = Manifest { cluster_id: u64::MAX, unfinished, ..Manifest::default() };
+        let bytes = manifest.encode().unwrap();
+        assert_eq!(Manifest::decode(&bytes).unwrap(), manifest);
+        for bit in 0..bytes.len() * 8 {
+            let mut flipped = bytes.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert!(Manifest::decode(&flipped).is_err(), "bit {bit}");
+        }
+        assert!((0..bytes.len()).all(|length| Manifest::decode(&bytes[..length]).is_err()));
+        assert!(Manifest::decode(&[&bytes[..], b"\n"].concat()).is_err());
+    }
+}

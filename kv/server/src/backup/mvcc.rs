@@ -1,0 +1,145 @@
+//! Recognizes the records of transactions among the pairs of a raw scan, and resolves their locks.
+//!
+//! Raw data and transactions share three column families, so a backup has to tell their pairs apart:
+//!
+//! | column family | a pair belongs to a transaction if |
+//! |---|---|
+//! | `lock` | its key is an encoded key, and its value is a lock |
+//! | `write` | its key is a version, and its value is a write record |
+//! | `default` | a lock or a write record refers to it |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::Result;
+use bytes::Bytes;
+use kv::codec::{decode_key, encode_key, encode_version, split_version};
+use kv::engine::Cf;
+use kv::service::check::check_txn_key;
+use kv::txn::mvcc::{Lock, Write};
+use kv::txn::time::physical_ms;
+use proto::kvrpcpb::{CheckTxnStatusRequest, KvPair, LockInfo, ResolveLockRequest};
+
+use super::cluster::{Backoff, Cluster, Rejected, Scan, successor};
+
+/// The shortest wait for a lock. The locks of a dead client must have time to expire.
+const LOCK_TIMEOUT_MIN: Duration = Duration::from_secs(60);
+
+fn client_key(encoded: &[u8]) -> Option<Bytes> {
+    decode_key(encoded).filter(|key| check_txn_key(key).is_ok()).map(Bytes::from)
+}
+
+/// Returns the client's key if `stored` has the form of a version of it.
+fn key_of_version(stored: &[u8]) -> Option<Bytes> {
+    client_key(split_version(stored)?.0)
+}
+
+/// Returns the client's key and the lock, if this pair of `lock` belongs to a transaction.
+pub(super) fn as_lock(pair: &KvPair) -> Option<(Bytes, Lock)> {
+    Some((client_key(&pair.key)?, Lock::decode(pair.value.clone()).ok()?))
+}
+
+/// Returns the client's key and the write record, if this pair of `write` belongs to a transaction.
+pub(super) fn as_write(pair: &KvPair) -> Option<(Bytes, Write)> {
+    Some((key_of_version(&pair.key)?, Write::decode(pair.value.clone()).ok()?))
+}
+
+/// Removes the values of transactions from a page of `default`.
+pub(super) async fn retain_raw(cluster: &mut Cluster, page: &mut Vec<KvPair>) -> Result<()> {
+    let versions = page.iter().filter(|pair| key_of_version(&pair.key).is_some());
+    let mut unreferenced: BTreeSet<Bytes> = versions.map(|pair| pair.key.clone()).collect();
+    let first = unreferenced.first().and_then(|version| key_of_version(version));
+    let last = unreferenced.last().and_then(|version| key_of_version(version));
+    let Some((first, last)) = first.zip(last) else { return Ok(()) };
+    let (start, end) = encoded_range(&first, &last);
+    // The order of the three scans matters. A commit replaces a lock with a write record, so the first two
+    // find any reference that lasts. A rollback or GC removes reference and value together, which the third
+    // notices.
+    let mut locks = Scan::range(Cf::Lock, &start, &end);
+    while let Some(locks) = locks.next(cluster).await? {
+        for (key, lock) in locks.iter().filter_map(as_lock) {
+            unreferenced.remove(&encode_version(&key, lock.ts)[..]);
+        }
+    }
+    let mut writes = Scan::range(Cf::Write, &start, &end);
+    while let Some(writes) = writes.next(cluster).await? {
+        for (key, write) in writes.iter().filter_map(as_write) {
+            unreferenced.remove(&encode_version(&key, write.start_ts)[..]);
+        }
+    }
+    let mut raw = BTreeSet::new();
+    if let Some((first, last)) = unreferenced.first().zip(unreferenced.last()) {
+        let mut values = Scan::range(Cf::Default, first, &successor(last).unwrap_or_default());
+        while let Some(values) = values.next(cluster).await? {
+            raw.extend(values.iter().filter_map(|pair| unreferenced.get(&pair.key)));
+        }
+    }
+    page.retain(|pair| raw.contains(&pair.key) || key_of_version(&pair.key).is_none());
+    Ok(())
+}
+
+/// Returns the range of stored keys that holds the locks and versions of the client's keys `first..=last`.
+pub(super) fn encoded_range(first: &[u8], last: &[u8]) -> (Vec<u8>, Vec<u8>) {
+    (encode_key(first), [&encode_version(last, 0)[..], &[0]].concat())
+}
+
+/// Resolves all locks of transactions from `start` to `end`, which are stored keys.
+pub(super) async fn resolve_range(cluster: &mut Cluster, start: &[u8], end: &[u8]) -> Result<()> {
+    let mut scan = Scan::range(Cf::Lock, start, end);
+    while let Some(page) = scan.next(cluster).await? {
+        resolve(cluster, page.iter().filter_map(as_lock).map(|(key, lock)| lock.info(&key))).await?;
+    }
+    Ok(())
+}
+
+/// Waits until the transactions of `locks`, which are sorted by key, have ended. Then commits or rolls back
+/// those keys, all of a transaction and a region in one request: an interrupted restore leaves thousands of
+/// locks.
+pub(super) async fn resolve(cluster: &mut Cluster, locks: impl Iterator<Item = LockInfo>) -> Result<()> {
+    let mut by_transaction: BTreeMap<u64, Vec<LockInfo>> = BTreeMap::new();
+    for lock in locks {
+        by_transaction.entry(lock.lock_version).or_default().push(lock);
+    }
+    for (start_version, locks) in by_transaction {
+        let commit_version = wait_for_outcome(cluster, &locks[0]).await?;
+        let request = |locks: &[LockInfo]| {
+            let keys = locks.iter().map(|lock| lock.key.clone()).collect();
+            ResolveLockRequest { start_version, commit_version, keys, ..Default::default() }
+        };
+        let mut left = &locks[..];
+        while !left.is_empty() {
+            let (count, response) = cluster.send_prefix(left, |lock| encode_key(&lock.key), request).await?;
+            if let Some(error) = response.error {
+                return Err(Rejected(error.abort + &error.retryable).into());
+            }
+            left = &left[count..];
+        }
+    }
+    Ok(())
+}
+
+/// Returns the commit timestamp of the transaction of `lock`, or 0 if it was rolled back.
+async fn wait_for_outcome(cluster: &mut Cluster, lock: &LockInfo) -> Result<u64> {
+    let mut backoff = Backoff::new(cluster.timeout.max(LOCK_TIMEOUT_MIN));
+    let expires_ms = physical_ms(lock.lock_version).saturating_add(lock.lock_ttl);
+    loop {
+        let now = cluster.ask_scheduler(async |pd| pd.timestamp().await).await?;
+        let request = |_: &[&Bytes]| CheckTxnStatusRequest {
+            primary_key: lock.primary_lock.clone(),
+            lock_ts: lock.lock_version,
+            caller_start_ts: now,
+            current_ts: now,
+            // Until then, the prewrite of the primary key may still arrive.
+            rollback_if_not_exist: physical_ms(now) >= expires_ms,
+            ..Default::default()
+        };
+        let (_, status) = cluster.send_prefix(&[&lock.primary_lock], |key| encode_key(key), request).await?;
+        match status.error {
+            None if status.lock_ttl == 0 => return Ok(status.commit_version),
+            Some(error) if !error.abort.is_empty() => return Err(Rejected(error.abort).into()),
+            _ => {}
+        }
+        let (key, start_ts) = (lock.key.escape_ascii(), lock.lock_version);
+        backoff.wait(format!("the key {key} is locked by the running transaction {start_ts}")).await?;
+    }
+}

@@ -1,0 +1,81 @@
+//! The snapshot timestamp of a backup, and the hold that keeps the GC safe point below it.
+
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+
+use super::cluster::Cluster;
+use crate::pd::{self, Pd};
+
+const RENEW_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// A snapshot whose versions GC must keep. Dropping it leaves the hold in place, for a resume.
+#[derive(Clone, Copy)]
+pub(super) struct Snapshot {
+    pub ts: u64,
+    /// The time for which the hold outlasts its last renewal.
+    pub ttl: Duration,
+}
+
+impl Snapshot {
+    /// Takes a new timestamp and holds it.
+    pub async fn take(cluster: &mut Cluster, ttl: Duration) -> Result<Snapshot> {
+        // With a very short `version_life_ms`, the safe point can pass a timestamp before it is held.
+        loop {
+            let snapshot =
+                Snapshot { ts: cluster.ask_scheduler(async |pd| pd.timestamp().await).await?, ttl };
+            if cluster.ask_scheduler(async |pd| snapshot.try_hold(pd).await).await? {
+                return Ok(snapshot);
+            }
+        }
+    }
+
+    /// Renews the hold. The safe point never moves back, so success proves that GC has not touched the
+    /// snapshot at any time so far, even if the hold had expired.
+    pub async fn renew(self, cluster: &mut Cluster) -> Result<()> {
+        let is_held = cluster.ask_scheduler(async |pd| self.try_hold(pd).await).await?;
+        if is_held { Ok(()) } else { Err(self.expired()) }
+    }
+
+    /// Renews the hold periodically. Returns only if the snapshot is lost.
+    pub async fn keep(self, mut pd: Pd) -> anyhow::Error {
+        loop {
+            tokio::time::sleep((self.ttl / 4).min(RENEW_INTERVAL_MAX)).await;
+            // If the scheduler is unavailable, the next renewal may still be in time.
+            if let Ok(false) = self.try_hold(&mut pd).await {
+                return self.expired();
+            }
+        }
+    }
+
+    /// Replaces `error` if its likely cause is that the snapshot is lost.
+    pub async fn explain(self, pd: &mut Pd, error: anyhow::Error) -> anyhow::Error {
+        if let Ok(false) = self.try_hold(pd).await { self.expired() } else { error }
+    }
+
+    pub async fn release(self, cluster: &mut Cluster) -> Result<()> {
+        cluster.ask_scheduler(async |pd| pd.hold_safe_point(&self.name(), 0, Duration::ZERO).await).await
+    }
+
+    /// Returns `false` if the safe point has reached the snapshot.
+    async fn try_hold(self, pd: &mut Pd) -> pd::Result<bool> {
+        // Stores reject a read at the safe point itself, so the safe point must stay strictly below.
+        match pd.hold_safe_point(&self.name(), self.ts.saturating_sub(1), self.ttl).await {
+            Err(pd::Error::Refused(_)) if pd.gc_safe_point().await? >= self.ts => Ok(false),
+            held => held.map(|()| true),
+        }
+    }
+
+    fn name(self) -> String {
+        format!("backup-{}", self.ts)
+    }
+
+    fn expired(self) -> anyhow::Error {
+        anyhow!(
+            "the backup cannot be completed, because garbage collection has passed its snapshot timestamp \
+             {}. Delete its directory and start a new backup; a larger --resume-within allows longer \
+             interruptions",
+            self.ts
+        )
+    }
+}

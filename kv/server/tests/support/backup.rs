@@ -1,0 +1,192 @@
+//! A cluster and `tinykv-ctl` processes for the tests of backup and restore.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use kv::client::{Link, Transaction};
+use kv::codec::encode_key;
+use proto::kvrpcpb::{Mutation, PrewriteRequest};
+use rustix::process::{Pid, Signal, kill_process};
+use scheduler_server::server as scheduler;
+use serde_json::Value;
+use server::backup::RESTORE_MARKER;
+use server::client::{Client, Options};
+use server::local::{LocalCluster, Programs, Scheduler};
+use server::regions::Regions;
+use tempfile::TempDir;
+use tokio::task::block_in_place;
+
+use crate::support::ANY_PORT;
+
+/// Nothing takes longer than this unless it never happens.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+pub type Pairs = Vec<(Bytes, Bytes)>;
+
+/// Store processes, and a scheduler in this process.
+pub struct Cluster {
+    stores: LocalCluster,
+    scheduler: Option<scheduler::Running>,
+    pub client: Client,
+    dir: TempDir,
+}
+
+impl Cluster {
+    /// `config` continues the table `[server]` of the stores' configuration.
+    pub async fn start(count: usize, config: &str) -> Cluster {
+        let dir = tempfile::tempdir().unwrap();
+        let scheduler = start_scheduler(dir.path(), ANY_PORT, count).await.unwrap();
+        let file = dir.path().join("store.toml");
+        fs::write(&file, format!("[server]\nreserve_bytes = 0\n{config}\n")).unwrap();
+        let store = env!("CARGO_BIN_EXE_tinykv-server").into();
+        let programs = Programs { store, scheduler: Scheduler::At(scheduler.addr) };
+        let flags = ["--config", file.to_str().unwrap()];
+        let stores = block_in_place(|| LocalCluster::start(programs, dir.path(), count, &flags)).unwrap();
+        let options = Options { timeout: TIMEOUT, attempt_timeout: TIMEOUT / 10, ..Options::default() };
+        let client = Client::connect(&stores.scheduler, options).await.unwrap();
+        Cluster { stores, scheduler: Some(scheduler), client, dir }
+    }
+
+    pub async fn restart_scheduler(&mut self) {
+        self.scheduler.take().unwrap().stop().await.unwrap();
+        let (address, count) = (self.stores.scheduler.clone(), self.stores.stores().len());
+        let dir = self.dir.path();
+        self.scheduler = Some(until("a restart", async || start_scheduler(dir, &address, count).await).await);
+    }
+
+    pub async fn kill_leader_of(&mut self, key: &[u8]) {
+        let pd = self.client.pd();
+        let leader = until("a leader", async || pd.region_at(key).await.ok()?.leader).await;
+        let address = pd.store(leader.store_id).await.unwrap().address;
+        self.stores.kill_store(self.stores.place_of(&address).unwrap()).unwrap();
+    }
+
+    pub async fn split(&mut self, key: &[u8]) {
+        let (mut regions, keys) = (Regions::new(self.client.pd().clone(), TIMEOUT), [key.to_vec().into()]);
+        until("a split", async || regions.split(&keys).await.ok()).await;
+    }
+
+    pub async fn wait_for_safe_point(&mut self, at_least: u64) -> u64 {
+        let pd = self.client.pd();
+        until("GC", async || pd.gc_safe_point().await.ok().filter(|found| *found >= at_least)).await
+    }
+
+    pub fn ctl(&self, command: &str, directory: &Path, flags: &[&str]) -> Ctl {
+        Ctl::start(&self.stores.scheduler, command, directory, flags)
+    }
+
+    pub async fn commit(&mut self, pairs: &[(Bytes, Bytes)]) {
+        let mut txn = Transaction::begin(&mut self.client).await.unwrap();
+        pairs.iter().for_each(|(key, value)| txn.put(key.clone(), value.clone()));
+        txn.commit().await.unwrap().tidy(&mut self.client).await;
+    }
+
+    pub async fn put_raw(&mut self, cf: &str, pairs: &[(Bytes, Bytes)]) {
+        for (key, value) in pairs {
+            self.client.put(cf, key, value).await.unwrap();
+        }
+    }
+
+    /// Locks `key` for a transaction whose client then dies.
+    pub async fn abandon_lock(&mut self, key: &Bytes, value: Bytes) {
+        let request = PrewriteRequest {
+            mutations: vec![Mutation { key: key.clone(), value, ..Mutation::default() }],
+            primary_lock: key.clone(),
+            start_version: self.client.pd().timestamp().await.unwrap(),
+            lock_ttl: 1000,
+            ..PrewriteRequest::default()
+        };
+        let client = &mut self.client;
+        let response =
+            until("a lock", async || client.send(&encode_key(key), request.clone()).await.ok()).await;
+        assert_eq!(response.errors, []);
+    }
+
+    pub async fn txn_pairs(&mut self) -> Pairs {
+        Transaction::begin(&mut self.client).await.unwrap().scan(b"", b"", 100_000).await.unwrap()
+    }
+
+    pub async fn raw_pairs(&mut self, cf: &str, start: &[u8], end: &[u8]) -> Pairs {
+        self.client.scan(cf, start, end, 10_000).await.unwrap()
+    }
+
+    pub async fn marker(&mut self) -> Option<Value> {
+        let marker = self.client.get("default", RESTORE_MARKER.as_bytes()).await.unwrap()?;
+        Some(serde_json::from_slice(&marker).unwrap())
+    }
+}
+
+async fn start_scheduler(dir: &Path, address: &str, replicas: usize) -> Option<scheduler::Running> {
+    let options = scheduler::Options {
+        addr: address.to_owned(),
+        advertise_addr: None,
+        state: scheduler::State::Directory(dir.join("scheduler")),
+        replicas,
+        store_dead_after: Duration::from_secs(10),
+        placement: scheduler::placement::Options { is_manual: true, ..Default::default() },
+    };
+    scheduler::start(options).await.ok()
+}
+
+/// A running `tinykv-ctl`. Dropping it sends SIGKILL.
+pub struct Ctl(Child);
+
+impl Ctl {
+    pub fn start(scheduler: &str, command: &str, directory: &Path, flags: &[&str]) -> Ctl {
+        let mut ctl = Command::new(env!("CARGO_BIN_EXE_tinykv-ctl"));
+        ctl.args(["--json", "--scheduler", scheduler, "--timeout", &TIMEOUT.as_secs().to_string()]);
+        ctl.arg(command).arg(directory).args(flags).stdout(Stdio::piped()).stderr(Stdio::piped());
+        Ctl(ctl.spawn().unwrap())
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.0), signal).unwrap();
+    }
+
+    /// Returns the exit status, standard output and standard error.
+    pub fn wait(mut self) -> (Option<i32>, String, String) {
+        block_in_place(|| {
+            let stderr = std::io::read_to_string(self.0.stderr.take().unwrap()).unwrap();
+            let stdout = std::io::read_to_string(self.0.stdout.take().unwrap()).unwrap();
+            (self.0.wait().unwrap().code(), stdout, stderr)
+        })
+    }
+
+    /// Returns the summary and standard error.
+    #[track_caller]
+    pub fn succeeds(self) -> (Value, String) {
+        let (status, stdout, stderr) = self.wait();
+        assert_eq!(status, Some(0), "{stderr}");
+        (serde_json::from_str(&stdout).unwrap(), stderr)
+    }
+
+    #[track_caller]
+    pub fn fails_with(self, text: &str) {
+        let (status, stdout, stderr) = self.wait();
+        assert!(
+            status == Some(2) && stderr.contains(text),
+            "expected {text:?}: {status:?} {stdout} {stderr}"
+        );
+    }
+}
+
+impl Drop for Ctl {
+    fn drop(&mut self) {
+        drop((self.0.kill(), self.0.wait()));
+    }
+}
+
+/// Polls `probe` until it returns a value.
+pub async fn until<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(found) = probe().await {
+            return found;
+        }
+        assert!(began.elapsed() < TIMEOUT, "timed out waiting for {what}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}

@@ -1,0 +1,149 @@
+//! `tinykv-ctl` backs up a gigabyte and restores it into a new cluster, in bounded memory.
+//!
+//! Half of the data is transactional and half is raw. Regions split at their default size. `SCALE=0.1` gives
+//! the figures for 100 MB.
+
+use std::ops::Range;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use kv::client::{Link, Transaction};
+use proto::kvrpcpb::{KvPair, RawBatchPutRequest};
+use server::client::{Client, Options};
+use tokio::task::JoinSet;
+
+use crate::bench::{Bench, Cluster};
+use crate::figures::megabytes;
+use crate::load::{end, key, value};
+use crate::process::peak;
+use crate::table::Rows;
+
+/// The number of keys of each kind.
+const KEYS: u64 = 500_000;
+const VALUE_BYTES: usize = 1000;
+const RAW: &str = "raw/";
+const TXN: &str = "txn/";
+/// The keys of one request while loading and comparing.
+const BATCH_KEYS: u64 = 800;
+const WORKERS: u64 = 4;
+/// The limit for `tinykv-ctl` at every scale.
+const MEMORY_MB_MAX: f64 = 100.0;
+const TIMEOUT: Duration = Duration::from_secs(120);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
+
+pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
+    let keys = bench.count(KEYS);
+    let size = format!("{:.0} MB", megabytes(2 * keys * VALUE_BYTES as u64));
+    let backup = bench.directory()?;
+    {
+        let directory = bench.directory()?;
+        let source = Cluster::start_with(bench, bench.programs.clone(), directory.path(), "")?;
+        bench.progress.step(format!("loading {size}"));
+        for_each_batch(&source, keys, load).await?;
+        let copied = measure(bench, rows, &source, "backup", backup.path(), &size).await?;
+        rows.check("the backup has every key once", format!("{copied} keys"), copied == 2 * keys);
+    }
+    let directory = bench.directory()?;
+    let target = Cluster::start_with(bench, bench.programs.clone(), directory.path(), "")?;
+    measure(bench, rows, &target, "restore", backup.path(), &size).await?;
+    bench.progress.step("comparing the contents");
+    let difference = for_each_batch(&target, keys, compare).await.err();
+    rows.nothing("every key has its value", &difference.map_or(String::new(), |error| format!("{error:#}")));
+    Ok(())
+}
+
+/// Runs a command of `tinykv-ctl`, and adds rows for its time and memory. Returns the number of keys it
+/// reports.
+async fn measure(
+    bench: &Bench,
+    rows: &mut Rows,
+    cluster: &Cluster,
+    command: &str,
+    directory: &Path,
+    size: &str,
+) -> Result<u64> {
+    bench.progress.step(format!("tinykv-ctl {command}"));
+    let program = bench.programs.store.with_file_name("tinykv-ctl");
+    let mut ctl = Command::new(&program);
+    ctl.args(["--json", "--scheduler", &cluster.scheduler(), "--timeout", &TIMEOUT.as_secs().to_string()]);
+    ctl.arg(command).arg(directory).stdout(Stdio::piped());
+    let began = Instant::now();
+    let mut child = ctl.spawn().with_context(|| format!("cannot start {}", program.display()))?;
+    let mut memory = 0;
+    while child.try_wait()?.is_none() {
+        // The kernel keeps the high-water mark, but only as long as the process runs.
+        memory = peak(child.id()).unwrap_or(memory);
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+    }
+    let (time, output) = (began.elapsed(), child.wait_with_output()?);
+    ensure!(output.status.success(), "tinykv-ctl {command} ended with {}", output.status);
+    rows.check(format!("{command} of {size} succeeds"), format!("{:.1} s", time.as_secs_f64()), true);
+    rows.at_most(&format!("{command}: peak memory of tinykv-ctl"), MEMORY_MB_MAX, megabytes(memory), "MB");
+    let summary: serde_json::Value = serde_json::from_slice(&output.stdout)?;
+    let count = |field: &str| summary[field].as_u64().with_context(|| format!("{summary} has no {field}"));
+    Ok(count("txn_keys")? + count("raw_keys")?)
+}
+
+/// Calls `work` for all batches of the key numbers below `keys`, a few at a time.
+async fn for_each_batch<F>(cluster: &Cluster, keys: u64, work: fn(Client, Range<u64>) -> F) -> Result<()>
+where
+    F: Future<Output = Result<Client>> + Send + 'static,
+{
+    let options =
+        Options { timeout: TIMEOUT, attempt_timeout: Duration::from_secs(10), ..Options::default() };
+    let mut workers: JoinSet<Result<()>> = JoinSet::new();
+    for worker in 0..WORKERS {
+        let (mut client, progress) = (cluster.client(options).await?, cluster.progress.clone());
+        workers.spawn(async move {
+            for first in (worker * BATCH_KEYS..keys).step_by((WORKERS * BATCH_KEYS) as usize) {
+                client = work(client, first..keys.min(first + BATCH_KEYS)).await?;
+                progress.detail(format!("{} %", 100 * first / keys));
+            }
+            Ok(())
+        });
+    }
+    workers.join_all().await.into_iter().collect()
+}
+
+fn pairs(prefix: &str, numbers: Range<u64>) -> Vec<(Bytes, Bytes)> {
+    let seed = |number: u64| 2 * number + u64::from(prefix == TXN);
+    numbers.map(|number| (key(prefix, number), value(2 * seed(number), VALUE_BYTES))).collect()
+}
+
+async fn load(mut client: Client, numbers: Range<u64>) -> Result<Client> {
+    let mut txn = Transaction::begin(&mut client).await?;
+    for (key, value) in pairs(TXN, numbers.clone()) {
+        txn.put(key, value);
+    }
+    txn.commit().await?.tidy(&mut client).await;
+    let (mut left, mut attempts) = (&pairs(RAW, numbers)[..], 0);
+    while let Some((first, _)) = left.first() {
+        let region_end = client.region_end(first).await.unwrap_or_default();
+        let count = left.partition_point(|(key, _)| region_end.is_empty() || *key < region_end);
+        let pairs = left[..count].iter().cloned().map(|(key, value)| KvPair { key, value, error: None });
+        match client.send(first, RawBatchPutRequest { pairs: pairs.collect(), ..Default::default() }).await {
+            Ok(response) => {
+                ensure!(response.error.is_empty(), "cannot load raw data: {}", response.error);
+                left = &left[count..];
+            }
+            Err(lost) => {
+                ensure!(client.rest(attempts).await, "cannot load raw data: {}", lost.why);
+                attempts += 1;
+            }
+        }
+    }
+    Ok(client)
+}
+
+async fn compare(mut client: Client, numbers: Range<u64>) -> Result<Client> {
+    let expected = pairs(RAW, numbers.clone());
+    let found = client.scan("default", &expected[0].0, &end(RAW), expected.len() as u32).await?;
+    ensure!(found == expected, "the raw keys {numbers:?} differ");
+    let (keys, values): (Vec<_>, Vec<_>) = pairs(TXN, numbers.clone()).into_iter().unzip();
+    let found = Transaction::begin(&mut client).await?.get_all(&keys).await?;
+    ensure!(found.into_iter().eq(values.into_iter().map(Some)), "the transactional keys {numbers:?} differ");
+    Ok(client)
+}
