@@ -116,7 +116,7 @@ impl Node {
             transport: transport.clone(),
             placement: Arc::new(Asking(control.clone())),
             clock: Arc::new(SystemClock::new()),
-            observer: board.clone(),
+            observer: reporter.clone(),
         };
         let store =
             tokio::task::block_in_place(|| builder.start_threads()).with_context(|| in_path(config))?;
@@ -258,7 +258,6 @@ async fn join(
     board.set_identity(Identity { store: store.clone(), cluster_id: pd.cluster_id() });
     let guard = tokio::task::block_in_place(|| RestoreGuard::open(engines))?;
     let reporter = Arc::new(Reporter::new(guard, board.clone(), raftdb));
-    board.set_reporter(&reporter);
     // Each attempt begins with a report, because the scheduler may have restarted and wait for one.
     let (own, reports) = (&store, &*reporter);
     let register = |mut pd: Pd| async move {

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use kv::raftstore::command::Split;
+use kv::raftstore::context::{Observer, PeerStatus, StoreEvent};
 use kv::raftstore::restore_guard::RestoreGuard;
 use proto::metapb::Region;
 use proto::recoverypb::ReportResponse;
@@ -112,13 +113,6 @@ impl Reporter {
         !self.tombstones.read().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    /// Stops the store permanently, because a leader has shown that it lacks entries that it had acknowledged.
-    pub fn stop_outdated(&self, evidence: &str) {
-        if let Some(reason) = self.with(|guard| guard.mark_outdated(evidence)) {
-            self.board.fail(reason);
-        }
-    }
-
     /// Returns the highest region or peer id that the store has seen, including those of `region`.
     pub fn highest_id(&self, region: &Region) -> u64 {
         self.with(|guard| Ok(guard.observe(region))).unwrap_or(u64::MAX)
@@ -134,6 +128,23 @@ impl Reporter {
             other => other.map(Ok),
         });
         admitted.unwrap_or_else(|| Err(stopped().to_string()))
+    }
+}
+
+/// Passes the raftstore's events on to the board, and stops the store permanently if it has lost entries.
+impl Observer for Reporter {
+    fn on_event(&self, event: StoreEvent) {
+        self.board.on_event(event);
+    }
+
+    fn on_peer(&self, status: PeerStatus) {
+        self.board.on_peer(status);
+    }
+
+    fn on_entries_lost(&self, evidence: &str) {
+        if let Some(reason) = self.with(|guard| guard.mark_outdated(evidence)) {
+            self.board.fail(reason);
+        }
     }
 }
 

@@ -103,19 +103,20 @@ const RAFTSTORE: &[&[&str]] = &[
     ],
     &["work", "lease"],
     &["peer", "apply", "bootstrap", "runner"],
-    &["operation"],
+    &["operation", "restore_guard"],
     &["fsm"],
     &["router"],
     &["local_reader"],
-    &["system"],
+    &["forced", "system"],
 ];
 
 /// Modules of `kv/server`, in the same way. Those below `bin` and `main` use what they like.
 const SERVER: &[&[&str]] = &[
     &["clock", "config", "descriptors", "disk", "metrics", "pd", "stopping", "trouble"],
-    &["client", "resolver", "show", "status"],
+    &["client", "directory", "resolver", "show", "status"],
+    &["reporter"],
     &["bank", "control", "databases", "local", "prompt", "regions", "space", "transport"],
-    &["backup", "garbage", "heartbeat", "inspect", "limits", "service"],
+    &["backup", "garbage", "heartbeat", "inspect", "limits", "recovery", "service"],
     &["node"],
     &["backend"],
     &["server"],

@@ -1,7 +1,7 @@
 //! What is known of the store right now, for whoever looks from outside.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
 use kv::raftstore::context::{Observer, PeerStatus, StoreEvent};
@@ -9,7 +9,6 @@ use proto::metapb::Store;
 use tokio::sync::{Notify, watch};
 
 use crate::metrics::Counter;
-use crate::reporter::Reporter;
 
 /// Events that are kept.
 const EVENTS_MAX: usize = 200;
@@ -45,8 +44,6 @@ pub struct Board {
     leads: Notify,
     leader_changes: Counter,
     fatal: watch::Sender<Option<String>>,
-    /// Records that the store is an old copy.
-    reporter: OnceLock<Weak<Reporter>>,
 }
 
 impl Default for Board {
@@ -61,7 +58,6 @@ impl Default for Board {
             leads: Notify::new(),
             leader_changes: Counter::default(),
             fatal: watch::Sender::new(None),
-            reporter: OnceLock::new(),
         }
     }
 }
@@ -75,11 +71,6 @@ impl Board {
     /// Says which store this is.
     pub fn set_identity(&self, identity: Identity) {
         *lock(&self.identity) = identity;
-    }
-
-    /// Sets the reporter that is told when the raftstore finds entries lost.
-    pub fn set_reporter(&self, reporter: &Arc<Reporter>) {
-        self.reporter.get_or_init(|| Arc::downgrade(reporter));
     }
 
     /// What the process is doing: starting, serving, stopping.
@@ -181,12 +172,6 @@ impl Observer for Board {
                 }
                 self.tell(in_words(&event));
             }
-        }
-    }
-
-    fn on_entries_lost(&self, evidence: &str) {
-        if let Some(reporter) = self.reporter.get().and_then(Weak::upgrade) {
-            reporter.stop_outdated(evidence);
         }
     }
 
