@@ -60,8 +60,15 @@ pub struct RaftStoreConfig {
     pub region_split_bytes: u64,
     /// Ticks between two looks at whether a region is worth measuring.
     pub split_check_ticks: u32,
-    /// Ticks between two comparisons of the replicas of a region, which read all of its data; 0: never.
+    /// Ticks between two consistency checks of a region, which read all of its data on every replica; 0: this
+    /// store starts none. Checks are less frequent if `consistency_check_bytes_per_second` requires it.
     pub consistency_check_ticks: u32,
+    /// Average number of bytes per second that a store reads for consistency checks, over all of its regions;
+    /// 0: unlimited.
+    pub consistency_check_bytes_per_second: u64,
+    /// Ticks for which a leader waits for proof that a quorum will be alive after a membership change, before
+    /// it rejects the change; 0: changes are proposed without that proof.
+    pub change_peer_probe_ticks: u32,
     /// A region that was idle for so many ticks sleeps, and costs nothing until it is needed; 0: never. After a leader's store has died,
     /// the first request to such a region waits for an election.
     pub hibernate_ticks: u32,
@@ -131,7 +138,9 @@ impl Default for RaftStoreConfig {
             region_bytes_max: 144 << 20,
             region_split_bytes: 96 << 20,
             split_check_ticks: 100,
-            consistency_check_ticks: 0,
+            consistency_check_ticks: 3000,
+            consistency_check_bytes_per_second: 1 << 20,
+            change_peer_probe_ticks: 20,
             hibernate_ticks: 0,
             leader_missing_ticks: 3000,
             peer_down_ticks: 300,

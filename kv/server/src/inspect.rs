@@ -1,4 +1,5 @@
-//! A stopped store's directory, in words: identity, regions, Raft logs, data, snapshot files.
+//! A stopped store's directory, in words: identity, regions, Raft logs, data, snapshot files. Also clears the
+//! corruption mark that `inspect` shows for a halted replica.
 
 use std::fmt::{self, Write};
 use std::fs;
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 use kv::engine::{Cf, Engine, FjallEngine, Read};
 use kv::raftstore::meta::{keys, states};
+use kv::raftstore::operation::halt::set_corruption_mark;
 use prost::Message;
 use proto::eraftpb::{ConfChange, Entry, EntryType};
 use proto::metapb::Region;
@@ -64,6 +66,23 @@ pub fn inspect(path: &Path, entries: u64) -> Result<String> {
     Ok(text)
 }
 
+/// Clears the corruption mark of a region's replica in the stopped store at `path`, so that the replica takes
+/// part again after the next start.
+///
+/// # Errors
+/// The directory holds no store or is in use, or it has no marked replica of that region.
+pub fn clear_corruption_mark(path: &Path, region_id: u64) -> Result<()> {
+    let (kv_path, shown) = (path.join(KV_DIR), path.display());
+    if !kv_path.is_dir() {
+        bail!("{shown} holds no store: there is no {KV_DIR} in it");
+    }
+    let kv = open(&kv_path, &Cf::ALL)?;
+    if !states::load_region_state(&*kv, region_id)?.is_some_and(|state| state.differs) {
+        bail!("{shown} has no halted replica of region {region_id}: see `tinykv-ctl inspect {shown}`");
+    }
+    Ok(set_corruption_mark(&*kv, region_id, false)?)
+}
+
 fn open(path: &Path, cfs: &[Cf]) -> Result<Arc<dyn Engine>> {
     let engine =
         FjallEngine::open(path, cfs).with_context(|| format!("cannot look into {}", path.display()))?;
@@ -112,6 +131,9 @@ fn write_region(
     });
     writeln!(text, "  peers      {}", peers.collect::<Vec<_>>().join(", "))?;
     writeln!(text, "  state      {:?}", state.state())?;
+    if state.differs {
+        writeln!(text, "  halted     failed a consistency check; see docs/src/consistency-check.md")?;
+    }
     if let Some(waiting) = states::load_snapshot_raft_state(kv, region.id)? {
         writeln!(text, "  snapshot   being installed, up to entry {}", waiting.last_index)?;
     }

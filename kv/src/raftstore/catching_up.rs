@@ -45,6 +45,11 @@ impl CatchingUp {
         floor
     }
 
+    /// Returns whether the leader of `term` has sent `peer_id` a snapshot beyond its `matched` index.
+    pub fn awaits_snapshot(&self, term: u64, peer_id: u64, matched: u64) -> bool {
+        self.term == term && self.snapshots.get(&peer_id).is_some_and(|index| matched < *index)
+    }
+
     /// This peer has its periodic look at the log, and has applied so much.
     pub fn on_look(&mut self, applied_index: u64) {
         self.applied_at_look = applied_index;

@@ -1,12 +1,17 @@
-//! Two checksums of a region's data at the same entry, of which either may come first.
+//! The state of a consistency check: a replica's own comparison, and the leader's count of the reports.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use proto::metapb::{Peer, Region};
 
-/// The newest checksum that was computed here, and the newest that the leader has told. Volatile.
+/// The newest checksum of this replica, and the newest one of a majority. Either may arrive first. Volatile.
 #[derive(Debug, Default)]
 pub struct Checksums {
     own: Option<(u64, Bytes)>,
     expected: Option<(u64, Bytes)>,
+    /// Checksums before this index describe data that a snapshot has replaced.
+    valid_from: u64,
 }
 
 /// What comes of them.
@@ -30,23 +35,96 @@ impl Checksums {
         self.compare()
     }
 
-    /// The leader has another one, or the same.
+    /// Records the checksum at `index` on which a majority of the voters agrees.
     pub fn set_expected(&mut self, index: u64, hash: Bytes) -> Compared {
         self.expected = Some((index, hash));
         self.compare()
     }
 
+    /// Excludes checksums before `index` from comparisons, including those that are still being computed.
+    pub fn discard_before(&mut self, index: u64) {
+        self.valid_from = index;
+    }
+
     fn compare(&self) -> Compared {
         match (&self.own, &self.expected) {
-            (Some((at, own)), Some((index, expected))) if at == index => {
-                if own == expected {
-                    Compared::Equal
-                } else {
-                    Compared::Different { index: *index }
-                }
+            (Some((at, own)), Some((index, expected))) if at == index && *at >= self.valid_from => {
+                if own == expected { Compared::Equal } else { Compared::Different { index: *index } }
             }
             _ => Compared::Nothing,
         }
+    }
+}
+
+/// The reports that a leader has collected for one check. Volatile.
+#[derive(Debug)]
+pub struct CheckRound {
+    /// The term in which the leader started the check.
+    pub(super) term: u64,
+    /// Index of the start entry.
+    pub(super) index: u64,
+    /// Base tick until which the leader waits for reports; `None` once the round is closed.
+    pub(super) deadline: Option<u64>,
+    /// Whether the leader has proposed the majority's checksum.
+    pub(super) has_result_entry: bool,
+    /// Checksums by Raft id; empty for a replica that skipped the check.
+    reports: BTreeMap<u64, Bytes>,
+}
+
+/// The evaluation of a [`CheckRound`].
+#[derive(Debug, PartialEq, Eq)]
+pub struct Tally {
+    /// The checksum that more than half of all voters reported, if there is one.
+    pub majority: Option<Bytes>,
+    /// Whether any two members, learners included, reported different checksums.
+    pub has_mismatch: bool,
+    /// Whether every member has reported.
+    pub has_all_reports: bool,
+}
+
+impl CheckRound {
+    /// Opens the round for the start entry at `index`, until the base tick `deadline`.
+    pub fn new(term: u64, index: u64, deadline: u64) -> CheckRound {
+        CheckRound {
+            term,
+            index,
+            deadline: Some(deadline),
+            has_result_entry: false,
+            reports: BTreeMap::new(),
+        }
+    }
+
+    /// Records the report of a replica. An empty `hash` means that it skipped the check.
+    pub fn record(&mut self, peer_id: u64, hash: Bytes) {
+        self.reports.insert(peer_id, hash);
+    }
+
+    /// Evaluates the reports of the current members of `region`.
+    pub fn tally(&self, region: &Region) -> Tally {
+        let voters = || region.peers.iter().filter(|peer| !peer.is_learner());
+        let votes = |hash: &Bytes| voters().filter(|voter| self.hash_of(voter) == Some(hash)).count();
+        let hashes: Vec<&Bytes> = region.peers.iter().filter_map(|peer| self.hash_of(peer)).collect();
+        Tally {
+            majority: hashes.iter().copied().find(|hash| votes(hash) > voters().count() / 2).cloned(),
+            has_mismatch: hashes.windows(2).any(|pair| pair[0] != pair[1]),
+            has_all_reports: region.peers.iter().all(|peer| self.reports.contains_key(&peer.id)),
+        }
+    }
+
+    /// Formats the checksum of each member of `region` for the log.
+    pub fn describe(&self, region: &Region) -> String {
+        let describe = |peer: &Peer| {
+            let role = if peer.is_learner() { " (learner)" } else { "" };
+            match self.hash_of(peer) {
+                Some(hash) => format!("store {}{role} has {hash:x}", peer.store_id),
+                None => format!("store {}{role} reported no checksum", peer.store_id),
+            }
+        };
+        region.peers.iter().map(describe).collect::<Vec<_>>().join(", ")
+    }
+
+    fn hash_of(&self, peer: &Peer) -> Option<&Bytes> {
+        self.reports.get(&peer.id).filter(|hash| !hash.is_empty())
     }
 }
 
@@ -62,5 +140,40 @@ mod tests {
         assert_eq!(sums.set_own(7, "a".into()), Compared::Equal);
         assert_eq!(sums.set_own(9, "b".into()), Compared::Nothing);
         assert_eq!(sums.set_expected(9, "a".into()), Compared::Different { index: 9 });
+    }
+
+    #[test]
+    fn a_checksum_of_data_that_a_snapshot_replaced_is_not_compared() {
+        let mut sums = Checksums::default();
+        sums.discard_before(8);
+        sums.set_own(7, "a".into());
+        assert_eq!(sums.set_expected(7, "b".into()), Compared::Nothing);
+    }
+
+    /// Evaluates one report per character, of voters and then of learners. `-` skipped the check, `?` is
+    /// silent.
+    fn tally(voters: &str, learners: &str) -> Tally {
+        let (mut round, mut region) = (CheckRound::new(1, 1, 1), Region::default());
+        for (id, report) in (1..).zip(voters.chars().chain(learners.chars())) {
+            let is_voter = id <= voters.len() as u64;
+            region.peers.push(if is_voter { Peer::voter(id, id) } else { Peer::learner(id, id) });
+            if report != '?' {
+                round.record(id, report.to_string().replace('-', "").into());
+            }
+        }
+        round.tally(&region)
+    }
+
+    #[test]
+    fn only_more_than_half_of_all_voters_are_a_majority() {
+        for (voters, learners) in [("baa", ""), ("a?a", "b"), ("a", "bb"), ("bcaaa", "")] {
+            let tally = tally(voters, learners);
+            assert_eq!((tally.majority, tally.has_mismatch), (Some("a".into()), true), "{voters} {learners}");
+        }
+        for (voters, learners) in [("ab", "a"), ("abc", ""), ("ab?", "aa"), ("aabb", ""), ("aab??", "")] {
+            let tally = tally(voters, learners);
+            assert_eq!((tally.majority, tally.has_mismatch), (None, true), "{voters} {learners}");
+        }
+        assert_eq!(tally("a--", ""), Tally { majority: None, has_mismatch: false, has_all_reports: true });
     }
 }

@@ -133,7 +133,8 @@ pub enum StoreEvent {
         /// Peer.
         peer_id: u64,
     },
-    /// A replica holds other data than its leader, and has stopped.
+    /// A replica's data differs from that of a majority of the voters. The replica has halted and is durably
+    /// marked.
     ReplicaDiffers {
         /// Region.
         region_id: RegionId,
@@ -241,6 +242,7 @@ pub struct StoreStats {
     rounds: AtomicU64,
     slow_rounds: AtomicU64,
     is_busy: AtomicBool,
+    unresolved_mismatches: AtomicU64,
 }
 
 impl StoreStats {
@@ -261,6 +263,17 @@ impl StoreStats {
     /// Those of them that were slow.
     pub fn slow_rounds(&self) -> u64 {
         self.slow_rounds.load(Ordering::Relaxed)
+    }
+
+    /// Counts a consistency check in which replicas differed and no majority agreed.
+    pub(super) fn on_unresolved_mismatch(&self) {
+        self.unresolved_mismatches.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the number of consistency checks, led by this store, in which replicas differed and no
+    /// majority agreed.
+    pub fn unresolved_mismatches(&self) -> u64 {
+        self.unresolved_mismatches.load(Ordering::Relaxed)
     }
 
     /// Whether there was a slow round since this was last asked: what the scheduler is told with each heartbeat.

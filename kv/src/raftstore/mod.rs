@@ -61,6 +61,7 @@
 //! | `hibernation.rs` | whether a peer sleeps, as its region is idle |
 //! | `region_size.rs`, `checksums.rs` | how large a region is, and whether its replicas are equal |
 //! | `proposals.rs`, `reads.rs` | commands and reads that wait, and how each is answered exactly once |
+//! | `quorum_probe.rs` | the membership change that waits for proof of a live quorum |
 //! | `lease.rs` | for how long nobody else can lead, by the clock |
 //! | `local_reader.rs` | reads under a lease, on the reader's thread |
 //! | `fsm/` | the three FSMs as tables of messages; the round of a poller |
@@ -109,6 +110,7 @@ pub mod peer;
 pub mod peer_message;
 pub mod peer_storage;
 pub mod proposals;
+pub mod quorum_probe;
 pub mod reads;
 pub mod region_size;
 pub mod restore_guard;

@@ -201,7 +201,7 @@ pub enum CasualMsg {
     HashComputed {
         /// Entry that the data was of.
         index: u64,
-        /// The checksum.
+        /// The checksum; empty if the store skipped the computation to stay within its budget.
         hash: Bytes,
     },
     /// The scheduler does not know this peer.
@@ -362,7 +362,7 @@ pub enum ExecResult {
         /// The region now.
         region: Arc<metapb::Region>,
     },
-    /// The leader has told its checksum.
+    /// The leader has announced the checksum on which a majority of the voters agrees.
     VerifyHash {
         /// Entry that the data was of.
         index: u64,

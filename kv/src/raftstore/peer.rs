@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::metapb;
+use proto::raft_serverpb::RaftMessage;
 use raft::{RawNode, Role};
 
 use super::catching_up::CatchingUp;
-use super::checksums::Checksums;
+use super::checksums::{CheckRound, Checksums};
 use super::context::{PeerStatus, StoreContext};
 use super::disk::MateDisks;
 use super::error::{Error, Result};
@@ -21,6 +22,7 @@ use super::meta::states;
 use super::meta::store_meta::RangeClaim;
 use super::msg::Proposal;
 use super::peer_storage::PeerStorage;
+use super::quorum_probe::QuorumProbes;
 use super::reads::PendingReads;
 use super::region_size::RegionSize;
 use super::silences::Silences;
@@ -73,6 +75,8 @@ pub struct Peer {
     pub(super) pending_reads: PendingReads,
     /// For how long nobody else can lead, and who may read because of it.
     pub(super) lease: Lease,
+    /// The membership change that waits for proof of a live quorum.
+    pub(super) quorum_probes: QuorumProbes,
 
     // ---- apply, log compaction ----
     /// What was handed to the apply side, and whether that is asked how far it has come.
@@ -81,8 +85,12 @@ pub struct Peer {
     pub(super) catching_up: CatchingUp,
     /// How large the region is.
     pub(super) size: RegionSize,
-    /// What its data adds up to, here and at the leader.
+    /// The checksums of this replica and of the majority.
     pub(super) checksums: Checksums,
+    /// The latest consistency check that this peer started as the leader.
+    pub(super) check_round: Option<Box<CheckRound>>,
+    /// Index of the check that this replica failed, until its corruption mark is durable.
+    pub(super) unreported_halt: Option<u64>,
 
     // ---- time ----
     /// Its periodic jobs.
@@ -138,10 +146,13 @@ impl Peer {
             apply_proposals: Vec::new(),
             pending_reads: PendingReads::default(),
             lease: Lease::new(&ctx.config, ctx.clock.now()),
+            quorum_probes: QuorumProbes::default(),
             handed: HandedLog::new(applied, log_bytes),
             catching_up: CatchingUp::default(),
             size: RegionSize::default(),
             checksums: Checksums::default(),
+            check_round: None,
+            unreported_halt: None,
             ticker: Ticker::default(),
             hibernation: Hibernation::default(),
             life: Life::at_start(differs),
@@ -232,6 +243,18 @@ impl Peer {
         find_peer_by_id(self.region(), peer_id).or_else(|| self.peer_cache.get(peer_id)).copied()
     }
 
+    /// Returns a message from this peer to `to`, without content.
+    pub(super) fn envelope_to(&self, ctx: &StoreContext, to: metapb::Peer) -> RaftMessage {
+        RaftMessage {
+            region_id: self.region_id,
+            from_peer: Some(self.peer),
+            to_peer: Some(to),
+            region_epoch: Some(self.region().region_epoch.unwrap_or_default()),
+            disk_usage: ctx.disk.usage().into(),
+            ..RaftMessage::default()
+        }
+    }
+
     /// Whether a snapshot is being installed.
     pub fn is_applying_snapshot(&self) -> bool {
         self.work.is_installing()
@@ -262,13 +285,23 @@ impl Peer {
         PeerStatus {
             region: self.region().clone(),
             peer: self.peer,
-            raft: self.raft_group.status(),
+            raft: self.raft_status(),
             apply_state: *self.get_store().apply_state(),
             applying_snapshot: self.is_applying_snapshot(),
             pending: self.pending().collect(),
             down: self.silences.down().collect(),
             approximate_bytes: self.size.bytes(),
         }
+    }
+
+    /// Returns Raft's status. Raft is frozen in a halted peer, which must not appear to lead or to know a
+    /// leader.
+    fn raft_status(&self) -> raft::Status {
+        let status = self.raft_group.status();
+        if self.life.is_halted() {
+            return raft::Status { role: Role::Follower, leader_id: raft::NONE, ..status };
+        }
+        status
     }
 
     /// What it looks like, if that has changed since the last call.
@@ -283,7 +316,7 @@ impl Peer {
     /// Whether `told` is what [`Peer::status`] would say. After most rounds it is, and comparing is cheaper than saying it. The size is
     /// an estimate, and no news by itself.
     fn looks_like(&self, told: &PeerStatus) -> bool {
-        told.raft == self.raft_group.status()
+        told.raft == self.raft_status()
             && told.apply_state == *self.get_store().apply_state()
             && told.applying_snapshot == self.is_applying_snapshot()
             && told.pending.iter().copied().eq(self.pending())

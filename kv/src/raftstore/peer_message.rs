@@ -26,6 +26,7 @@ pub struct PeerMessage {
     /// The region, as the sender knew it.
     pub epoch: RegionEpoch,
     /// Start of the region's range; empty unless the message may create its receiver, and for the first key.
+    /// A [`PeerContent::WakeUp`] has no range, and may carry an encoded `ChecksumReport` here instead.
     pub start_key: Bytes,
     /// End of the region's range; empty unless the message may create its receiver, and for no end.
     pub end_key: Bytes,

@@ -26,6 +26,7 @@ use super::fsm::handler::{ApplyPoller, RaftPoller};
 use super::fsm::peer::PeerFsm;
 use super::fsm::store::StoreFsm;
 use super::local_reader::LocalReader;
+use super::meta::store_meta::StoreMeta;
 use super::meta::{keys, states};
 use super::peer::Peer;
 use super::peer_storage::{RoundWrites, applying_snapshots, clear_ended};
@@ -211,9 +212,11 @@ impl StoreBuilder {
         let (applies, apply) = batch::create(Box::new(ApplyControl), &config);
         let fatal = Arc::new(Fatal::new(self.observer.clone()));
         let router = RaftRouter { peers, applies };
+        let mut store_meta = StoreMeta::default();
+        store_meta.checks.set_rate(self.config.consistency_check_bytes_per_second);
         let reader = LocalReader {
             store_id: self.store.id,
-            store_meta: Arc::default(),
+            store_meta: Arc::new(store_meta.into()),
             kv: Arc::downgrade(&self.engines.kv),
             clock: self.clock.clone(),
             fatal: fatal.clone(),
@@ -230,6 +233,7 @@ impl StoreBuilder {
             self.observer.clone(),
             parts.shared.fatal.clone(),
         )
+        .charging(parts.shared.reader.store_meta.clone(), self.clock.clone())
     }
 
     fn region_runner(&self, parts: &Parts) -> RegionRunner {

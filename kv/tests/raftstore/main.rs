@@ -6,6 +6,7 @@
 mod apply;
 mod commands;
 mod common;
+mod consistency;
 // The suite of the peer storage uses more of it.
 #[allow(dead_code)]
 #[path = "../peer_storage/disk.rs"]
@@ -14,6 +15,7 @@ mod disks;
 mod failures;
 mod life_of_a_store;
 mod limits;
+mod live_quorum;
 mod members;
 mod power;
 mod sleep;

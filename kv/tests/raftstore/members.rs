@@ -115,6 +115,12 @@ fn a_write_behind_the_removal_of_its_leader_is_not_refused_if_it_takes_effect() 
     let leader = cluster.elect();
     let removal = change(RemoveNode, Peer::voter(leader * 10, leader));
     let removed = cluster.admin_at(leader, &region, removal);
+    // The leader proposes the removal once the others have responded to its probe.
+    let last_index = |cluster: &Cluster| cluster.status(leader).unwrap().raft.last.index;
+    let before = last_index(&cluster);
+    while last_index(&cluster) == before {
+        assert!(cluster.step(), "the removal is never proposed");
+    }
     let write = cluster.put(leader, "behind", "1");
     cluster.until("it is gone", |cluster| is_gone(cluster, leader));
     assert!(crate::common::take(&removed).is_ok());

@@ -12,6 +12,7 @@
 //! ```
 
 pub mod check;
+mod config;
 pub mod disk;
 pub mod files;
 pub mod sim;

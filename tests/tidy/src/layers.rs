@@ -95,6 +95,7 @@ const RAFTSTORE: &[&[&str]] = &[
         "hibernation",
         "life",
         "proposals",
+        "quorum_probe",
         "reads",
         "region_size",
         "silences",

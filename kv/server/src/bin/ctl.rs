@@ -10,7 +10,7 @@ use clap::{Parser, Subcommand};
 use kv::txn::time::physical_ms;
 use rpc::text::{parse, readable};
 use server::client::{Client, Options};
-use server::inspect::inspect;
+use server::inspect::{clear_corruption_mark, inspect};
 use server::pd::{self, Pd, RegionInfo};
 use server::regions::{self, Regions};
 use server::show::{Printer, Share};
@@ -126,6 +126,13 @@ enum Command {
         #[arg(long, default_value_t = 10)]
         entries: u64,
     },
+    /// Let a halted replica in a stopped store take part again; only if its data is known to be correct
+    Unhalt {
+        /// The store's directory
+        path: PathBuf,
+        /// The region's id
+        region: u64,
+    },
 }
 
 #[derive(Subcommand)]
@@ -232,6 +239,11 @@ async fn run(flags: Flags) -> Result<ExitCode> {
         writeln!(printer.out(), "{summary}")?;
         return Ok(ExitCode::SUCCESS);
     }
+    if let Command::Unhalt { path, region } = &flags.command {
+        clear_corruption_mark(path, *region)?;
+        printer.done(&format!("the replica of region {region} takes part again when the store starts"))?;
+        return Ok(ExitCode::SUCCESS);
+    }
     let options = Options { timeout: Duration::from_secs(flags.timeout), ..Options::default() };
     let mut client = Client::connect(&flags.scheduler, options).await?;
     let cf = flags.cf.as_str();
@@ -295,7 +307,9 @@ async fn run(flags: Flags) -> Result<ExitCode> {
         Command::Recover(args) => {
             server::recovery::run(&args, client.pd().clone(), &mut io::stdin().lock(), &mut printer).await?;
         }
-        Command::Inspect { .. } | Command::Backup(_) => bail!("this command is handled without a client"),
+        Command::Inspect { .. } | Command::Unhalt { .. } | Command::Backup(_) => {
+            bail!("this command is handled without a client")
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -212,9 +212,7 @@ fn in_words(event: &StoreEvent) -> String {
             format!("region {region_id}: peer {peer_id} is gone from this store")
         }
         StoreEvent::ReplicaDiffers { region_id, peer_id, index } => {
-            format!(
-                "region {region_id}: peer {peer_id} holds other data than its leader as of entry {index}, and has stopped"
-            )
+            format!("region {region_id}: peer {peer_id} differs from the majority at entry {index} and halts")
         }
         StoreEvent::Deserted { region_id } => {
             format!("region {region_id}: nobody leads it; the outcome of what was proposed here is unknown")

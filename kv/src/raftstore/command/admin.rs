@@ -29,9 +29,10 @@ pub enum AdminCommand {
     ChangePeer(ChangePeer),
     /// The region becomes several.
     Split(Split),
-    /// Every replica is to compute a checksum of its data.
+    /// Asks the leader to start a consistency check.
     ComputeHash,
-    /// The leader's checksum, for the others to compare.
+    /// An entry of a consistency check, which only the leader proposes: its start, or the majority's
+    /// checksum.
     VerifyHash {
         /// Entry that was applied last when it was computed.
         index: u64,

@@ -4,9 +4,10 @@ use proto::eraftpb::MessageType;
 
 use crate::batch::Fsm;
 use crate::raftstore::RegionId;
+use crate::raftstore::command::{AdminCommand, CommandBody};
 use crate::raftstore::context::StoreContext;
 use crate::raftstore::error::Error;
-use crate::raftstore::msg::{CasualMsg, PeerMsg};
+use crate::raftstore::msg::{CasualMsg, PeerMsg, RaftCommand};
 use crate::raftstore::peer::Peer;
 use crate::raftstore::peer_message::{PeerContent, PeerMessage};
 use crate::raftstore::peer_storage::RoundWrites;
@@ -27,7 +28,9 @@ impl Fsm for PeerFsm {
     fn can_wait(&self, message: &PeerMsg) -> bool {
         match message {
             PeerMsg::RaftCommand(command) => self.peer.gathers_reads(command),
-            PeerMsg::RaftMessage(message) => self.peer.expects_nothing_of(message),
+            PeerMsg::RaftMessage(message) => {
+                self.peer.quorum_probes.pending.is_none() && self.peer.expects_nothing_of(message)
+            }
             _ => false,
         }
     }
@@ -61,9 +64,12 @@ impl PeerFsm {
         match message {
             PeerMsg::RaftMessage(message) => {
                 check_log_is_complete(ctx, peer, &message);
-                peer.on_raft_message(ctx, *message);
+                peer.take_checksum_report(ctx, &message);
+                if !peer.take_probe_response(&message) {
+                    peer.on_raft_message(ctx, *message);
+                }
             }
-            PeerMsg::RaftCommand(command) => peer.propose_raft_command(ctx, *command),
+            PeerMsg::RaftCommand(command) => on_command(peer, ctx, *command),
             PeerMsg::Tick => peer.on_base_tick(ctx),
             PeerMsg::ApplyRes(res) => peer.on_apply_res(ctx, *res),
             PeerMsg::SignificantMsg(message) => peer.on_significant_msg(message),
@@ -89,6 +95,7 @@ impl PeerFsm {
     /// write.
     pub fn collect_ready(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) {
         let peer = &mut self.peer;
+        peer.advance_quorum_probe(ctx);
         if peer.collect_end(ctx, writes) {
             return;
         }
@@ -108,6 +115,7 @@ impl PeerFsm {
             return;
         }
         peer.post_raft_ready(ctx);
+        peer.discard_replaced_checksums();
         peer.send_gen_snap_task(ctx);
         peer.ask_for_report(ctx);
         peer.tell_status(ctx);
@@ -139,6 +147,16 @@ fn check_log_is_complete(ctx: &StoreContext, peer: &Peer, message: &PeerMessage)
         ctx.observer.on_entries_lost(&format!(
             "it had acknowledged entry {acknowledged} of region {region_id}, and its log now ends at {last}"
         ));
+    }
+}
+
+/// Dispatches a command. Some administrative commands need a step of their own before they may be proposed.
+fn on_command(peer: &mut Peer, ctx: &StoreContext, command: RaftCommand) {
+    match *command.command.body() {
+        CommandBody::Admin(AdminCommand::ChangePeer(change)) => peer.admit_change_peer(ctx, command, change),
+        CommandBody::Admin(AdminCommand::ComputeHash) => peer.start_consistency_check(ctx, command),
+        CommandBody::Admin(AdminCommand::VerifyHash { .. }) => peer.reject_verify_hash(command),
+        _ => peer.propose_raft_command(ctx, command),
     }
 }
 

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::metapb::Region;
+use proto::raft_cmdpb::RaftRequestHeader;
 
 use crate::batch::Fsm;
 use crate::clock::Micros;
 use crate::raftstore::StoreId;
+use crate::raftstore::command::{AdminCommand, Command, CommandBody};
 use crate::raftstore::context::{SendError, StoreContext};
 use crate::raftstore::meta::region::find_peer;
-use crate::raftstore::msg::{Birth, CasualMsg, PeerMsg, SignificantMsg, StoreMsg};
+use crate::raftstore::msg::{Birth, Callback, CasualMsg, PeerMsg, RaftCommand, SignificantMsg, StoreMsg};
 use crate::raftstore::operation::create::{bring_to_life, create_by_message};
 use crate::raftstore::peer_message::PeerMessage;
 use crate::raftstore::task::SnapshotTask;
@@ -85,6 +87,32 @@ impl StoreFsm {
             if ctx.config.hibernate_ticks > 0 {
                 StoreFsm::ask_sleepers(ctx);
             }
+        }
+        if ctx.config.consistency_check_ticks > 0 {
+            self.drive_consistency_checks(ctx);
+        }
+    }
+
+    /// Starts the next queued consistency check if the budget allows. Leaders queue their own checks, but a
+    /// hibernating leader gets no ticks, so with hibernation the store queues all regions that it leads.
+    fn drive_consistency_checks(&self, ctx: &StoreContext) {
+        let (config, now) = (&ctx.config, ctx.clock.now());
+        let mut meta = ctx.lock_meta();
+        if config.hibernate_ticks > 0
+            && self.ticker.now().is_multiple_of(config.consistency_check_ticks.into())
+        {
+            let is_led = |id: &u64| meta.local_leader(*id, ctx.store_id).is_some();
+            let led: Vec<u64> = meta.regions().map(|region| region.id).filter(is_led).collect();
+            led.into_iter().for_each(|region_id| meta.checks.request(region_id, now));
+        }
+        let Some(region_id) = meta.checks.start_next(now) else { return };
+        let Some(leader) = meta.local_leader(region_id, ctx.store_id) else { return };
+        drop(meta);
+        let header = RaftRequestHeader { region_id, peer: Some(leader), ..RaftRequestHeader::default() };
+        let Ok(command) = Command::new(header, CommandBody::Admin(AdminCommand::ComputeHash)) else { return };
+        let command = RaftCommand { command, guard_term: 0, callback: Callback::none() };
+        if ctx.mailboxes.send_peer(region_id, PeerMsg::RaftCommand(Box::new(command))).is_err() {
+            log::debug!("region {region_id} misses a consistency check: it is busy, or has just left");
         }
     }
 

@@ -7,7 +7,9 @@
 //! | `region.rs` | epochs, key ranges, peers of a region |
 //! | `store_meta.rs` | which region holds which keys, over all regions of a store |
 //! | `newcomers.rs` | peers that a message has created, and that have nothing yet |
+//! | `check_budget.rs` | the rate limit of consistency checks, over all regions of a store |
 
+pub mod check_budget;
 pub mod keys;
 pub mod newcomers;
 pub mod region;

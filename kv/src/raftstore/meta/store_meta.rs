@@ -5,8 +5,9 @@ use std::ops::Bound;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use proto::metapb::{Region, RegionEpoch};
+use proto::metapb::{Peer, Region, RegionEpoch};
 
+use super::check_budget::CheckBudget;
 use super::newcomers::Newcomers;
 use super::region::{find_peer, find_peer_by_id, ranges_overlap};
 use crate::clock::Micros;
@@ -43,6 +44,8 @@ pub struct StoreMeta {
     ranges: BTreeMap<Bytes, RegionId>,
     /// Peers that a message has created, and that know neither range nor members so far.
     pub newcomers: Newcomers,
+    /// The budget and the queue of consistency checks.
+    pub(crate) checks: CheckBudget,
     /// Ranges of snapshots that were accepted and are not installed yet, by number.
     claims: BTreeMap<u64, Arc<Region>>,
     last_claim: u64,
@@ -118,6 +121,7 @@ impl StoreMeta {
     pub fn remove_region(&mut self, region_id: RegionId) {
         self.remove_range(region_id);
         self.regions.remove(&region_id);
+        self.checks.forget(region_id);
         self.newcomers.forget(region_id);
     }
 
@@ -210,6 +214,20 @@ impl StoreMeta {
     pub fn set_leader(&mut self, region_id: RegionId, leader_id: u64) {
         if let Some(known) = self.regions.get_mut(&region_id) {
             known.leader_id = Some(leader_id);
+        }
+    }
+
+    /// Returns the region's peer on `store_id` if that peer last reported itself as the leader.
+    pub fn local_leader(&self, region_id: RegionId, store_id: StoreId) -> Option<Peer> {
+        let known = self.regions.get(&region_id)?;
+        find_peer(&known.region, store_id).filter(|own| known.leader_id == Some(own.id)).copied()
+    }
+
+    /// Charges the computation of a region's checksum to the budget; see [`CheckBudget::charge`].
+    pub(crate) fn charge_check(&mut self, region_id: RegionId, bytes: u64, began: Micros, now: Micros) {
+        self.checks.charge(region_id, self.regions.len(), bytes, began, now);
+        if !self.regions.contains_key(&region_id) {
+            self.checks.forget(region_id);
         }
     }
 

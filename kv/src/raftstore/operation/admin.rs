@@ -2,6 +2,7 @@
 
 use proto::raft_cmdpb::{AdminCmdType, AdminResponse};
 
+use super::consistency::START_MARKER;
 use crate::raftstore::apply::{Apply, ApplyContext};
 use crate::raftstore::cmd_resp;
 use crate::raftstore::command::AdminCommand;
@@ -20,7 +21,9 @@ impl Apply {
             }
             AdminCommand::ChangePeer(change) => self.exec_change_peer(ctx, change),
             AdminCommand::Split(split) => self.exec_split(ctx, &split),
-            AdminCommand::ComputeHash => self.exec_compute_hash(ctx),
+            // Only leaders of older versions log this command; see `consistency`.
+            AdminCommand::ComputeHash => Ok(cmd_resp::empty_admin(AdminCmdType::ComputeHash)),
+            AdminCommand::VerifyHash { index: START_MARKER, .. } => self.exec_compute_hash(ctx),
             AdminCommand::VerifyHash { index, hash } => self.exec_verify_hash(index, hash),
             AdminCommand::TransferLeader { .. } => {
                 Err(Error::Invalid("a leader transfer is no entry of the log".to_owned()))

@@ -1,124 +1,249 @@
-//! Whether all replicas hold the same data.
+//! The consistency check: replicas compare checksums of their data, and those in the minority halt.
 //!
 //! # Propose
-//! Now and then, if that is configured, the leader proposes to compute a checksum ([`Peer::on_consistency_check_tick`]); and when it has
-//! its own, it proposes that for the others to compare.
+//! When its store's budget allows ([`crate::raftstore::meta::check_budget`]), the leader proposes a *start
+//! entry*.
 //!
 //! # Apply
-//! At the same entry, each replica takes a view of its data, and has a worker read it ([`Apply::exec_compute_hash`]).
+//! At the start entry, each replica takes a snapshot of its data, and a worker computes the checksum
+//! ([`Apply::exec_compute_hash`]).
 //!
 //! # After apply
-//! A replica with another checksum than the leader holds wrong data, or the leader does. It stops, with a report, and takes no part any
-//! more, after a restart either: nobody may get wrong answers from it, and somebody has to look at it (`Peer::compare_checksums`).
+//! Each replica reports its checksum to the leader ([`Peer::on_hash_computed`]). If a majority of the voters
+//! agrees and another replica differs, the leader proposes a *result entry* with the majority's checksum. A
+//! replica that applies it and has a different checksum halts, even if it is the leader
+//! ([`Peer::on_verify_hash`]). Without a majority, no replica halts and the leader logs an error.
+//!
+//! # Stores of older versions
+//! Older stores compute a checksum at a `ComputeHash` entry, and halt if a `VerifyHash` entry for that index
+//! carries a different one. Their leaders propose their own checksum, which may be the wrong one. Therefore
+//! this version neither logs nor executes `ComputeHash`. Both of its entries are `VerifyHash` entries for an
+//! index at which an older store has no checksum, and its reports look like wake-up messages to an older
+//! store.
 
 use bytes::Bytes;
+use prost::Message as _;
 use proto::raft_cmdpb::{AdminCmdType, AdminResponse, VerifyHashResponse};
-use proto::raft_serverpb::RegionLocalState;
+use proto::raft_serverpb::{ChecksumReport, ExtraMessage, ExtraMessageType, RaftMessage};
 
-use crate::engine::{Cf, WriteBatch};
 use crate::raftstore::apply::{Apply, ApplyContext};
-use crate::raftstore::checksums::Compared;
+use crate::raftstore::checksums::{CheckRound, Compared, Tally};
 use crate::raftstore::cmd_resp;
 use crate::raftstore::command::AdminCommand;
-use crate::raftstore::context::{StoreContext, StoreEvent};
-use crate::raftstore::error::Result;
-use crate::raftstore::meta::{keys, states};
-use crate::raftstore::msg::{ApplyMsg, ExecResult};
+use crate::raftstore::context::StoreContext;
+use crate::raftstore::error::{Error, Result};
+use crate::raftstore::meta::region::find_peer_by_id;
+use crate::raftstore::msg::{CasualMsg, ExecResult, PeerMsg, RaftCommand};
 use crate::raftstore::peer::Peer;
+use crate::raftstore::peer_message::{PeerContent, PeerMessage};
 use crate::raftstore::task::SnapshotTask;
 use crate::raftstore::ticker::PeerTick;
 
+/// The `index` of a `VerifyHash` command that marks it as a start entry. No log reaches this index.
+pub(super) const START_MARKER: u64 = u64::MAX;
+
 impl Peer {
-    /// The leader has all replicas compute their checksums.
+    /// Queues a check of this region with the store, if this peer is the leader.
     pub fn on_consistency_check_tick(&mut self, ctx: &StoreContext) {
         self.ticker.schedule(PeerTick::ConsistencyCheck, &ctx.config);
         if self.is_leader() {
-            self.propose_own(ctx, AdminCommand::ComputeHash);
+            let now = ctx.clock.now();
+            ctx.lock_meta().checks.request(self.region_id(), now);
         }
     }
 
-    /// The checksum at `index` has been computed here. The leader tells the others its own.
+    /// Handles a `ComputeHash` command of the store or an administrator: proposes a start entry, and responds
+    /// without waiting for the result.
+    pub(crate) fn start_consistency_check(&mut self, ctx: &StoreContext, command: RaftCommand) {
+        if !self.is_alive() || !self.is_leader() {
+            // The usual checks reject the command, and redirect the client.
+            return self.propose_raft_command(ctx, command);
+        }
+        let start = AdminCommand::VerifyHash { index: START_MARKER, hash: Bytes::new() };
+        if self.is_checking_consistency() || !self.try_propose_own(ctx, start) {
+            let why =
+                format!("region {} cannot start another consistency check yet: retry", self.region_id());
+            return self.refuse(command.callback, &Error::ServerIsBusy(why));
+        }
+        let index = self.raft_group.last_index();
+        self.check_round = Some(Box::new(CheckRound::new(self.term(), index, self.report_deadline(ctx))));
+        let started = cmd_resp::empty_admin(AdminCmdType::ComputeHash);
+        command.callback.respond(cmd_resp::new_admin_response(started, self.term()));
+    }
+
+    /// Rejects a `VerifyHash` command from outside, which could halt healthy replicas.
+    pub(crate) fn reject_verify_hash(&self, command: RaftCommand) {
+        let why =
+            "only a region's leader may propose VerifyHash: send ComputeHash to start a consistency check";
+        self.refuse(command.callback, &Error::Invalid(why.to_owned()));
+    }
+
+    /// Returns whether this peer is a leader that waits for checksums.
+    pub(super) fn is_checking_consistency(&self) -> bool {
+        self.check_round.as_ref().is_some_and(|round| round.term == self.term() && round.deadline.is_some())
+    }
+
+    /// Reports this replica's checksum at `index` to the leader. An empty `hash` means that it skipped the
+    /// check.
     pub fn on_hash_computed(&mut self, ctx: &StoreContext, index: u64, hash: Bytes) {
-        if self.is_leader() {
-            self.propose_own(ctx, AdminCommand::VerifyHash { index, hash: hash.clone() });
+        if !hash.is_empty() {
+            let compared = self.checksums.set_own(index, hash.clone());
+            self.halt_if_different(ctx, compared);
         }
-        let compared = self.checksums.set_own(index, hash);
-        self.compare_checksums(ctx, compared);
-    }
-
-    /// The leader's checksum at `index` has come.
-    pub fn on_verify_hash(&mut self, ctx: &StoreContext, index: u64, hash: Bytes) {
-        let compared = self.checksums.set_expected(index, hash);
-        self.compare_checksums(ctx, compared);
-    }
-
-    fn compare_checksums(&mut self, ctx: &StoreContext, compared: Compared) {
-        let Compared::Different { index } = compared else { return };
         if !self.is_alive() {
-            // It has halted already, or its data is about to go.
             return;
         }
-        log::error!(
-            "{} holds other data than its leader as of entry {index}. It takes no part any more. Compare the replicas, and remove the wrong \
-             one from the region",
-            self.tag()
-        );
-        let (region_id, peer_id) = (self.region_id(), self.peer_id());
-        self.halt(ctx);
-        ctx.observer.on_event(StoreEvent::ReplicaDiffers { region_id, peer_id, index });
-    }
-
-    /// It takes no part any more. Whoever waits for an answer gets one, and nobody is sent here any more.
-    fn halt(&mut self, ctx: &StoreContext) {
-        self.life.halt();
-        self.fall_silent(ctx);
-        ctx.lock_meta().set_leader(self.region_id(), raft::NONE);
-        if ctx.mailboxes.force_send_apply(self.region_id(), ApplyMsg::Destroy).is_err() {
-            log::debug!("{} has no apply side any more", self.tag());
+        let now = ctx.clock.now();
+        let wait_ms = ctx.lock_meta().checks.wait_ms(self.region_id(), now);
+        let report = ChecksumReport { index, hash, wait_ms };
+        if self.is_leader() {
+            self.on_checksum_report(ctx, self.peer_id(), report);
+        } else if let Some(leader) = self.get_peer_from_cache(self.leader_id()) {
+            ctx.transport.send(RaftMessage {
+                extra_msg: Some(ExtraMessage { r#type: ExtraMessageType::MsgRegionWakeUp.into(), index: 0 }),
+                start_key: report.encode_to_vec().into(),
+                ..self.envelope_to(ctx, leader)
+            });
         }
     }
 
-    /// Nobody else writes its states any more: has the next start find that its data is wrong.
-    pub(super) fn remember_difference(&self, ctx: &StoreContext) {
-        let kv = &*ctx.engines.kv;
-        let marked = states::load_region_state(kv, self.region_id()).and_then(|state| {
-            let state = RegionLocalState { differs: true, ..state.unwrap_or_default() };
-            let mut batch = WriteBatch::new();
-            batch.put_msg(Cf::Raft, keys::region_state_key(self.region_id()), &state);
-            kv.write(batch)?;
-            kv.sync()
-        });
-        if let Err(error) = marked {
-            ctx.fatal.stop(format!("{} cannot be marked as one with wrong data: {error}", self.tag()));
+    /// Records the checksum report in `message`, if it carries one from a member.
+    pub(crate) fn take_checksum_report(&mut self, ctx: &StoreContext, message: &PeerMessage) {
+        if matches!(message.content, PeerContent::WakeUp)
+            && find_peer_by_id(self.region(), message.from.id).is_some()
+            && let Ok(report) = ChecksumReport::decode(message.start_key.clone())
+        {
+            self.on_checksum_report(ctx, message.from.id, report);
+        }
+    }
+
+    fn on_checksum_report(&mut self, ctx: &StoreContext, peer_id: u64, report: ChecksumReport) {
+        let (is_own, deadline) = (peer_id == self.peer_id(), self.report_deadline(ctx));
+        let Some(round) = self.check_round.as_mut().filter(|round| round.index == report.index) else {
+            return;
+        };
+        round.record(peer_id, report.hash);
+        // The other replicas need about as long as the leader did. A late report reopens the round.
+        if is_own || round.deadline.is_none() {
+            round.deadline = Some(deadline);
+        }
+        let not_before = ctx.clock.now().plus_millis(report.wait_ms);
+        ctx.lock_meta().checks.postpone(self.region_id(), not_before);
+        self.advance_consistency_check(ctx);
+    }
+
+    fn report_deadline(&self, ctx: &StoreContext) -> u64 {
+        self.ticker.now() + u64::from(ctx.config.peer_down_ticks)
+    }
+
+    /// Proposes the result entry once it is known and needed. Closes the round when all replicas have
+    /// reported, or at its deadline. Called for each report and each base tick.
+    pub(super) fn advance_consistency_check(&mut self, ctx: &StoreContext) {
+        let (leads, term) = (self.is_alive() && self.is_leader(), self.term());
+        let Some(mut round) = self.check_round.take().filter(|round| leads && round.term == term) else {
+            return;
+        };
+        if let Some(deadline) = round.deadline {
+            let tally = round.tally(self.region());
+            let mut is_complete = tally.has_all_reports;
+            if let Some(hash) =
+                tally.majority.clone().filter(|_| tally.has_mismatch && !round.has_result_entry)
+            {
+                round.has_result_entry =
+                    self.try_propose_own(ctx, AdminCommand::VerifyHash { index: round.index, hash });
+                is_complete &= round.has_result_entry;
+            }
+            if is_complete || self.ticker.now() >= deadline {
+                round.deadline = None;
+                self.log_check_result(ctx, &round, &tally);
+            }
+        }
+        self.check_round = Some(round);
+    }
+
+    fn log_check_result(&self, ctx: &StoreContext, round: &CheckRound, tally: &Tally) {
+        let (tag, index, checksums) = (self.tag(), round.index, round.describe(self.region()));
+        match (&tally.majority, tally.has_mismatch) {
+            (Some(_), false) => log::debug!("{tag} consistency check at entry {index} passed: {checksums}"),
+            (Some(_), true) => log::error!(
+                "{tag} consistency check at entry {index} failed, and the replicas in the minority will \
+                 halt: {checksums}"
+            ),
+            (None, true) => {
+                ctx.stats.on_unresolved_mismatch();
+                log::error!(
+                    "{tag} consistency check at entry {index} failed, and no majority of the voters agrees: \
+                     {checksums}. No replica halts, so reads may return wrong data. Start the missing \
+                     stores, or compare the replicas and remove the wrong one; see \
+                     docs/src/consistency-check.md"
+                );
+            }
+            (None, false) => log::warn!(
+                "{tag} consistency check at entry {index} is inconclusive, because too few voters reported: \
+                 {checksums}. Their stores are down, over their budget, or run an older version"
+            ),
+        }
+    }
+
+    /// Proposes a command of the store itself, and returns whether it entered the log.
+    fn try_propose_own(&mut self, ctx: &StoreContext, admin: AdminCommand) -> bool {
+        let last_index = self.raft_group.last_index();
+        self.propose_own(ctx, admin);
+        self.raft_group.last_index() > last_index
+    }
+
+    /// Compares this replica's checksum at `index` with `hash`, on which a majority of the voters agrees.
+    pub fn on_verify_hash(&mut self, ctx: &StoreContext, index: u64, hash: Bytes) {
+        let compared = self.checksums.set_expected(index, hash);
+        self.halt_if_different(ctx, compared);
+    }
+
+    /// Invalidates this replica's checksums if a snapshot is replacing its data.
+    pub(crate) fn discard_replaced_checksums(&mut self) {
+        if self.has_incoming_snapshot() {
+            self.checksums.discard_before(self.raft_group.first_index());
+        }
+    }
+
+    fn halt_if_different(&mut self, ctx: &StoreContext, compared: Compared) {
+        // A replica whose data is about to be replaced or deleted need not halt.
+        if let Compared::Different { index } = compared
+            && self.is_alive()
+            && !self.has_incoming_snapshot()
+        {
+            self.halt(ctx, index);
         }
     }
 }
 
 impl Apply {
-    /// Has the checksum of the region's data computed, as all entries before this one have left it.
+    /// Schedules the computation of a checksum of the region's data as of the current entry, unless the store
+    /// is over its budget.
     ///
     /// # Errors
-    /// None, but all commands may have some.
+    /// None; the signature is that of all commands.
     pub fn exec_compute_hash(&mut self, ctx: &mut ApplyContext) -> Result<AdminResponse> {
         self.flush(ctx);
-        let (region, index) = (self.region().clone(), self.applied_index() + 1);
-        let snapshot = ctx.store.engines.kv.snapshot();
-        if ctx
-            .store
-            .schedulers
-            .snapshot
-            .schedule(SnapshotTask::ComputeHash { region, index, snapshot })
-            .is_err()
-        {
-            log::debug!("{} computes no checksum: the store stops", self.tag());
+        let (store, region, index) = (&ctx.store, self.region().clone(), self.applied_index() + 1);
+        let now = store.clock.now();
+        let is_admitted = store.lock_meta().checks.admit(now);
+        let is_sent = if is_admitted {
+            let snapshot = store.engines.kv.snapshot();
+            store.schedulers.snapshot.schedule(SnapshotTask::ComputeHash { region, index, snapshot }).is_ok()
+        } else {
+            let skipped = CasualMsg::HashComputed { index, hash: Bytes::new() };
+            store.mailboxes.force_send_peer(region.id, PeerMsg::CasualMsg(skipped)).is_ok()
+        };
+        if !is_sent {
+            log::debug!("{} computes no checksum: the store is stopping", self.tag());
         }
         Ok(cmd_resp::empty_admin(AdminCmdType::ComputeHash))
     }
 
-    /// Lets the peer compare.
+    /// Passes a result entry on to the peer.
     ///
     /// # Errors
-    /// None, but all commands may have some.
+    /// None; the signature is that of all commands.
     pub fn exec_verify_hash(&mut self, index: u64, hash: Bytes) -> Result<AdminResponse> {
         self.follow_up(ExecResult::VerifyHash { index, hash });
         let verify_hash = Some(VerifyHashResponse {});

@@ -73,7 +73,7 @@ impl Peer {
         log::info!("{} has no apply side any more", self.tag());
         self.life.on_apply_ended();
         if self.life.is_halted() {
-            self.remember_difference(ctx);
+            self.finish_halt(ctx);
         }
     }
 

@@ -94,7 +94,10 @@ impl Peer {
     fn is_quiet(&self) -> bool {
         let (raft, last) = (&self.raft_group, self.raft_group.last_index());
         let is_applied = raft.commit_index() == last && self.get_store().applied_index() == last;
-        let nothing_waits = self.apply_proposals.is_empty() && self.pending_reads.is_empty();
+        let nothing_waits = self.apply_proposals.is_empty()
+            && self.pending_reads.is_empty()
+            && self.quorum_probes.pending.is_none()
+            && !self.is_checking_consistency();
         let stays = raft.transferee() == raft::NONE;
         self.is_alive() && !self.has_incoming_snapshot() && is_applied && nothing_waits && stays
     }
@@ -113,14 +116,7 @@ impl Peer {
 
     fn say(&self, ctx: &StoreContext, to: u64, kind: ExtraMessageType, index: u64) {
         let Some(to_peer) = self.get_peer_from_cache(to) else { return };
-        ctx.transport.send(RaftMessage {
-            region_id: self.region_id(),
-            from_peer: Some(self.peer()),
-            to_peer: Some(to_peer),
-            region_epoch: Some(self.region().region_epoch.unwrap_or_default()),
-            extra_msg: Some(ExtraMessage { r#type: kind.into(), index }),
-            disk_usage: ctx.disk.usage().into(),
-            ..RaftMessage::default()
-        });
+        let extra_msg = Some(ExtraMessage { r#type: kind.into(), index });
+        ctx.transport.send(RaftMessage { extra_msg, ..self.envelope_to(ctx, to_peer) });
     }
 }

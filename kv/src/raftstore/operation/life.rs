@@ -14,6 +14,9 @@ impl Peer {
     pub fn on_start(&mut self, ctx: &StoreContext) {
         let (region_id, peer_id) = (self.region_id(), self.peer_id());
         ctx.observer.on_event(StoreEvent::PeerStarted { region_id, peer_id });
+        if self.life.is_halted() {
+            self.log_halted(ctx);
+        }
         self.ticker.schedule(PeerTick::Raft, &ctx.config);
         let is_alone = self.region().peers.len() == 1 && self.region().peers[0].id == peer_id;
         if is_alone {
@@ -66,6 +69,7 @@ impl Peer {
         if self.ticker.is_on_tick(PeerTick::ConsistencyCheck) {
             self.on_consistency_check_tick(ctx);
         }
+        self.advance_consistency_check(ctx);
         self.look_for_leader(ctx);
         self.look_for_followers(ctx);
     }

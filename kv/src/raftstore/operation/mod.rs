@@ -14,9 +14,9 @@
 //! | snapshots: making, receiving, installing | [`snapshot`] |
 //! | disks that are almost full | [`room`] |
 //! | handing over leadership | [`transfer_leader`], [`hand_over`] |
-//! | members that come and go | [`change_peer`] |
+//! | members that come and go | [`change_peer`], [`live_quorum`] |
 //! | one region becomes several | [`split`], [`size`] |
-//! | comparing the replicas | [`consistency`] |
+//! | comparing the replicas | [`consistency`], [`halt`] |
 //! | start and base ticks of a peer | [`life`] |
 //! | idle regions | [`hibernate`] |
 //! | peers that come into being, and that end | [`create`], [`destroy`] |
@@ -31,9 +31,11 @@ pub mod compact_log;
 pub mod consistency;
 pub mod create;
 pub mod destroy;
+pub mod halt;
 pub mod hand_over;
 pub mod hibernate;
 pub mod life;
+pub mod live_quorum;
 pub mod propose;
 pub mod read;
 pub mod ready;

@@ -1,7 +1,7 @@
 //! Makes snapshots of regions, and deletes their files when nobody needs them any more.
 
-use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
+use std::sync::{Arc, Mutex};
 
 use prost::Message;
 use proto::eraftpb::{Snapshot, SnapshotMetadata};
@@ -9,8 +9,10 @@ use proto::metapb::Region;
 use proto::raft_serverpb::RaftSnapshotData;
 
 use super::{survey, wake};
+use crate::clock::{Clock, ManualClock};
 use crate::engine;
 use crate::raftstore::context::{Fatal, Mailboxes, Observer, StoreEvent};
+use crate::raftstore::meta::store_meta::StoreMeta;
 use crate::raftstore::msg::{CasualMsg, SizeFound};
 use crate::raftstore::peer_storage::conf_state_of;
 use crate::raftstore::task::SnapshotTask;
@@ -24,6 +26,10 @@ pub struct SnapshotRunner {
     mailboxes: Arc<dyn Mailboxes>,
     observer: Arc<dyn Observer>,
     fatal: Arc<Fatal>,
+    /// Holds the budget that checksums are charged to.
+    store_meta: Arc<Mutex<StoreMeta>>,
+    /// Measures how long checksums take.
+    clock: Arc<dyn Clock>,
 }
 
 impl SnapshotRunner {
@@ -34,12 +40,25 @@ impl SnapshotRunner {
         observer: Arc<dyn Observer>,
         fatal: Arc<Fatal>,
     ) -> SnapshotRunner {
-        SnapshotRunner { snaps, mailboxes, observer, fatal }
+        let (store_meta, clock) = (Arc::default(), Arc::new(ManualClock::default()));
+        SnapshotRunner { snaps, mailboxes, observer, fatal, store_meta, clock }
+    }
+
+    /// Makes the runner charge checksums to the budget in `store_meta`, timed by `clock`.
+    pub(crate) fn charging(self, store_meta: Arc<Mutex<StoreMeta>>, clock: Arc<dyn Clock>) -> SnapshotRunner {
+        SnapshotRunner { store_meta, clock, ..self }
     }
 
     fn compute_hash(&self, region: &Region, index: u64, data: &dyn engine::Read) {
+        let began = self.clock.now();
         match survey::checksum(data, region) {
-            Ok(hash) => wake(&*self.mailboxes, region.id, CasualMsg::HashComputed { index, hash }),
+            Ok((hash, bytes)) => {
+                let now = self.clock.now();
+                let mut meta = self.store_meta.lock().expect("nothing panics while it holds this lock");
+                meta.charge_check(region.id, bytes, began, now);
+                drop(meta);
+                wake(&*self.mailboxes, region.id, CasualMsg::HashComputed { index, hash });
+            }
             Err(error) => self.fatal.stop(format!("cannot read region {}: {error}", region.id)),
         }
     }

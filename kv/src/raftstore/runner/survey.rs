@@ -32,15 +32,16 @@ fn for_each_pair(data: &dyn Read, region: &Region, mut visit: impl FnMut(Bytes, 
     Ok(())
 }
 
-/// A checksum of all keys and values of a region.
+/// Returns a checksum of all keys and values of a region, and their size in bytes.
 ///
 /// # Errors
 /// The engine's.
-pub(super) fn checksum(data: &dyn Read, region: &Region) -> Result<Bytes> {
-    let mut hasher = crc32fast::Hasher::new();
+pub(super) fn checksum(data: &dyn Read, region: &Region) -> Result<(Bytes, u64)> {
+    let (mut hasher, mut bytes) = (crc32fast::Hasher::new(), 0);
     for cf in Cf::DATA {
         for pair in pairs_of(data, region, cf)? {
             let (key, value) = pair?;
+            bytes += (key.len() + value.len()) as u64;
             for part in [cf.name().as_bytes(), &key, &value] {
                 // With the lengths, so that no byte can wander from a key to its value.
                 hasher.update(&(part.len() as u64).to_be_bytes());
@@ -48,7 +49,7 @@ pub(super) fn checksum(data: &dyn Read, region: &Region) -> Result<Bytes> {
             }
         }
     }
-    Ok(Bytes::copy_from_slice(&hasher.finalize().to_be_bytes()))
+    Ok((Bytes::copy_from_slice(&hasher.finalize().to_be_bytes()), bytes))
 }
 
 /// Bytes of keys and values of a region; and if they are more than `bytes_max`, the keys that cut it into parts of about
@@ -120,7 +121,7 @@ mod tests {
     #[test]
     fn a_checksum_is_of_the_regions_data_and_of_each_byte_of_it() {
         let pairs = [(Cf::Default, "b", 3), (Cf::Write, "c", 3)];
-        let sum = |pairs: &[_]| checksum(&engine(pairs), &region("b", "m")).unwrap();
+        let sum = |pairs: &[_]| checksum(&engine(pairs), &region("b", "m")).unwrap().0;
         let same = sum(&pairs);
         assert_eq!(sum(&[pairs[0], pairs[1], (Cf::Default, "m", 1), (Cf::Lock, "a", 1)]), same);
         for other in [

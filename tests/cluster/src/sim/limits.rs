@@ -38,6 +38,7 @@ pub const BYTE_LIMITS: &[Limit] = &[
 const OF_STORIES: &[Limit] = &[
     Limit { name: "raft_entry_bytes_max", values: &[], set: |config, value| config.raft_entry_bytes_max = value },
     Limit { name: "raft_log_bytes_max", values: &[], set: |config, value| config.raft_log_bytes_max = value },
+    Limit { name: "change_peer_probe_ticks", values: &[], set: |config, value| config.change_peer_probe_ticks = value as u32 },
     Limit { name: "disk_reserve_bytes", values: &[], set: |config, value| config.disk_reserve_bytes = value },
 ];
 

@@ -71,6 +71,10 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
         _ => ([of_scheduler, of_store].concat(), times),
     };
     harsh::prepare_replacement(plan, dice.below(chaos_us));
+    // Graded runs never probe before a membership change, and real stores always do.
+    if dice.one_in(2) {
+        plan.knobs.store.beyond.limits.insert("change_peer_probe_ticks".to_owned(), 20);
+    }
     let timed = |(fault, at_us)| Timed { at_us, what: Fault::Store(StoreFault::Restore(fault)) };
     plan.faults.extend(faults.into_iter().zip(times).map(timed));
     plan.faults.sort_by_key(|fault| fault.at_us);

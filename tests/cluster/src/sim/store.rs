@@ -23,6 +23,7 @@ use super::event::{Duty, Event};
 use super::limits;
 use super::machine::Machine;
 use super::seam::Seam;
+use crate::config::course_config;
 use crate::disk::{Disk, Gate, OpenGate, SimEngine};
 use crate::files::{Directory, SimFiles};
 
@@ -290,7 +291,7 @@ pub fn config(knobs: &Knobs, seed: u64) -> RaftStoreConfig {
         store_pool_size: pollers,
         apply_pool_size: pollers,
         seed,
-        ..RaftStoreConfig::default()
+        ..course_config()
     };
     for (name, value) in &store.beyond.limits {
         limits::set(&mut config, name, *value);

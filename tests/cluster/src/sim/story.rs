@@ -251,7 +251,7 @@ fn told_event(event: &StoreEvent) -> String {
         }
         StoreEvent::PeerDestroyed { region_id, .. } => format!("{}has ended its peer", of_region(*region_id)),
         StoreEvent::ReplicaDiffers { region_id, index, .. } => {
-            format!("{}holds other data than the leader at {index}", of_region(*region_id))
+            format!("{}differs from the majority at {index}", of_region(*region_id))
         }
         StoreEvent::Deserted { region_id } => {
             format!("{}gives up what was proposed, as nobody leads", of_region(*region_id))

@@ -12,6 +12,7 @@ use proto::kvrpcpb::{
 
 use super::fixture::real::Cluster;
 use super::{Check, Promise, ensure};
+use crate::config::course_config;
 use crate::witness::{Tested, call};
 
 const TRUE: Promise = Promise::new(
@@ -125,7 +126,7 @@ impl Client {
 
 /// Each store is away once, the leader first; in the end all of them are, at once.
 pub fn stores_serve_as_they_are_run() -> Check {
-    let mut client = Client::start(RaftStoreConfig::default())?;
+    let mut client = Client::start(course_config())?;
     client.works(0)?;
     let first = client.cluster.call(|cluster| cluster.believed());
     for round in 1..=3 {
@@ -148,7 +149,7 @@ pub fn store_comes_back_by_a_snapshot() -> Check {
         raft_log_gc_ticks: 2,
         raft_log_gc_threshold: 5,
         raft_log_gc_count_limit: 10,
-        ..RaftStoreConfig::default()
+        ..course_config()
     };
     let mut client = Client::start(config)?;
     client.works(0)?;

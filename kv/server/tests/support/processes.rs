@@ -1,0 +1,90 @@
+//! Three stores as processes, with a scheduler in this process, operated through `tinykv-ctl`.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use scheduler_server::server as scheduler;
+use server::local::{LocalCluster, Programs, Scheduler};
+use server::pd::{Pd, RegionInfo};
+use tempfile::TempDir;
+use tokio::task::block_in_place;
+
+use super::killing::start_scheduler;
+
+/// Nothing takes longer than this, unless it never happens.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A cluster with one region. Stores are named by their ids, from 1.
+pub struct Processes {
+    /// The stores.
+    pub cluster: LocalCluster,
+    /// A client of the scheduler.
+    pub pd: Pd,
+    /// Id of the region.
+    pub region_id: u64,
+    _scheduler: scheduler::Running,
+    dir: TempDir,
+}
+
+impl Processes {
+    /// Starts the stores with these lines in the `[raftstore]` section, and writes `key` = `right`. The
+    /// scheduler moves no replicas.
+    pub async fn start(raftstore: &str) -> Processes {
+        let dir = tempfile::tempdir().unwrap();
+        let placement = scheduler::placement::Options { is_manual: true, ..Default::default() };
+        let scheduler = start_scheduler(dir.path(), placement).await;
+        let config = dir.path().join("store.toml");
+        std::fs::write(&config, format!("[server]\nreserve_bytes = 0\n[raftstore]\n{raftstore}\n")).unwrap();
+        let store = env!("CARGO_BIN_EXE_tinykv-server").into();
+        let programs = Programs { store, scheduler: Scheduler::At(scheduler.addr) };
+        let flags = ["--config", config.to_str().unwrap()];
+        let cluster = block_in_place(|| LocalCluster::start(programs, dir.path(), 3, &flags)).unwrap();
+        let mut client =
+            server::client::Client::connect(&cluster.scheduler, Default::default()).await.unwrap();
+        let mut processes =
+            Processes { cluster, pd: client.pd().clone(), region_id: 0, _scheduler: scheduler, dir };
+        processes.ctl("put key right").unwrap();
+        processes.region_id = processes.region().await.region.id;
+        processes
+    }
+
+    /// Runs `tinykv-ctl` with the words of `args`. Returns its output, or its error message if it fails.
+    pub fn ctl(&self, args: &str) -> Result<String, String> {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_tinykv-ctl"));
+        command.current_dir(self.dir.path());
+        command.args(["--scheduler", &self.cluster.scheduler, "--timeout", "60"]).args(args.split(' '));
+        let output = block_in_place(|| command.output()).unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+    }
+
+    /// Returns the region as the scheduler knows it.
+    pub async fn region(&mut self) -> RegionInfo {
+        self.pd.region_at(b"key").await.unwrap()
+    }
+
+    /// Kills a store with SIGKILL.
+    pub fn kill(&mut self, store_id: usize) {
+        self.cluster.kill_store(store_id - 1).unwrap();
+    }
+
+    /// Starts a store that was killed.
+    pub fn restart(&mut self, store_id: usize) {
+        block_in_place(|| self.cluster.start_store(store_id - 1)).unwrap();
+    }
+
+    /// Returns the log of a store, over all of its starts.
+    pub fn log(&self, store_id: usize) -> String {
+        std::fs::read_to_string(self.dir.path().join(format!("store{store_id}.log"))).unwrap()
+    }
+
+    /// Waits until `condition` holds.
+    pub fn until(&self, what: &str, condition: impl Fn(&Processes) -> bool) {
+        let began = Instant::now();
+        while !condition(self) {
+            let logs = || (1..=3).map(|id| self.log(id)).collect::<Vec<_>>().join("\n");
+            assert!(began.elapsed() < TIMEOUT, "timed out waiting until {what}\n{}", logs());
+            block_in_place(|| std::thread::sleep(Duration::from_millis(50)));
+        }
+    }
+}

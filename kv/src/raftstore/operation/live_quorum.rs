@@ -1,0 +1,216 @@
+//! Rejection of membership changes that would leave a region without a live quorum.
+//!
+//! # Propose
+//! What a leader remembers about its followers cannot show that they are alive now: a store may have died a
+//! moment ago, the leader may be new, or the region may have been hibernating. So the leader holds back a
+//! change of the voters and *probes* the future voters, with heartbeats whose context is unique to this
+//! change (`Peer::admit_change_peer`). Raft followers echo the context, so a response proves that the
+//! follower was alive after the change arrived.
+//!
+//! A voter counts if it responds and holds all entries that were committed when the change arrived. As soon
+//! as a majority of the future voters counts, the leader proposes the change ([`super::change_peer`]). After
+//! `change_peer_probe_ticks` it rejects the change and names the stores that do not count.
+//!
+//! The voter that a change adds does not exist yet. The probe creates it, as any first heartbeat does. It
+//! counts if it responds and its disk has space for the snapshot that will follow.
+
+use std::collections::BTreeMap;
+
+use proto::disk_usage::DiskUsage;
+use proto::eraftpb::{Message, MessageType};
+use proto::metapb;
+use proto::raft_serverpb::RaftMessage;
+
+use super::change_peer::changed_region;
+use crate::raftstore::command::{ChangePeer, CommandHeader, EpochParts};
+use crate::raftstore::context::StoreContext;
+use crate::raftstore::error::Error;
+use crate::raftstore::meta::region::{check_region_epoch, find_peer_by_id};
+use crate::raftstore::msg::RaftCommand;
+use crate::raftstore::peer::Peer;
+use crate::raftstore::peer_message::{PeerContent, PeerMessage};
+use crate::raftstore::quorum_probe::{QuorumProbe, is_probe_context, probe_context};
+
+/// The reason why a future voter does not count towards the quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Unfit {
+    /// It has not responded to the probe.
+    Silent,
+    /// It lacks committed entries, or is busy with a snapshot.
+    Lagging,
+    /// It is being added on a store whose disk is almost full.
+    DiskFull,
+}
+
+impl Peer {
+    /// Handles a membership change from a client or the scheduler. Starts a probe if the change affects the
+    /// voters, and proposes it at once otherwise.
+    pub(crate) fn admit_change_peer(&mut self, ctx: &StoreContext, command: RaftCommand, change: ChangePeer) {
+        if self.quorum_probes.pending.is_some() {
+            let why = format!("region {} is checking another membership change: retry", self.region_id());
+            return self.refuse(command.callback, &Error::ServerIsBusy(why));
+        }
+        let Some(voters) = self.voters_to_probe(ctx, &command.command.header, change) else {
+            return self.propose_admitted_change(ctx, command);
+        };
+        self.quorum_probes.started += 1;
+        self.quorum_probes.pending = Some(Box::new(QuorumProbe {
+            command,
+            voters,
+            term: self.term(),
+            commit: self.raft_group.commit_index(),
+            context: probe_context(self.term(), self.quorum_probes.started),
+            deadline: self.ticker.now() + u64::from(ctx.config.change_peer_probe_ticks),
+            sent_at: BTreeMap::new(),
+            responses: BTreeMap::new(),
+        }));
+    }
+
+    /// Returns the voters after `change`. Returns `None` if no probe is needed: probes are turned off, the
+    /// change only concerns a learner, or the usual checks of a proposal will reject it.
+    fn voters_to_probe(
+        &self,
+        ctx: &StoreContext,
+        header: &CommandHeader,
+        change: ChangePeer,
+    ) -> Option<Vec<metapb::Peer>> {
+        let is_for_me = self.is_alive() && self.is_leader() && header.peer.id == self.peer_id();
+        if ctx.config.change_peer_probe_ticks == 0 || !is_for_me {
+            return None;
+        }
+        check_region_epoch(header.epoch, EpochParts::MEMBERS, self.region(), false).ok()?;
+        let voters = voters_of(&changed_region(self.region(), change).ok()?);
+        (voters != voters_of(self.region())).then_some(voters)
+    }
+
+    fn propose_admitted_change(&mut self, ctx: &StoreContext, command: RaftCommand) {
+        let last_index = self.raft_group.last_index();
+        self.propose_raft_command(ctx, command);
+        if self.raft_group.last_index() > last_index {
+            self.quorum_probes.last_change_index = self.raft_group.last_index();
+        }
+    }
+
+    /// Records `message` if it is the response to a probe, and returns whether it was. Raft must not see such
+    /// a response: it would take the context for one of its own.
+    pub(crate) fn take_probe_response(&mut self, message: &PeerMessage) -> bool {
+        let PeerContent::Raft(response) = &message.content else { return false };
+        if response.msg_type() != MessageType::MsgHeartbeatResponse || !is_probe_context(&response.context) {
+            return false;
+        }
+        if let Some(probe) = &mut self.quorum_probes.pending
+            && probe.context == response.context
+        {
+            probe.responses.insert(message.from.id, message.disk_usage);
+        }
+        true
+    }
+
+    /// Proposes or rejects the pending change if its probe has a result, and repeats the heartbeats once per
+    /// tick otherwise. Called after the messages of each round.
+    pub(crate) fn advance_quorum_probe(&mut self, ctx: &StoreContext) {
+        let Some(mut probe) = self.quorum_probes.pending.take() else { return };
+        if !self.is_alive() || !self.is_leader() {
+            // The usual checks reject the command, and redirect the client.
+            return self.propose_raft_command(ctx, probe.command);
+        }
+        if self.term() != probe.term {
+            return self.refuse(probe.command.callback, &Error::StaleCommand);
+        }
+        let unfit = |voter: &metapb::Peer| Some((*voter, self.unfitness(&probe, voter.id)?));
+        let mut unfit: Vec<(metapb::Peer, Unfit)> = probe.voters.iter().filter_map(unfit).collect();
+        let (voter_count, live) = (probe.voters.len(), probe.voters.len() - unfit.len());
+        if is_majority(live, voter_count) {
+            return self.propose_admitted_change(ctx, probe.command);
+        }
+        if !self.may_probe_new_peer(&probe, live) {
+            unfit.retain(|(voter, _)| find_peer_by_id(self.region(), voter.id).is_some());
+        }
+        let now = self.ticker.now();
+        if now >= probe.deadline {
+            let error = rejection(self.region_id(), voter_count, live, &unfit);
+            log::warn!("{} rejects a membership change: {error}", self.tag());
+            return self.refuse(probe.command.callback, &error);
+        }
+        for (voter, _) in unfit.iter().filter(|(voter, _)| !probe.responses.contains_key(&voter.id)) {
+            if probe.sent_at.insert(voter.id, now) != Some(now) {
+                self.send_probe(ctx, &probe, *voter);
+            }
+        }
+        self.quorum_probes.pending = Some(probe);
+    }
+
+    /// Returns why the future voter `peer_id` does not count so far, or `None` if it counts.
+    fn unfitness(&self, probe: &QuorumProbe, peer_id: u64) -> Option<Unfit> {
+        let is_member = find_peer_by_id(self.region(), peer_id).is_some();
+        let matched = self.raft_group.progress(peer_id).map_or(0, |progress| progress.matched);
+        match probe.responses.get(&peer_id) {
+            _ if peer_id == self.peer_id() => None,
+            Some(_) if is_member => (matched < probe.commit).then_some(Unfit::Lagging),
+            Some(disk) => (*disk != DiskUsage::Normal).then_some(Unfit::DiskFull),
+            // A peer sends nothing while it installs a snapshot.
+            None if self.catching_up.awaits_snapshot(probe.term, peer_id, matched) => Some(Unfit::Lagging),
+            None => Some(Unfit::Silent),
+        }
+    }
+
+    /// Returns whether a voter that is being added may get a heartbeat, now that `live` others count.
+    ///
+    /// That heartbeat destroys any older peer of the region on its store, so the leader must be sure that the
+    /// region has none there: a majority has confirmed its leadership, and it has applied all earlier
+    /// changes.
+    fn may_probe_new_peer(&self, probe: &QuorumProbe, live: usize) -> bool {
+        let storage = self.get_store();
+        is_majority(live, voters_of(self.region()).len())
+            && storage.applied_term() == probe.term
+            && storage.applied_index() >= self.quorum_probes.last_change_index
+    }
+
+    /// Sends a heartbeat with the probe's context. Its commit index is 0, which is true for every follower.
+    fn send_probe(&self, ctx: &StoreContext, probe: &QuorumProbe, to: metapb::Peer) {
+        let heartbeat = Message {
+            msg_type: MessageType::MsgHeartbeat.into(),
+            from: self.peer_id(),
+            to: to.id,
+            term: probe.term,
+            context: probe.context.clone(),
+            ..Message::default()
+        };
+        ctx.transport.send(RaftMessage {
+            message: Some(heartbeat),
+            start_key: self.region().start_key.clone(),
+            end_key: self.region().end_key.clone(),
+            ..self.envelope_to(ctx, to)
+        });
+    }
+}
+
+fn voters_of(region: &metapb::Region) -> Vec<metapb::Peer> {
+    region.peers.iter().filter(|peer| !peer.is_learner()).copied().collect()
+}
+
+fn is_majority(count: usize, voter_count: usize) -> bool {
+    count > voter_count / 2
+}
+
+/// Builds the error for a change after which only `live` of `voter_count` voters would count. The error is
+/// retryable if waiting for lagging voters is enough.
+fn rejection(region_id: u64, voter_count: usize, live: usize, unfit: &[(metapb::Peer, Unfit)]) -> Error {
+    let needed = voter_count / 2 + 1;
+    let mut message = format!(
+        "the change would leave region {region_id} without a live quorum ({live} of {voter_count} voters, \
+         {needed} needed)"
+    );
+    for (metapb::Peer { id, store_id, .. }, why) in unfit {
+        message += &match why {
+            Unfit::Silent => format!(
+                "; store {store_id} does not respond for peer {id}: start that store, or, if it holds a \
+                 lost replica, remove that one first (`tinykv-ctl region remove-peer {region_id} {store_id}`)"
+            ),
+            Unfit::Lagging => format!("; peer {id} on store {store_id} is still catching up: wait for it"),
+            Unfit::DiskFull => format!("; the disk of store {store_id} is almost full: choose another store"),
+        };
+    }
+    let lagging = unfit.iter().filter(|(_, why)| *why == Unfit::Lagging).count();
+    if live + lagging >= needed { Error::ServerIsBusy(message) } else { Error::Invalid(message) }
+}

@@ -1,0 +1,15 @@
+//! The store options under which student code is tested.
+
+use kv::config::RaftStoreConfig;
+
+/// Returns the defaults without two safeguards that the course does not describe: periodic consistency
+/// checks, and the probe before a membership change. A test that turns the checks on gets them without a rate
+/// limit.
+pub fn course_config() -> RaftStoreConfig {
+    RaftStoreConfig {
+        consistency_check_ticks: 0,
+        consistency_check_bytes_per_second: 0,
+        change_peer_probe_ticks: 0,
+        ..RaftStoreConfig::default()
+    }
+}
