@@ -207,3 +207,18 @@ fn a_range_without_any_replica_starts_empty_while_the_scheduler_is_lost_too() {
     site.put_letters("2");
     site.expect_letters("2");
 }
+
+#[test]
+fn a_lost_cluster_is_restored_from_a_backup() {
+    let mut site = filled();
+    site.follow("backup.md", "Back up");
+    site.follow("backup.md", "Verify");
+    ["store1", "store2", "store3", "scheduler"].into_iter().for_each(|name| site.kill(name));
+    site.run("rm -r data").unwrap();
+    site.start_scheduler("--replicas 1");
+    site.start_store(1);
+    let new_scheduler = site.address(2379).to_owned();
+    site.set_address(2479, &new_scheduler);
+    site.follow("backup.md", "Restore");
+    site.expect_letters("1");
+}

@@ -15,6 +15,7 @@ use kv::raftstore::bootstrap::{
 };
 use kv::raftstore::context::{NoPlacement, Observer, PeerStatus, StoreEvent, Transport};
 use kv::raftstore::meta::states::{load_prepare_bootstrap, load_raft_state, load_region_state};
+use kv::raftstore::restore_guard::RestoreGuard;
 use kv::raftstore::system::{StoreBuilder, ThreadStore};
 use kv::raftstore::{Error, RAFT_INIT_LOG_INDEX};
 use kv::snap::MemFiles;
@@ -163,13 +164,14 @@ fn a_bootstrap_that_is_stopped_anywhere_can_be_taken_again() {
         };
         let (raft, kv) = (engine(), engine());
         let engines = Engines { raft: raft.clone(), kv: kv.clone() };
-        let done = bootstrap(&engines).is_ok();
+        let done = bootstrap(&engines).and_then(|()| RestoreGuard::open(&engines)?.checkpoint()).is_ok();
         // The power is back; what was not synced is gone.
         raft.unsynced.lock().unwrap().clear();
         kv.unsynced.lock().unwrap().clear();
         fuse.store(usize::MAX, Ordering::SeqCst);
         check_store_ident(&engines).unwrap();
         bootstrap(&engines).unwrap_or_else(|error| panic!("cut at {cut}: {error}"));
+        RestoreGuard::open(&engines).unwrap_or_else(|error| panic!("cut at {cut}: {error}"));
         assert!(load_region_state(&*engines.kv, REGION).unwrap().is_some(), "cut at {cut}");
         assert!(load_raft_state(&*engines.raft, REGION).unwrap().is_some(), "cut at {cut}");
         if done {

@@ -18,6 +18,7 @@ mod limits;
 mod live_quorum;
 mod members;
 mod power;
+mod recovery;
 mod sleep;
 mod snapshot_path;
 mod splits;

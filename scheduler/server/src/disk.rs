@@ -162,6 +162,19 @@ mod tests {
     }
 
     #[test]
+    fn a_newer_format_is_rejected_and_not_called_corrupt() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut disk = Disk::open(dir.path()).unwrap();
+        load(&mut disk, CONFIG).unwrap();
+        let put = |key: &str| Change { key: key.into(), value: Some(3u64.to_be_bytes().into()) };
+        disk.write(vec![put("format"), put("a key of format 3")]).unwrap();
+        let before = disk.read().unwrap();
+        let rejected = load(&mut disk, CONFIG).err().unwrap();
+        assert!(rejected.to_string().contains("has format 3"), "{rejected}");
+        assert_eq!(disk.read().unwrap(), before);
+    }
+
+    #[test]
     fn a_directory_in_use_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let _first = Disk::open(dir.path()).unwrap();
