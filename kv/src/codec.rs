@@ -51,6 +51,24 @@ pub fn decode_key(encoded: &[u8]) -> Option<Vec<u8>> {
     Some(groups.iter().flat_map(text).collect())
 }
 
+/// Returns the smallest key whose encoding is at least `bytes`. For an encoded key, that is the key itself.
+pub fn first_key_from(mut bytes: &[u8]) -> Vec<u8> {
+    let mut key = Vec::new();
+    while bytes.get(GROUP_BYTES) == Some(&u8::MAX) {
+        key.extend_from_slice(&bytes[..GROUP_BYTES]);
+        bytes = &bytes[GROUP_BYTES + 1..];
+    }
+    // Keys whose last groups have equal bytes differ in their trailing zeros, and sort by their length.
+    let group = &bytes[..bytes.len().min(GROUP_BYTES)];
+    let without_zeros = group.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    let marked =
+        bytes.get(GROUP_BYTES).and_then(|marker| GROUP_BYTES.checked_sub(usize::from(u8::MAX - marker)));
+    let has_suffix = bytes.len() > GROUP_BYTES + 1;
+    let length = marked.map_or(0, |length| length + usize::from(has_suffix));
+    key.extend_from_slice(&group[..length.max(without_zeros)]);
+    key
+}
+
 /// The version of `key` at a timestamp, encoded.
 pub fn encode_version(key: &[u8], ts: u64) -> Vec<u8> {
     let mut encoded = encode_key(key);
@@ -86,7 +104,24 @@ mod tests {
         }
     }
 
+    /// Mostly the bytes at which the encoding has its special cases.
+    fn edge_bytes() -> impl Strategy<Value = Vec<u8>> {
+        prop::collection::vec(prop_oneof![4 => Just(0u8), 1 => Just(1), 2 => Just(255), 2 => 246u8..], 0..22)
+    }
+
     proptest! {
+        #[test]
+        fn the_first_key_from_any_bytes_is_the_smallest_one(bytes in edge_bytes(), other in edge_bytes()) {
+            let first = first_key_from(&bytes);
+            prop_assert!(encode_key(&first) >= bytes);
+            let prefixes = (0..first.len()).map(|length| first[..length].to_vec());
+            for smaller in prefixes.chain([other.clone()]).filter(|key| *key < first) {
+                prop_assert!(encode_key(&smaller) < bytes, "{:?} comes before {:?}", smaller, first);
+            }
+            prop_assert_eq!(&first_key_from(&encode_key(&other)), &other);
+            prop_assert_eq!(first_key_from(&encode_version(&other, 7)), [&other[..], &[0]].concat());
+        }
+
         #[test]
         fn encoded_keys_sort_as_keys_do_and_know_their_end(a: Vec<u8>, b: Vec<u8>, behind: Vec<u8>) {
             prop_assert_eq!(encode_key(&a).cmp(&encode_key(&b)), a.cmp(&b));

@@ -5,7 +5,7 @@ use proto::kvrpcpb::*;
 
 use super::transaction::{Error, Result, region_end, rest, timestamp};
 use super::{Link, Lost};
-use crate::codec::{decode_key, encode_key};
+use crate::codec::{encode_key, first_key_from};
 use crate::txn::time::physical_ms;
 
 /// Locks that one request looks for.
@@ -39,7 +39,7 @@ pub(super) async fn resolve(
         keys: vec![lock.key.clone()],
         ..ResolveLockRequest::default()
     };
-    link.send(&encode_key(&lock.key), request).await.map(|_| true)
+    link.send(&encode_key(&lock.key), request).await.map(|response| response.error.is_none())
 }
 
 /// Brings all transactions to their end, at all of their keys, that began at `safe_point` or before it. Returns up to when all have ended:
@@ -63,13 +63,13 @@ pub async fn resolve_locks(link: &mut impl Link, mut safe_point: u64) -> Result<
                 }
             };
             if !has_ended {
-                safe_point = safe_point.min(lock.lock_version - 1);
+                safe_point = safe_point.min(lock.lock_version.saturating_sub(1));
             }
         }
         from = match last.filter(|_| is_full) {
             Some(next) => next,
             None if end.is_empty() => return Ok(safe_point),
-            None => decode_key(&end).map(Bytes::from).ok_or_else(|| not_of_transactions(&end))?,
+            None => first_key_from(&end).into(),
         };
     }
 }
@@ -93,12 +93,4 @@ async fn locks_from(link: &mut impl Link, from: &Bytes, max_version: u64) -> Res
             Err(Lost { why, .. }) => rest(link, &mut attempts, why).await?,
         }
     }
-}
-
-/// A region ends where no transaction could have cut it.
-pub(super) fn not_of_transactions(end: &Bytes) -> Error {
-    Error::Refused(format!(
-        "a region ends at {}, which is no key of transactions: raw requests and transactions cannot share a cluster",
-        end.escape_ascii()
-    ))
 }

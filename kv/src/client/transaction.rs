@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use proto::kvrpcpb::*;
 
-use super::locks::{not_of_transactions, resolve};
+use super::locks::resolve;
 use super::{Call, Link, Lost};
-use crate::codec::{decode_key, encode_key};
+use crate::codec::{encode_key, first_key_from};
 
 /// Others may take this client for dead so long after it has begun to commit, in milliseconds, unless told otherwise.
 const LOCK_TTL_MS: u64 = 3_000;
@@ -76,7 +76,8 @@ impl<'a, L: Link> Transaction<'a, L> {
 
     /// Others take this client for dead so long after it has begun to commit, in milliseconds.
     pub fn set_lock_ttl(&mut self, lock_ttl_ms: u64) {
-        self.lock_ttl_ms = lock_ttl_ms;
+        // The age of the transaction is added later, which must not overflow.
+        self.lock_ttl_ms = lock_ttl_ms.min(u64::MAX / 2);
     }
 
     /// Sets `key`.
@@ -146,7 +147,7 @@ impl<'a, L: Link> Transaction<'a, L> {
         let own: BTreeMap<Bytes, Option<Bytes>> =
             own.map(|(key, value)| (key.clone(), value.clone())).collect();
         // Of what is there, some may be gone by our own doing.
-        let wanted = limit + own.len();
+        let wanted = limit.saturating_add(own.len());
         let (mut found, mut from) = (BTreeMap::new(), Bytes::copy_from_slice(start));
         let mut at_once_max = SCAN_LIMIT;
         while found.len() < wanted {
@@ -175,10 +176,9 @@ impl<'a, L: Link> Transaction<'a, L> {
             from = match found.last_key_value() {
                 Some((last, _)) if is_full => [&last[..], &[0]].concat().into(),
                 _ if region_end.is_empty() => break,
-                _ => match decode_key(&region_end) {
-                    Some(next) if end.is_empty() || next[..] < *end => next.into(),
-                    Some(_) => break,
-                    None => return Err(not_of_transactions(&region_end)),
+                _ => match first_key_from(&region_end) {
+                    next if end.is_empty() || next[..] < *end => next.into(),
+                    _ => break,
                 },
             };
         }
