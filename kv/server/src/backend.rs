@@ -15,10 +15,11 @@ use crate::databases::Database;
 use crate::descriptors::Shares;
 use crate::directory;
 use crate::disk::KV_DIR;
+use crate::key_format::KeyFormats;
 use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::recovery::RecoveryService;
-use crate::service::RaftStreams;
+use crate::service::{Admission, RaftStreams};
 use crate::space::{self, Guarded};
 use crate::status::{Board, Identity};
 use crate::stopping::Stopping;
@@ -106,6 +107,14 @@ impl Backend {
         match &self.kind {
             Kind::Standalone(_) => None,
             Kind::Node(node) => Some(node.recovery()),
+        }
+    }
+
+    /// Creates the checks for this store's requests. They follow the scheduler until `stopping` fires.
+    pub(crate) fn admission(&self, stopping: Stopping) -> Admission {
+        match self.control() {
+            None => Admission::standalone(KeyFormats::standalone(self.storage())),
+            Some(control) => Admission::of_cluster(control.formats.clone(), control.pd(), stopping),
         }
     }
 

@@ -32,6 +32,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status};
 
+use crate::key_format::KeyFormats;
 use crate::pd::{self, Pd};
 use crate::reporter::Reporter;
 use crate::status::Board;
@@ -48,12 +49,21 @@ pub struct Control {
     runtime: Handle,
     router: OnceLock<RaftRouter>,
     reporter: OnceLock<Arc<Reporter>>,
+    pub(crate) formats: KeyFormats,
 }
 
 impl Control {
     /// For a store that is about to start. To be made on a runtime, where questions are asked.
     pub fn new(pd: Pd, board: Arc<Board>) -> Control {
-        Control { pd, board, runtime: Handle::current(), router: OnceLock::new(), reporter: OnceLock::new() }
+        let formats = KeyFormats::of_cluster(pd.clone());
+        Control {
+            pd,
+            board,
+            runtime: Handle::current(),
+            router: OnceLock::new(),
+            reporter: OnceLock::new(),
+            formats,
+        }
     }
 
     /// The scheduler.
@@ -130,6 +140,7 @@ impl Control {
         if let Err(changed) = check_region_epoch(known, EpochParts::BOTH, &status.region, true) {
             return Ok(SplitRegionResponse { region_error: Some((&changed).into()), ..Default::default() });
         }
+        self.formats.admit_split(&status.region, &split_keys).await?;
         let answer = self.split(&status.region, context.peer.unwrap_or(status.peer), split_keys).await?;
         let regions = answer.admin_response.and_then(|admin| admin.splits).unwrap_or_default().regions;
         let (left, right) = (regions.first().cloned(), regions.last().cloned());
@@ -229,7 +240,8 @@ impl Placement for Asking {
     fn ask_split(&self, region: Arc<Region>, leader: Peer, split_keys: Vec<Bytes>) {
         let control = self.0.clone();
         self.0.runtime.spawn(async move {
-            let refused = match control.split(&region, leader, split_keys).await {
+            let keys = control.formats.choose_split_keys(&region, split_keys);
+            let refused = match async { control.split(&region, leader, keys.await?).await }.await {
                 Ok(answer) => answer.header.and_then(|header| header.error).map(|error| error.message),
                 Err(status) => Some(status.message().to_owned()),
             };
@@ -258,6 +270,7 @@ impl rpc::controlpb::control_server::Control for Control {
         if let CommandBody::Admin(admin) = command.body() {
             self.check_new_ids(admin)?;
         }
+        self.formats.admit_command(&command, &self.board).await?;
         let (answer, callback) = answer();
         self.router()?.send_command(RaftCommand { command, guard_term: 0, callback });
         Ok(Response::new(wait_for(answer).await?))

@@ -18,11 +18,13 @@ use kv::client::resolve_locks;
 use kv::raftstore::context::PeerStatus;
 use kv::service::KvService;
 use kv::txn::time;
+use proto::recoverypb::KeyFormat;
 use raft::Role;
 use tokio::sync::{oneshot, watch};
 
 use crate::client::{Client, Options};
 use crate::pd::Pd;
+use crate::service::View;
 use crate::status::Board;
 use crate::stopping::Stopping;
 
@@ -105,6 +107,13 @@ impl Collector {
         led(self.board.peers()).any(|peer| peer.region.start_key.is_empty())
     }
 
+    /// Returns whether the key format is known to allow transactions. In a raw cluster, a pair that looks like
+    /// an old version belongs to a raw client.
+    async fn may_collect(&self) -> bool {
+        let format = self.pd.clone().claim_key_format(KeyFormat::Undecided, false).await;
+        format.is_ok_and(|format| format != KeyFormat::Raw)
+    }
+
     /// Moves the safe point, if it is far behind, to where all transactions have ended.
     async fn move_on(&self) {
         let mut pd = self.pd.clone();
@@ -112,7 +121,9 @@ impl Collector {
         let Ok(safe_point) = pd.gc_safe_point().await else { return };
         let Ok(now) = pd.timestamp().await else { return };
         let wanted = time::at_ms(time::physical_ms(now).saturating_sub(self.life_ms));
-        if time::physical_ms(wanted) < time::physical_ms(safe_point) + self.life_ms {
+        if time::physical_ms(wanted) < time::physical_ms(safe_point).saturating_add(self.life_ms)
+            || !self.may_collect().await
+        {
             return;
         }
         let mut client = Client::new(self.pd.clone(), Options::default());
@@ -131,6 +142,7 @@ impl Collector {
     /// Removes from the regions that are led from here what nobody can see who began after `safe_point`.
     async fn clean(&self, known: &mut BTreeMap<u64, Looked>, safe_point: u64) {
         let Ok(now) = self.pd.clone().timestamp().await else { return };
+        let service = View::Transactional.of(&self.service);
         let led: Vec<PeerStatus> = led(self.board.peers()).collect();
         known.retain(|region_id, _| led.iter().any(|peer| peer.region.id == *region_id));
         for peer in led.into_iter().filter(|_| safe_point > 0) {
@@ -139,9 +151,9 @@ impl Collector {
             if looked.applied != applied {
                 *looked = Looked { applied, before: now, is_clean: false };
             }
-            if !looked.is_clean {
+            if !looked.is_clean && self.may_collect().await {
                 let (sender, done) = oneshot::channel();
-                self.service.collect_garbage(&peer, safe_point, Box::new(|result| drop(sender.send(result))));
+                service.collect_garbage(&peer, safe_point, Box::new(|result| drop(sender.send(result))));
                 // What fails today is done with the next safe point.
                 looked.is_clean = matches!(done.await, Ok(Ok(()))) && safe_point >= looked.before;
             }

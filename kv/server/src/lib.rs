@@ -10,6 +10,7 @@
 //! | [`node`], [`heartbeat`] | a store of a cluster: identity, first region, raftstore, news for the scheduler |
 //! | [`control`], [`regions`] | splits, members and leaders: the store's side, and the operator's |
 //! | [`reporter`], [`recovery`] | directories restored from old copies; forced recovery after a lost majority |
+//! | [`key_format`] | keeps raw requests and transactions from damaging each other |
 //! | [`space`] | room on the disk |
 //! | [`garbage`] | old versions of keys, which go after a while |
 //! | [`service`] | the service `tikvpb.Tikv`: requests of clients, streams of other stores |
@@ -39,6 +40,7 @@ pub mod disk;
 pub mod garbage;
 pub mod heartbeat;
 pub mod inspect;
+pub mod key_format;
 pub mod limits;
 pub mod local;
 pub mod metrics;

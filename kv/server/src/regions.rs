@@ -15,6 +15,7 @@ use proto::raft_cmdpb::{
 use proto::{errorpb, metapb};
 use rpc::controlpb::control_client::ControlClient;
 use rpc::tikvpb::tikv_client::TikvClient;
+use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::pd::{self, Pd, RegionInfo};
@@ -249,7 +250,11 @@ impl Regions {
             ..SplitRegionRequest::default()
         };
         let answer = TikvClient::new(channel).split_region(request).await;
-        let answer = answer.map_err(|status| Failure::Again(status.message().to_owned()))?.into_inner();
+        let answer = answer.map_err(|status| match status.code() {
+            Code::InvalidArgument => Failure::Refused(status.message().to_owned()),
+            _ => Failure::Again(status.message().to_owned()),
+        });
+        let answer = answer?.into_inner();
         check(answer.region_error).map(|()| answer.regions)
     }
 

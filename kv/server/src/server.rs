@@ -259,13 +259,14 @@ impl Parts {
     ) -> Gate<Held<Coming<TikvServer<Service>>>> {
         let timeout = Duration::from_millis(self.config.server.request_timeout_ms);
         let ways = Ways::new(requests, backend.storage());
+        let admission = backend.admission(ended.clone());
         let commands = CommandStreams {
             requests_max: self.config.server.requests_per_connection_max as usize,
             stopping: ended,
         };
         let service =
             Service::new(ways, backend.streams(), backend.control(), self.metrics.clone(), timeout, commands);
-        let service = TikvServer::new(service)
+        let service = TikvServer::new(service.with_admission(admission))
             .max_decoding_message_size(self.config.server.request_bytes_max)
             .max_encoding_message_size(usize::MAX);
         // As long to come as to be answered.

@@ -7,6 +7,7 @@ mod support;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use kv::codec::encode_key;
 use proto::kvrpcpb::{Context, RawGetRequest, SplitRegionRequest};
 use rpc::tikvpb::tikv_client::TikvClient;
 use server::regions::{Error, Regions};
@@ -89,8 +90,10 @@ async fn a_split_whose_answer_is_lost_has_taken_effect_all_the_same() {
         Cluster::start_with(1, |config| config.server.advertise_addr = Some(advertised.clone())).await;
     let store = cluster.stores[0].as_ref().unwrap().addr;
     tokio::spawn(lose_answers(relay, store, regions(&cluster).await));
-    let parts = regions(&cluster).await.split(&["m".into()]).await.unwrap();
-    assert_eq!(parts.iter().map(|part| &part.start_key[..]).collect::<Vec<_>>(), [&b""[..], b"m"]);
+    // A raw key would make the store check for existing data, through the relay.
+    let key = encode_key(b"m");
+    let parts = regions(&cluster).await.split(&[key.clone().into()]).await.unwrap();
+    assert_eq!(parts.iter().map(|part| &part.start_key[..]).collect::<Vec<_>>(), [&b""[..], &key]);
     cluster.stop().await;
 }
 

@@ -112,6 +112,11 @@ impl KvService {
         KvService { storage, ..self.clone() }
     }
 
+    /// Returns the storage that this service reads and writes.
+    pub fn storage(&self) -> Arc<dyn Storage> {
+        self.storage.clone()
+    }
+
     /// Somebody who is about to make one request, by [`KvService::for_caller`].
     pub fn caller(&self) -> Caller {
         Caller::new(self.latches.clone(), &self.answers)

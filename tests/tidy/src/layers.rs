@@ -115,8 +115,9 @@ const RAFTSTORE: &[&[&str]] = &[
 const SERVER: &[&[&str]] = &[
     &["clock", "config", "descriptors", "disk", "metrics", "pd", "stopping", "trouble"],
     &["client", "directory", "resolver", "show", "status"],
-    &["reporter"],
-    &["bank", "control", "databases", "local", "prompt", "regions", "space", "transport"],
+    &["bank", "databases", "local", "prompt", "regions", "reporter", "space", "transport"],
+    &["key_format"],
+    &["control"],
     &["backup", "garbage", "heartbeat", "inspect", "limits", "recovery", "service"],
     &["node"],
     &["backend"],

@@ -11,6 +11,7 @@ use kv::txn::time::physical_ms;
 use rpc::text::{parse, readable};
 use server::client::{Client, Options};
 use server::inspect::{clear_corruption_mark, inspect};
+use server::key_format::show_or_set;
 use server::pd::{self, Pd, RegionInfo};
 use server::regions::{self, Regions};
 use server::show::{Printer, Share};
@@ -110,6 +111,15 @@ enum Command {
         /// A number, `on` or `off`; `default`: what the scheduler was started with
         #[arg(requires = "name")]
         value: Option<String>,
+    },
+    /// Print whether the cluster's keys are raw or transactional, or override that
+    ///
+    /// The first transactional write makes a cluster transactional. The first split at a raw key, or the
+    /// first raw write to keys that transactions use, makes it raw. Requests that would damage the other kind
+    /// are then rejected. An override converts no data, and reaches all stores in about five seconds.
+    KeyFormat {
+        /// The format to set
+        format: Option<server::key_format::Choice>,
     },
     /// Look at regions, and change them
     #[command(subcommand)]
@@ -230,20 +240,24 @@ fn main() -> ExitCode {
 
 async fn run(flags: Flags) -> Result<ExitCode> {
     let mut printer = Printer::new(std::io::stdout().lock(), flags.json);
-    if let Command::Inspect { path, entries } = &flags.command {
-        printer.out().write_all(inspect(path, *entries)?.as_bytes())?;
-        return Ok(ExitCode::SUCCESS);
+    match flags.command {
+        Command::Inspect { path, entries } => printer.out().write_all(inspect(&path, entries)?.as_bytes())?,
+        Command::Unhalt { path, region } => {
+            clear_corruption_mark(&path, region)?;
+            printer
+                .done(&format!("the replica of region {region} takes part again when the store starts"))?;
+        }
+        Command::Backup(command) => {
+            let summary =
+                command.run(&flags.scheduler, Duration::from_secs(flags.timeout), flags.json).await?;
+            writeln!(printer.out(), "{summary}")?;
+        }
+        command => return run_with_client(Flags { command, ..flags }, printer).await,
     }
-    if let Command::Backup(command) = flags.command {
-        let summary = command.run(&flags.scheduler, Duration::from_secs(flags.timeout), flags.json).await?;
-        writeln!(printer.out(), "{summary}")?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    if let Command::Unhalt { path, region } = &flags.command {
-        clear_corruption_mark(path, *region)?;
-        printer.done(&format!("the replica of region {region} takes part again when the store starts"))?;
-        return Ok(ExitCode::SUCCESS);
-    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn run_with_client<W: Write>(flags: Flags, mut printer: Printer<W>) -> Result<ExitCode> {
     let options = Options { timeout: Duration::from_secs(flags.timeout), ..Options::default() };
     let mut client = Client::connect(&flags.scheduler, options).await?;
     let cf = flags.cf.as_str();
@@ -300,6 +314,7 @@ async fn run(flags: Flags) -> Result<ExitCode> {
             client.pd().set_option(&name.unwrap_or_default(), setting(&value)?).await?
         }
         Command::Config { name, value: None } => print_settings(client.pd(), name, &mut printer).await?,
+        Command::KeyFormat { format } => show_or_set(client.pd(), format, flags.json, printer.out()).await?,
         Command::Region(command) => {
             let regions = Regions::new(client.pd().clone(), Duration::from_secs(flags.timeout));
             run_region(command, client.pd(), regions, &mut printer).await?;

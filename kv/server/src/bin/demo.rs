@@ -249,7 +249,8 @@ impl Demo {
     /// Cuts the keys in two, and has another store lead the second half.
     async fn split_while_writing(&mut self, client: &mut Client, leader: usize) -> Result<()> {
         let mut regions = Regions::new(client.pd().clone(), CATCH_UP);
-        let key: Bytes = "before-0150".into();
+        // A boundary that is an encoded key keeps the cluster open for the transactions that follow.
+        let key: Bytes = kv::codec::encode_key(b"before-0").into();
         let parts = regions.split(std::slice::from_ref(&key)).await?;
         self.write(client, "amid", KEYS_DURING / 4).await?;
         let half = parts.iter().find(|part| part.start_key == key).context("one part begins at the key")?;

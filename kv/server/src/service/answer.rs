@@ -1,39 +1,52 @@
 //! From a callback to an answer on the wire.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use kv::service::KvService;
+use kv::service::{KvService, settle};
 use kv::storage::{Callback, Error};
 use proto::errorpb;
 use proto::kvrpcpb::*;
 use tokio::sync::oneshot;
 use tonic::{Code, Response, Status};
 
+use super::Service;
+use super::admission::Admit;
 use super::ways::Way;
-use crate::metrics::{Metrics, TxnCounters};
+use crate::metrics::TxnCounters;
 
-/// Starts a request by `start`, waits for its callback, and counts how it went. Gives it up after `timeout`: then nobody
-/// listens to the callback any more, but a write may still take effect. A shorter deadline of the client (`grpc-timeout`)
-/// is kept by tonic, which drops this future. Whoever drops it or gives it up has a write leave the queue that it waits in.
+/// Admits a request, starts it by `start`, waits for its callback, and counts the outcome under `name`.
+///
+/// The request is abandoned after the timeout of `service`, but a write may still take effect. tonic enforces
+/// a shorter deadline of the client (`grpc-timeout`) by dropping this future. In both cases, a write that is
+/// waiting for its latches leaves the queue.
 ///
 /// What the answer takes of the memory for answers goes along with it, as an extension, for [`super::held`].
-pub(super) async fn answer<A: Answer>(
+pub(super) async fn answer<R: Admit, A: Answer>(
+    service: &Service,
     way: &Way,
-    (metrics, name): (&Metrics, &str),
-    timeout: Duration,
-    start: impl FnOnce(KvService, Callback<A>),
+    name: &str,
+    request: R,
+    start: fn(&KvService, R, Callback<A>),
 ) -> Result<Response<A>, Status> {
+    let (metrics, timeout) = (&service.metrics, service.timeout);
     let began = Instant::now();
     let (sender, receiver) = oneshot::channel();
     let caller = way.kv.caller();
     let answered = async {
+        let access = request.access();
+        if let Some(admission) = &service.admission
+            && let Err(rejection) = admission.admit(access).await
+        {
+            return Ok(settle(Err(rejection.into())));
+        }
+        let kv = if access.is_transactional() { &way.txn } else { &way.kv };
         let place = way.enter().await;
         let callback = move |result| {
             drop(place);
             // An error means that the client has gone.
             let _ = sender.send(result);
         };
-        start(way.kv.for_caller(&caller), Box::new(callback));
+        start(&kv.for_caller(&caller), request, Box::new(callback));
         receiver.await
     };
     let answer = match tokio::time::timeout(timeout, answered).await {
@@ -64,7 +77,7 @@ pub(super) async fn answer<A: Answer>(
 }
 
 /// What has no place in an answer.
-fn status(error: &Error) -> Status {
+pub(super) fn status(error: &Error) -> Status {
     match error {
         Error::Invalid(why) => Status::invalid_argument(why),
         // As tonic says of a request that is too large.
@@ -76,7 +89,7 @@ fn status(error: &Error) -> Status {
 }
 
 /// An answer, as far as it is counted.
-pub(super) trait Answer: Send + 'static {
+pub(super) trait Answer: kv::service::Response {
     /// The client should look elsewhere, or try again.
     fn region_error(&self) -> Option<&errorpb::Error>;
     /// Whether the request is refused. What stands in the way of a transaction is counted.

@@ -2,6 +2,9 @@
 //!
 //! | file | what it tells |
 //! |---|---|
+//! | `admission.rs` | the checks of a request against the key format and the bounds |
+//! | `bounds.rs` | the bounds on timestamps and lock TTLs |
+//! | `views.rs` | how raw requests and transactions skip each other's records |
 //! | `answer.rs` | how an answer that comes by callback becomes an answer on the wire; counting, giving up |
 //! | `coming.rs` | what requests take of memory while they come in |
 //! | `held.rs` | what an answer takes of the memory for answers, until its last byte is sent |
@@ -17,7 +20,9 @@
 //! that is wrong, `OutOfRange` for one that is too large or whose answer would be, `DeadlineExceeded` for an answer that did not come in time (whether a write takes effect is then
 //! unknown), `Unavailable` from a store that stops.
 
+mod admission;
 mod answer;
+mod bounds;
 mod coming;
 mod commands;
 mod frames;
@@ -25,6 +30,7 @@ mod gate;
 mod held;
 mod off_thread;
 mod streams;
+mod views;
 mod ways;
 
 pub use coming::Coming;
@@ -35,11 +41,18 @@ pub use off_thread::{LongReads, OffThread};
 pub use streams::RaftStreams;
 pub use ways::Ways;
 
+pub(crate) use admission::Admission;
+pub(crate) use views::View;
+
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use kv::engine::Cf;
+use kv::service::{KvService, settle};
 use proto::kvrpcpb::*;
 use proto::raft_serverpb::{Done, RaftMessage, SnapshotChunk};
+use proto::recoverypb::KeyFormat;
 use proto::tikvpb::BatchCommandsRequest;
 use proto::tikvpb::{batch_commands_request as requests, batch_commands_response as responses};
 use rpc::tikvpb::tikv_server::Tikv;
@@ -47,7 +60,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::control::Control;
 use crate::metrics::Metrics;
-use answer::answer;
+use answer::{answer, status};
 
 /// Serves clients, and other stores if there are any. Cheap to clone.
 #[derive(Clone)]
@@ -58,6 +71,7 @@ pub struct Service {
     metrics: Arc<Metrics>,
     timeout: Duration,
     commands: CommandStreams,
+    admission: Option<Arc<Admission>>,
 }
 
 impl Service {
@@ -71,7 +85,44 @@ impl Service {
         timeout: Duration,
         commands: CommandStreams,
     ) -> Service {
-        Service { ways, streams, control, metrics, timeout, commands }
+        Service { ways, streams, control, metrics, timeout, commands, admission: None }
+    }
+
+    /// Returns this service with `admission` checking every request.
+    pub(crate) fn with_admission(self, admission: Admission) -> Service {
+        Service { admission: Some(Arc::new(admission)), ..self }
+    }
+
+    /// Deletes a range of raw keys. In `default`, it keeps the values of transactions unless the key format
+    /// allows raw writes to them. Only a range that holds such a key depends on the format.
+    async fn delete_range(
+        &self,
+        request: RawDeleteRangeRequest,
+    ) -> Result<Response<RawDeleteRangeResponse>, Status> {
+        const NAME: &str = "RawDeleteRange";
+        let way = self.ways.pieces(&request);
+        if let Some(admission) = &self.admission
+            && Cf::of_client(&request.cf) == Some(Cf::Default)
+            && !matches!(admission.formats.cached(), KeyFormat::Raw | KeyFormat::Mixed)
+        {
+            let has_skipped = Arc::new(AtomicBool::new(false));
+            let raw_only = way.with_raw_view(View::Raw(has_skipped.clone()));
+            let response =
+                answer(self, &raw_only, NAME, request.clone(), KvService::raw_delete_range).await?;
+            if !has_skipped.load(Ordering::Relaxed)
+                || *response.get_ref() != RawDeleteRangeResponse::default()
+            {
+                return Ok(response);
+            }
+            match admission.formats.claim(KeyFormat::Raw).await {
+                Ok(true) => {}
+                Ok(false) => return Ok(response),
+                Err(error) => {
+                    return settle(Err(error.into())).map(Response::new).map_err(|error| status(&error));
+                }
+            }
+        }
+        answer(self, way, NAME, request, KvService::raw_delete_range).await
     }
 
     fn streams(&self) -> Result<&RaftStreams, Status> {
@@ -92,6 +143,10 @@ macro_rules! requests {
                         let answer = self.$method(Request::new(*request)).await?;
                         Ok(answer.map(responses::response::Cmd::$cmd))
                     })?)*
+                    requests::request::Cmd::RawDeleteRange(request) => {
+                        let answer = self.raw_delete_range(Request::new(*request)).await?;
+                        Ok(answer.map(responses::response::Cmd::RawDeleteRange))
+                    }
                 }
             }
         }
@@ -99,9 +154,16 @@ macro_rules! requests {
         #[tonic::async_trait]
         impl Tikv for Service {
             $(async fn $method(&self, request: Request<$request>) -> Result<Response<$answer>, Status> {
-                let (request, counted) = (request.into_inner(), (&*self.metrics, $name));
-                answer(self.ways.$by(&request), counted, self.timeout, move |kv, callback| kv.$method(request, callback)).await
+                let request = request.into_inner();
+                answer(self, self.ways.$by(&request), $name, request, KvService::$method).await
             })*
+
+            async fn raw_delete_range(
+                &self,
+                request: Request<RawDeleteRangeRequest>,
+            ) -> Result<Response<RawDeleteRangeResponse>, Status> {
+                self.delete_range(request.into_inner()).await
+            }
 
             async fn raft(&self, request: Request<Streaming<RaftMessage>>) -> Result<Response<Done>, Status> {
                 self.streams()?.raft(request).await
@@ -143,7 +205,6 @@ requests! {
     raw_batch_get(RawBatchGetRequest) -> RawBatchGetResponse as "RawBatchGet" by scan, RawBatchGet;
     raw_batch_put(RawBatchPutRequest) -> RawBatchPutResponse as "RawBatchPut" by few, RawBatchPut;
     raw_batch_delete(RawBatchDeleteRequest) -> RawBatchDeleteResponse as "RawBatchDelete" by few, RawBatchDelete;
-    raw_delete_range(RawDeleteRangeRequest) -> RawDeleteRangeResponse as "RawDeleteRange" by pieces, RawDeleteRange;
     raw_compare_and_swap(RawCasRequest) -> RawCasResponse as "RawCompareAndSwap" by few;
     kv_get(GetRequest) -> GetResponse as "KvGet" by few, Get;
     kv_batch_get(BatchGetRequest) -> BatchGetResponse as "KvBatchGet" by scan, BatchGet;

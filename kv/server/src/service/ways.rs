@@ -8,6 +8,7 @@ use proto::kvrpcpb::{BatchRollbackRequest, CommitRequest, PrewriteRequest, Resol
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::off_thread::{LONG_READS_MAX, LongReads, OffThread};
+use super::views::View;
 
 /// Keys that are looked up on a thread that carries connections: a millisecond's work.
 const FEW_KEYS: usize = 128;
@@ -26,6 +27,8 @@ pub struct Ways {
 pub(super) struct Way {
     /// Answers.
     pub(super) kv: KvService,
+    /// Serves the requests of transactions.
+    pub(super) txn: KvService,
     places: Option<Arc<Semaphore>>,
 }
 
@@ -33,7 +36,7 @@ impl Ways {
     /// Ways to `storage`, with the latches and limits of `requests`.
     pub fn new(requests: &KvService, storage: Arc<dyn Storage>) -> Ways {
         let places = Some(Arc::new(Semaphore::new(LONG_READS_MAX)));
-        let way = |kv: &KvService, places| Way { kv: kv.clone(), places };
+        let way = |kv: &KvService, places| Way { kv: kv.clone(), txn: View::Transactional.of(kv), places };
         let long = requests.by_way_of(Arc::new(LongReads::new(storage.clone())));
         let answered_at_once = Arc::new(OffThread::new(storage));
         let many = requests.by_way_of(Arc::new(LongReads::new(answered_at_once).without_rest()));
@@ -67,6 +70,11 @@ impl Ways {
 }
 
 impl Way {
+    /// Returns this way with raw requests reading through `view`.
+    pub(super) fn with_raw_view(&self, view: View) -> Way {
+        Way { kv: view.of(&self.kv), ..self.clone() }
+    }
+
     /// Waits until there is room for another request. What it returns is kept until that has read what it needs.
     pub(super) async fn enter(&self) -> Option<OwnedSemaphorePermit> {
         let places = self.places.clone()?;

@@ -4,6 +4,7 @@
 
 pub mod cluster;
 pub mod killing;
+pub mod one_store;
 pub mod processes;
 pub mod raw_codec;
 pub mod site;

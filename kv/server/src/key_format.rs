@@ -1,0 +1,200 @@
+//! Keeps raw requests and transactions from damaging each other's data.
+//!
+//! Both use the same column families and regions. The first request that conflicts with the other kind
+//! decides the cluster's [`KeyFormat`], and conflicting requests of the other kind are rejected from then on.
+//!
+//! | file | content |
+//! |---|---|
+//! | `survey.rs` | finds out what data exists before the format is decided |
+//! | `boundaries.rs` | the keys at which a region may be split |
+//! | `command.rs` | `tinykv-ctl key-format` |
+//! | this one | which requests conflict, and a store's copy of the format |
+
+mod boundaries;
+mod command;
+mod survey;
+
+pub use command::{Choice, show_or_set};
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering};
+use std::time::Duration;
+
+use kv::codec::{encoded_len, split_version};
+use kv::engine::Cf;
+use kv::storage::Storage;
+use proto::recoverypb::KeyFormat;
+use tokio::sync::Mutex;
+
+use crate::pd::Pd;
+
+/// The longest wait for the scheduler before a request is rejected on the basis of the cached format.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns whether a transaction could store a record under `key` in `cf`.
+pub(crate) fn is_transactional_key(cf: Cf, key: &[u8]) -> bool {
+    match cf {
+        Cf::Lock => encoded_len(key) == Some(key.len()),
+        Cf::Default | Cf::Write => split_version(key).is_some(),
+        Cf::Raft => false,
+    }
+}
+
+/// Returns whether a raw write of `key` conflicts with transactions.
+pub(crate) fn conflicts_with_transactions(cf: Cf, key: &[u8]) -> bool {
+    cf != Cf::Default || is_transactional_key(cf, key)
+}
+
+/// Why a request is not admitted. The request has had no effect.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Rejection {
+    /// A retry does not help.
+    #[error("{0}")]
+    Invalid(String),
+    /// The scheduler or a region that the decision depends on is unavailable. A retry may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+/// The place where the format is decided.
+#[derive(Clone)]
+enum Authority {
+    /// The scheduler stores the format of a cluster.
+    Scheduler(Pd),
+    /// A standalone store derives its format from its data after every start.
+    Data(Arc<dyn Storage>),
+}
+
+/// A store's copy of the key format. A clone shares it.
+#[derive(Clone)]
+pub(crate) struct KeyFormats {
+    authority: Authority,
+    cached: Arc<AtomicI32>,
+    /// Held during a decision, so that concurrent requests share one survey.
+    deciding: Arc<Mutex<()>>,
+}
+
+impl KeyFormats {
+    pub(crate) fn of_cluster(pd: Pd) -> KeyFormats {
+        KeyFormats { authority: Authority::Scheduler(pd), cached: Arc::default(), deciding: Arc::default() }
+    }
+
+    pub(crate) fn standalone(storage: Arc<dyn Storage>) -> KeyFormats {
+        KeyFormats { authority: Authority::Data(storage), cached: Arc::default(), deciding: Arc::default() }
+    }
+
+    /// Returns the format that this store has last learned.
+    pub(crate) fn cached(&self) -> KeyFormat {
+        KeyFormat::try_from(self.cached.load(Ordering::Relaxed)).unwrap_or_default()
+    }
+
+    /// Returns the scheduler's current format, or the cached one if the scheduler does not respond.
+    pub(crate) async fn refresh(&self) -> KeyFormat {
+        if let Authority::Scheduler(mut pd) = self.authority.clone()
+            && let Ok(Ok(format)) =
+                tokio::time::timeout(REFRESH_TIMEOUT, pd.claim_key_format(KeyFormat::Undecided, false)).await
+        {
+            self.cached.store(format.into(), Ordering::Relaxed);
+        }
+        self.cached()
+    }
+
+    /// Admits a write of a transaction. The first one decides the format.
+    pub(crate) async fn admit_transactional_write(&self) -> Result<(), Rejection> {
+        if self.claim(KeyFormat::Transactional).await? { Ok(()) } else { Err(self.no_transactions()) }
+    }
+
+    /// Admits a read of a transaction. A read never decides the format.
+    pub(crate) async fn admit_transactional_read(&self) -> Result<(), Rejection> {
+        if self.cached() == KeyFormat::Raw && Box::pin(self.refresh()).await == KeyFormat::Raw {
+            return Err(self.no_transactions());
+        }
+        Ok(())
+    }
+
+    /// Admits a raw write to `cf` that [conflicts with transactions](conflicts_with_transactions). The first
+    /// one decides the format.
+    pub(crate) async fn admit_raw_write(&self, cf: Cf) -> Result<(), Rejection> {
+        if self.claim(KeyFormat::Raw).await? {
+            return Ok(());
+        }
+        Err(match cf {
+            Cf::Default => self.rejection(
+                "cannot write a raw key that consists of an encoded key and a timestamp",
+                "transactional, and transactions store their values under such keys",
+                "Use another key",
+            ),
+            _ => self.rejection(
+                &format!("cannot write raw keys to the column family {:?}", cf.name()),
+                "transactional, and transactions store their records there",
+                "Use the column family \"default\"",
+            ),
+        })
+    }
+
+    /// Returns whether requests of the `wanted` kind are allowed. Decides the format if it is undecided.
+    ///
+    /// # Errors
+    /// [`Rejection::Unavailable`] if the format is undecided and cannot be decided now.
+    pub(crate) async fn claim(&self, wanted: KeyFormat) -> Result<bool, Rejection> {
+        let allows = |format| format == wanted || format == KeyFormat::Mixed;
+        // The slow path is boxed to keep the future of every request small.
+        Ok(allows(self.cached()) || allows(Box::pin(self.decide(wanted)).await?))
+    }
+
+    async fn decide(&self, wanted: KeyFormat) -> Result<KeyFormat, Rejection> {
+        // Another store may have decided, or the administrator may have changed the format a moment ago.
+        let format = self.refresh().await;
+        if format != KeyFormat::Undecided {
+            return Ok(format);
+        }
+        let (this, deciding) = (self.clone(), self.deciding.clone().lock_owned().await);
+        // A survey can outlast the request that needs it. Its own task lets the client's retry use the
+        // result.
+        let decision = tokio::spawn(async move {
+            let _deciding = deciding;
+            match this.cached() {
+                KeyFormat::Undecided => this.survey_and_claim(wanted).await,
+                decided => Ok(decided),
+            }
+        });
+        decision.await.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
+            Rejection::Unavailable(format!("the key format is undecided and cannot be decided now: {error}"))
+        })
+    }
+
+    async fn survey_and_claim(&self, wanted: KeyFormat) -> anyhow::Result<KeyFormat> {
+        let format = match self.authority.clone() {
+            Authority::Scheduler(mut pd) => {
+                let found = survey::cluster(&pd, wanted).await?;
+                pd.claim_key_format(found.format(wanted), false).await?
+            }
+            Authority::Data(storage) => survey::standalone(&*storage).await?.format(wanted),
+        };
+        self.cached.store(format.into(), Ordering::Relaxed);
+        if format == KeyFormat::Mixed {
+            log::warn!("the key format is mixed: raw requests can overwrite the data of transactions");
+        }
+        Ok(format)
+    }
+
+    fn no_transactions(&self) -> Rejection {
+        self.rejection(
+            "cannot run transactions",
+            "raw, because of a split at a raw key or a raw write to keys that transactions use",
+            "Use raw requests",
+        )
+    }
+
+    fn rejection(&self, failure: &str, format: &str, advice: &str) -> Rejection {
+        Rejection::Invalid(match self.authority {
+            Authority::Scheduler(_) => format!(
+                "{failure}: the cluster's key format is {format}. {advice}, or see \
+                 `tinykv-ctl key-format --help`"
+            ),
+            Authority::Data(_) => {
+                format!("{failure}: the store's key format is {format}. {advice}, or use a separate store")
+            }
+        })
+    }
+}

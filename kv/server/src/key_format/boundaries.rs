@@ -1,0 +1,91 @@
+//! The keys at which a region may be split.
+//!
+//! Official transactional clients decode region boundaries, and fail on a boundary that is not an encoded
+//! key. No split can be undone.
+
+use bytes::Bytes;
+use kv::codec::{encode_key, encoded_len, first_key_from};
+use kv::raftstore::command::{AdminCommand, Command, CommandBody};
+use proto::metapb::Region;
+use proto::recoverypb::KeyFormat;
+use tonic::Status;
+
+use super::{KeyFormats, Rejection};
+use crate::status::Board;
+
+impl KeyFormats {
+    /// Admits a split of `region` at `keys`. The first split at a raw key decides the format.
+    pub(crate) async fn admit_split(&self, region: &Region, keys: &[Bytes]) -> Result<(), Status> {
+        let advice = "Split at a transactional key with `region split --txn`";
+        self.check_split(region, keys, advice).await
+    }
+
+    /// Admits an administrative command. Only a split can be rejected.
+    pub(crate) async fn admit_command(&self, command: &Command, board: &Board) -> Result<(), Status> {
+        let CommandBody::Admin(AdminCommand::Split(split)) = command.body() else { return Ok(()) };
+        let keys: Vec<Bytes> = split.cuts.iter().map(|cut| cut.key.clone()).collect();
+        let peer = board.peer(command.header.region_id);
+        let peer = peer.ok_or_else(|| Status::not_found("this store has no peer of the region"))?;
+        self.admit_split(&peer.region, &keys).await
+    }
+
+    /// Returns the keys for an automatic split of `region`, given the stored keys that divide it evenly.
+    ///
+    /// While transactions are possible, each key is replaced by the next encoded key. That cannot separate
+    /// raw keys that share their first eight bytes. A region full of such keys is split at a raw key if the
+    /// format allows it.
+    pub(crate) async fn choose_split_keys(
+        &self,
+        region: &Region,
+        keys: Vec<Bytes>,
+    ) -> Result<Vec<Bytes>, Status> {
+        if self.refresh().await == KeyFormat::Raw {
+            return Ok(keys);
+        }
+        let encoded = keys.iter().map(|key| Bytes::from(encode_key(&first_key_from(key))));
+        let mut encoded: Vec<Bytes> = encoded.filter(|key| is_inside(region, key)).collect();
+        encoded.dedup();
+        if !encoded.is_empty() {
+            return Ok(encoded);
+        }
+        let advice =
+            "The region is too large, and no encoded key divides its raw keys. Move them to another cluster";
+        self.check_split(region, &keys, advice).await.map(|()| keys)
+    }
+
+    async fn check_split(&self, region: &Region, keys: &[Bytes], advice: &str) -> Result<(), Status> {
+        // The raftstore rejects such a split, so it must not decide the format.
+        if !keys.iter().all(|key| is_inside(region, key)) {
+            return Ok(());
+        }
+        let Some(key) = keys.iter().find(|key| is_damaging(region, key)) else { return Ok(()) };
+        let rejection = match self.claim(KeyFormat::Raw).await {
+            Ok(true) => return Ok(()),
+            Ok(false) => self.rejection(
+                &format!("cannot split at the raw key \"{}\"", key.escape_ascii()),
+                "transactional, and transactional clients need encoded keys as region boundaries",
+                advice,
+            ),
+            Err(rejection) => rejection,
+        };
+        Err(match rejection {
+            Rejection::Invalid(message) => Status::invalid_argument(message),
+            Rejection::Unavailable(message) => Status::unavailable(message),
+        })
+    }
+}
+
+fn is_inside(region: &Region, key: &Bytes) -> bool {
+    *key > region.start_key && (region.end_key.is_empty() || *key < region.end_key)
+}
+
+/// Returns whether a split of `region` at `key` makes anything worse for transactions.
+fn is_damaging(region: &Region, key: &[u8]) -> bool {
+    let is_raw = |boundary: &[u8]| !boundary.is_empty() && encoded_len(boundary) != Some(boundary.len());
+    match encoded_len(key) {
+        // Bytes after an encoded key would separate that key's lock from its versions.
+        Some(length) => length < key.len(),
+        // Official clients already cannot use a region with a raw boundary, and our client does not mind.
+        None => !is_raw(&region.start_key) && !is_raw(&region.end_key),
+    }
+}

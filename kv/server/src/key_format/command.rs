@@ -1,0 +1,41 @@
+//! `tinykv-ctl key-format`: prints or overrides the cluster's key format.
+
+use std::io::Write;
+
+use anyhow::Result;
+use proto::recoverypb::KeyFormat;
+use serde_json::json;
+
+use crate::pd::Pd;
+
+/// A key format that the administrator can set.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub enum Choice {
+    /// Allow all raw requests. Reject transactions, and stop collecting their old versions
+    Raw,
+    /// Allow transactions. Reject the raw writes and splits that would damage them
+    Transactional,
+    /// Allow everything. Raw requests can then destroy the data of transactions
+    Mixed,
+}
+
+/// Sets the format if there is a `choice`, and prints the current format.
+///
+/// # Errors
+/// The scheduler is unavailable or too old, or `out` is closed.
+pub async fn show_or_set(
+    pd: &mut Pd,
+    choice: Option<Choice>,
+    is_json: bool,
+    out: &mut impl Write,
+) -> Result<()> {
+    let wanted = match choice {
+        None => KeyFormat::Undecided,
+        Some(Choice::Raw) => KeyFormat::Raw,
+        Some(Choice::Transactional) => KeyFormat::Transactional,
+        Some(Choice::Mixed) => KeyFormat::Mixed,
+    };
+    let name = pd.claim_key_format(wanted, choice.is_some()).await?.as_str_name().to_lowercase();
+    let line = if is_json { json!({ "key_format": name }).to_string() } else { name };
+    Ok(writeln!(out, "{line}")?)
+}

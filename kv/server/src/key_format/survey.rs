@@ -1,0 +1,135 @@
+//! Finds out what the `lock` and `write` families hold while the key format is undecided.
+//!
+//! They are empty in a new cluster. A cluster that was written by a version without key formats may hold data
+//! of either kind, and that data takes precedence over the request that happens to arrive first.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use kv::engine::Cf;
+use kv::storage::{self, Reader, Storage};
+use kv::txn::mvcc::{Lock, Write};
+use proto::kvrpcpb::Context;
+use proto::recoverypb::KeyFormat;
+use tokio::sync::oneshot;
+
+use super::is_transactional_key;
+use crate::client::{self, Client, Options};
+use crate::pd::Pd;
+use crate::regions::Regions;
+
+/// The families in which transactions store locks and write records.
+const FAMILIES: [Cf; 2] = [Cf::Lock, Cf::Write];
+/// The number of records that are read from the start of each family in each region.
+const SAMPLE: u32 = 1024;
+/// The number of regions that are read concurrently.
+const CONCURRENCY: usize = 16;
+/// The longest wait for one region, and the longest that a transaction waits for the whole survey.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The kinds of records that a survey has seen.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Found {
+    raw: bool,
+    transactional: bool,
+}
+
+impl Found {
+    /// Returns the format that fits the data, or `wanted` if there is no data.
+    pub(super) fn format(self, wanted: KeyFormat) -> KeyFormat {
+        match (self.raw, self.transactional) {
+            (false, false) => wanted,
+            (true, false) => KeyFormat::Raw,
+            (false, true) => KeyFormat::Transactional,
+            (true, true) => KeyFormat::Mixed,
+        }
+    }
+
+    fn add(&mut self, cf: Cf, key: &[u8], value: Bytes) {
+        let is_record = is_transactional_key(cf, key)
+            && if cf == Cf::Lock { Lock::decode(value).is_ok() } else { Write::decode(value).is_ok() };
+        self.transactional |= is_record;
+        self.raw |= !is_record;
+    }
+}
+
+/// Surveys every region of a cluster.
+///
+/// # Errors
+/// A region is unavailable, and `wanted` is [`KeyFormat::Raw`]: the region may hold transactional data. A
+/// transaction does not wait for such a region, because admitting it destroys nothing.
+pub(super) async fn cluster(pd: &Pd, wanted: KeyFormat) -> Result<Found> {
+    let mut found = Found::default();
+    if wanted == KeyFormat::Raw {
+        all_regions(pd, &mut found).await?;
+    } else if !matches!(tokio::time::timeout(TIMEOUT, all_regions(pd, &mut found)).await, Ok(Ok(()))) {
+        found.transactional = true;
+    }
+    Ok(found)
+}
+
+async fn all_regions(pd: &Pd, found: &mut Found) -> Result<()> {
+    let began = Instant::now();
+    // The ranges between the start keys cover all keys, even if the scheduler does not know every region yet.
+    let regions = Regions::new(pd.clone(), TIMEOUT).list().await?;
+    let mut bounds = vec![Bytes::new()];
+    bounds.extend(regions.into_iter().map(|info| info.region.start_key).filter(|key| !key.is_empty()));
+    bounds.push(Bytes::new());
+    let ranges: Vec<(Bytes, Bytes)> = bounds.iter().cloned().zip(bounds.iter().skip(1).cloned()).collect();
+
+    let mut client = Client::new(pd.clone(), Options { timeout: TIMEOUT, ..Options::default() });
+    // Each range is read by a clone of this client, and clones share the connections that exist already.
+    client.connect_to_stores().await;
+    let samples = stream::iter(ranges).map(move |(start, end)| range(client.clone(), start, end));
+    let mut samples = samples.buffer_unordered(CONCURRENCY);
+    while let Some(sample) = samples.next().await {
+        let sample =
+            sample.map_err(|error| anyhow!("a region cannot be checked for existing data: {error}"))?;
+        found.raw |= sample.raw;
+        found.transactional |= sample.transactional;
+        // Transactions wait for the decision, and the remaining regions cannot make it go against them.
+        if found.transactional && began.elapsed() > TIMEOUT {
+            break;
+        }
+    }
+    Ok(())
+}
+
+async fn range(mut client: Client, start: Bytes, end: Bytes) -> Result<Found, client::Error> {
+    let mut found = Found::default();
+    for cf in FAMILIES {
+        let mut limit = SAMPLE;
+        let pairs = loop {
+            match client.scan(cf.name(), &start, &end, limit).await {
+                // The pairs do not fit into one response.
+                Err(client::Error::Refused(_)) if limit > 1 => limit /= 2,
+                pairs => break pairs?,
+            }
+        };
+        for (key, value) in pairs {
+            found.add(cf, &key, value);
+        }
+    }
+    Ok(found)
+}
+
+/// Surveys a standalone store.
+pub(super) async fn standalone(storage: &dyn Storage) -> Result<Found> {
+    let (sender, reader) = oneshot::channel();
+    storage.async_snapshot(&Context::default(), Box::new(move |reader| drop(sender.send(reader))));
+    let reader = reader.await??;
+    Ok(tokio::task::spawn_blocking(move || sample(&*reader)).await??)
+}
+
+fn sample(reader: &dyn Reader) -> storage::Result<Found> {
+    let mut found = Found::default();
+    for cf in FAMILIES {
+        for pair in reader.scan_cf(cf, b"", b"")?.take(SAMPLE as usize) {
+            let (key, value) = pair?;
+            found.add(cf, &key, value);
+        }
+    }
+    Ok(found)
+}

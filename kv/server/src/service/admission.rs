@@ -1,0 +1,177 @@
+//! Checks each request against the key format, and against the bounds on timestamps and TTLs.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv::engine::Cf;
+use kv::service::check::check_key;
+use kv::storage::Error;
+use proto::errorpb;
+use proto::kvrpcpb::*;
+
+use super::bounds::{ClusterTime, check_ttl};
+use crate::key_format::{KeyFormats, Rejection, conflicts_with_transactions};
+use crate::pd::Pd;
+use crate::stopping::Stopping;
+
+/// How often a store fetches the key format and the time from the scheduler.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Decides whether a store serves a request.
+pub(crate) struct Admission {
+    pub(super) formats: KeyFormats,
+    /// A standalone store has no scheduler. Its clients choose their own timestamps.
+    time: Option<ClusterTime>,
+}
+
+impl Admission {
+    pub(crate) fn standalone(formats: KeyFormats) -> Admission {
+        Admission { formats, time: None }
+    }
+
+    /// Creates the admission of a store in a cluster, which follows the scheduler until `stopping` fires.
+    pub(crate) fn of_cluster(formats: KeyFormats, pd: Pd, stopping: Stopping) -> Admission {
+        let time = ClusterTime::new(pd);
+        let admission = Admission { formats: formats.clone(), time: Some(time.clone()) };
+        let follow = async move {
+            loop {
+                formats.refresh().await;
+                // The estimate remains usable while the scheduler is down.
+                let _ = time.refresh().await;
+                tokio::time::sleep(REFRESH_INTERVAL).await;
+            }
+        };
+        tokio::spawn(async move {
+            tokio::select! {
+                () = stopping.wait() => {}
+                () = follow => {}
+            }
+        });
+        admission
+    }
+
+    /// Admits a request. The numbers are checked first, so that a request with bad ones decides no format.
+    pub(super) async fn admit(&self, access: Access<'_>) -> Result<(), Rejection> {
+        match access {
+            Access::Harmless => return Ok(()),
+            Access::RawWrite(cf) => return self.formats.admit_raw_write(cf).await,
+            Access::Read => return self.formats.admit_transactional_read().await,
+            Access::Lock { start_ts, ttl_ms } => self.check_lock(start_ts, ttl_ms).await?,
+            Access::Finish { latest_ts } => self.check_timestamp(latest_ts).await?,
+            Access::Resolve(request) => self.check_resolve(request).await?,
+        }
+        self.formats.admit_transactional_write().await
+    }
+
+    async fn check_timestamp(&self, ts: u64) -> Result<(), Rejection> {
+        let Some(time) = &self.time else { return Ok(()) };
+        time.check_timestamp(ts).await
+    }
+
+    async fn check_lock(&self, start_ts: u64, ttl_ms: u64) -> Result<(), Rejection> {
+        check_ttl(ttl_ms)?;
+        let Some(time) = &self.time else { return Ok(()) };
+        time.check_timestamp(start_ts).await?;
+        time.check_expiry(start_ts, ttl_ms).await
+    }
+
+    async fn check_resolve(&self, request: &ResolveLockRequest) -> Result<(), Rejection> {
+        let (start_ts, commit_ts) = (request.start_version, request.commit_version);
+        let others = request.txn_infos.iter().map(|info| info.txn.max(info.status));
+        self.check_timestamp(others.fold(start_ts, u64::max)).await?;
+        let checked = self.check_timestamp(commit_ts).await;
+        if let (Err(Rejection::Invalid(_)), Some(time), Some(key)) =
+            (&checked, &self.time, request.keys.first())
+            && Box::pin(time.is_committed_at(key, start_ts, commit_ts)).await?
+        {
+            return Ok(());
+        }
+        checked
+    }
+}
+
+impl From<Rejection> for Error {
+    fn from(rejection: Rejection) -> Error {
+        match rejection {
+            Rejection::Invalid(message) => Error::Invalid(message),
+            // Every client knows that this region error means no effect, and retries after a backoff.
+            Rejection::Unavailable(message) => {
+                let busy = errorpb::ServerIsBusy { reason: message.clone(), ..Default::default() };
+                errorpb::Error { message, server_is_busy: Some(busy), ..Default::default() }.into()
+            }
+        }
+    }
+}
+
+/// The properties of a request that its admission depends on.
+#[derive(Clone, Copy)]
+pub(super) enum Access<'a> {
+    /// A raw request that cannot damage transactions.
+    Harmless,
+    /// A raw write to this family that conflicts with transactions.
+    RawWrite(Cf),
+    /// A read of a transaction. Its timestamp is not stored, so any value is allowed.
+    Read,
+    /// A request that stores a lock.
+    Lock { start_ts: u64, ttl_ms: u64 },
+    /// A request that may store a commit or rollback record, at `latest_ts` or earlier.
+    Finish { latest_ts: u64 },
+    /// A request that stores such records for the locks of finished transactions.
+    Resolve(&'a ResolveLockRequest),
+}
+
+impl Access<'_> {
+    pub(super) fn is_transactional(self) -> bool {
+        !matches!(self, Access::Harmless | Access::RawWrite(_))
+    }
+}
+
+/// A request that is subject to admission.
+pub(super) trait Admit {
+    fn access(&self) -> Access<'_>;
+}
+
+/// Classifies a raw write. One with an invalid family or key fails later, and must not decide the format.
+fn raw_write<'a>(cf: &str, mut keys: impl Iterator<Item = &'a Bytes> + Clone) -> Access<'static> {
+    let conflicts = |cf: &Cf| keys.clone().any(|key| conflicts_with_transactions(*cf, key));
+    match Cf::of_client(cf).filter(conflicts) {
+        Some(cf) if keys.all(|key| check_key(key).is_ok()) => Access::RawWrite(cf),
+        _ => Access::Harmless,
+    }
+}
+
+macro_rules! accesses {
+    ($($($name:ident)|+ => |$request:pat_param| $access:expr;)*) => {$($(
+        impl Admit for $name {
+            fn access(&self) -> Access<'_> {
+                let $request = self;
+                $access
+            }
+        }
+    )+)*};
+}
+
+accesses! {
+    RawGetRequest | RawBatchGetRequest | RawScanRequest => |_| Access::Harmless;
+    RawPutRequest | RawDeleteRequest | RawCasRequest => |request| {
+        raw_write(&request.cf, [&request.key].into_iter())
+    };
+    RawBatchPutRequest => |request| raw_write(&request.cf, request.pairs.iter().map(|pair| &pair.key));
+    RawBatchDeleteRequest => |request| raw_write(&request.cf, request.keys.iter());
+    // In `default`, `Service::delete_range` skips the values of transactions.
+    RawDeleteRangeRequest => |request| {
+        Cf::of_client(&request.cf).filter(|cf| *cf != Cf::Default).map_or(Access::Harmless, Access::RawWrite)
+    };
+    GetRequest | BatchGetRequest | ScanRequest | ScanLockRequest => |_| Access::Read;
+    PrewriteRequest => |request| Access::Lock { start_ts: request.start_version, ttl_ms: request.lock_ttl };
+    TxnHeartBeatRequest => |request| {
+        Access::Lock { start_ts: request.start_version, ttl_ms: request.advise_lock_ttl }
+    };
+    CommitRequest => |request| {
+        Access::Finish { latest_ts: request.start_version.max(request.commit_version) }
+    };
+    // `current_ts` is only compared. Official clients send `u64::MAX` to force a rollback.
+    BatchRollbackRequest | CleanupRequest => |request| Access::Finish { latest_ts: request.start_version };
+    CheckTxnStatusRequest => |request| Access::Finish { latest_ts: request.lock_ts };
+    ResolveLockRequest => |request| Access::Resolve(request);
+}

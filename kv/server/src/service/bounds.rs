@@ -1,0 +1,120 @@
+//! Bounds on the timestamps and lock TTLs that clients ask a store to keep.
+//!
+//! A record with a future timestamp conflicts with every later write of its key, and a live lock holds back
+//! the GC safe point of the whole cluster. The bounds refer to the scheduler's time, never to the system
+//! clock.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+
+use bytes::Bytes;
+use kv::client::{Link, Lost};
+use kv::codec::encode_key;
+use kv::txn::time::physical_ms;
+use proto::kvrpcpb::{CheckTxnStatusRequest, ScanLockRequest};
+
+use crate::client::{Client, Options};
+use crate::key_format::Rejection;
+use crate::pd::Pd;
+
+const HOUR_MS: u64 = 3_600_000;
+/// Every TTL is below this limit. A TTL counts from the start of its transaction.
+pub(super) const LOCK_TTL_LIMIT_MS: u64 = 24 * HOUR_MS;
+/// A lock expires at most this long after the request that sets its TTL. The Java client asks for one hour.
+const LOCK_REMAINING_MS_MAX: u64 = 2 * HOUR_MS;
+/// How far a timestamp may be ahead of the store's estimate of the scheduler's time.
+const TOLERANCE_MS: u64 = 1_000;
+
+/// Checks the bound on a TTL that needs no scheduler.
+pub(super) fn check_ttl(ttl_ms: u64) -> Result<(), Rejection> {
+    if ttl_ms < LOCK_TTL_LIMIT_MS {
+        return Ok(());
+    }
+    Err(Rejection::Invalid(format!(
+        "the lock TTL of {ttl_ms} ms is too long: it must be below {LOCK_TTL_LIMIT_MS} ms. Use a short \
+         TTL, and extend it with heartbeats"
+    )))
+}
+
+/// The scheduler's time, estimated from its last timestamp and the monotonic clock. A clone shares it.
+///
+/// The estimate admits valid requests without a round trip, also while the scheduler is down. A request is
+/// rejected only after a comparison with a new timestamp.
+#[derive(Clone)]
+pub(super) struct ClusterTime {
+    pd: Pd,
+    /// The milliseconds of the last timestamp, and when it arrived.
+    last: Arc<Mutex<Option<(u64, Instant)>>>,
+}
+
+impl ClusterTime {
+    pub(super) fn new(pd: Pd) -> ClusterTime {
+        ClusterTime { pd, last: Arc::default() }
+    }
+
+    /// Fetches a timestamp, and returns its milliseconds.
+    pub(super) async fn refresh(&self) -> Result<u64, Rejection> {
+        let now = self.pd.clone().timestamp().await;
+        let now =
+            now.map_err(|error| Rejection::Unavailable(format!("cannot check a timestamp: {error}")))?;
+        let now_ms = physical_ms(now);
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some((now_ms, Instant::now()));
+        Ok(now_ms)
+    }
+
+    /// Returns how far `time_ms` is in the future, if that is more than `allowed_ms`.
+    async fn excess(&self, time_ms: u64, allowed_ms: u64) -> Result<Option<u64>, Rejection> {
+        let last = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let estimate_ms = last.map_or(0, |(last_ms, arrived)| last_ms + arrived.elapsed().as_millis() as u64);
+        if time_ms <= estimate_ms + allowed_ms {
+            return Ok(None);
+        }
+        let ahead_ms = time_ms.saturating_sub(Box::pin(self.refresh()).await?);
+        Ok((ahead_ms > allowed_ms).then_some(ahead_ms))
+    }
+
+    /// Checks that the timestamp `ts` is not in the future.
+    pub(super) async fn check_timestamp(&self, ts: u64) -> Result<(), Rejection> {
+        let Some(ahead_ms) = self.excess(physical_ms(ts), TOLERANCE_MS).await? else { return Ok(()) };
+        Err(Rejection::Invalid(format!(
+            "the timestamp {ts} is {ahead_ms} ms in the future. Use a timestamp that the scheduler has \
+             allocated"
+        )))
+    }
+
+    /// Checks that a lock of the transaction that began at `start_ts` expires soon enough.
+    pub(super) async fn check_expiry(&self, start_ts: u64, ttl_ms: u64) -> Result<(), Rejection> {
+        let expiry_ms = physical_ms(start_ts).saturating_add(ttl_ms);
+        let Some(ahead_ms) = self.excess(expiry_ms, LOCK_REMAINING_MS_MAX).await? else { return Ok(()) };
+        Err(Rejection::Invalid(format!(
+            "the lock TTL of {ttl_ms} ms is too long: the lock would expire in {ahead_ms} ms, and the \
+             limit is {LOCK_REMAINING_MS_MAX} ms. Use a short TTL, and extend it with heartbeats"
+        )))
+    }
+
+    /// Returns whether the primary key of the transaction that locks `key` is committed at `commit_ts`.
+    ///
+    /// Versions without these bounds accepted commit timestamps in the future. The other locks of such a
+    /// transaction must be resolved with the same timestamp, or they would stay forever.
+    pub(super) async fn is_committed_at(
+        &self,
+        key: &Bytes,
+        start_ts: u64,
+        commit_ts: u64,
+    ) -> Result<bool, Rejection> {
+        let unavailable =
+            |lost: Lost| Rejection::Unavailable(format!("cannot check a commit timestamp: {}", lost.why));
+        let mut client = Client::new(self.pd.clone(), Options::default());
+        let scan =
+            ScanLockRequest { max_version: start_ts, start_key: key.clone(), limit: 1, ..Default::default() };
+        let locks = client.send(&encode_key(key), scan).await.map_err(unavailable)?.locks;
+        let Some(lock) = locks.into_iter().find(|lock| lock.lock_version == start_ts) else {
+            return Ok(false);
+        };
+        let primary = encode_key(&lock.primary_lock);
+        // With a `current_ts` of zero, the request rolls nothing back.
+        let check =
+            CheckTxnStatusRequest { primary_key: lock.primary_lock, lock_ts: start_ts, ..Default::default() };
+        Ok(client.send(&primary, check).await.map_err(unavailable)?.commit_version == commit_ts)
+    }
+}

@@ -1,0 +1,96 @@
+//! Views of the stored data that hide the records of the other kind of request.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use kv::engine::{Cf, Iter};
+use kv::service::KvService;
+use kv::storage::{Callback, KeyRange, Modify, Reader, Result, Storage};
+use kv::txn::mvcc::Lock;
+use proto::kvrpcpb::Context;
+
+use super::bounds::LOCK_TTL_LIMIT_MS;
+use crate::key_format::is_transactional_key;
+
+/// Replaces a stored TTL that no store accepts today, in milliseconds. It is the default of all clients.
+const REPLACEMENT_TTL_MS: u64 = 3_000;
+
+/// The records that a request sees.
+#[derive(Clone)]
+pub(crate) enum View {
+    /// Hides raw keys in `lock` and `write`, which would fail scans and garbage collection. Shortens the TTL
+    /// of locks that would otherwise hold back the safe point forever.
+    Transactional,
+    /// Hides from scans the keys that transactions use, and sets the flag when it hides one.
+    Raw(Arc<AtomicBool>),
+}
+
+impl View {
+    /// Returns `service` with all of its reads passing through this view.
+    pub(crate) fn of(self, service: &KvService) -> KvService {
+        service.by_way_of(Arc::new(Viewed { inner: service.storage(), view: self }))
+    }
+
+    fn shows(&self, cf: Cf, key: &[u8]) -> bool {
+        match self {
+            View::Transactional => is_transactional_key(cf, key),
+            View::Raw(has_hidden) if is_transactional_key(cf, key) => {
+                has_hidden.store(true, Ordering::Relaxed);
+                false
+            }
+            View::Raw(_) => true,
+        }
+    }
+
+    fn value(&self, cf: Cf, stored: Bytes) -> Bytes {
+        if matches!(self, View::Transactional)
+            && cf == Cf::Lock
+            && let Ok(lock) = Lock::decode(stored.clone())
+            && lock.ttl_ms >= LOCK_TTL_LIMIT_MS
+        {
+            return Lock { ttl_ms: REPLACEMENT_TTL_MS, ..lock }.encode();
+        }
+        stored
+    }
+}
+
+/// A storage or a reader with a view applied.
+struct Viewed<T> {
+    inner: T,
+    view: View,
+}
+
+impl Storage for Viewed<Arc<dyn Storage>> {
+    fn async_snapshot(&self, context: &Context, callback: Callback<Box<dyn Reader>>) {
+        let view = self.view.clone();
+        let apply = move |inner| -> Box<dyn Reader> { Box::new(Viewed { inner, view }) };
+        self.inner.async_snapshot(context, Box::new(move |reader| callback(reader.map(apply))));
+    }
+
+    fn async_write(&self, context: &Context, guard_term: u64, modifies: Vec<Modify>, callback: Callback<()>) {
+        self.inner.async_write(context, guard_term, modifies, callback);
+    }
+
+    fn writable_range(&self, context: &Context) -> Result<KeyRange> {
+        self.inner.writable_range(context)
+    }
+}
+
+impl Reader for Viewed<Box<dyn Reader>> {
+    fn get_cf(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
+        Ok(self.inner.get_cf(cf, key)?.map(|value| self.view.value(cf, value)))
+    }
+
+    fn scan_cf(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<Iter<'_>> {
+        let view = &self.view;
+        Ok(Box::new(self.inner.scan_cf(cf, start, end)?.filter_map(move |pair| match pair {
+            Ok((key, value)) => view.shows(cf, &key).then(|| Ok((key, view.value(cf, value)))),
+            Err(error) => Some(Err(error)),
+        })))
+    }
+
+    fn term(&self) -> u64 {
+        self.inner.term()
+    }
+}

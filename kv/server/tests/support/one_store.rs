@@ -1,0 +1,75 @@
+//! Helpers for tests that send requests of their own to a cluster of one store.
+
+use std::time::{Duration, Instant};
+
+use kv::client::{self, Transaction};
+use proto::kvrpcpb::Context;
+use proto::recoverypb::KeyFormat;
+use rpc::tikvpb::tikv_client::TikvClient;
+use server::client::Client;
+use tonic::transport::Channel;
+
+use super::cluster::Cluster;
+
+/// The longest wait for a condition.
+pub const DEADLINE: Duration = Duration::from_secs(60);
+
+/// Waits until `holds` returns true.
+pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let began = Instant::now();
+    while !holds().await {
+        assert!(began.elapsed() < DEADLINE, "timed out waiting until {what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Sets `key` in a transaction.
+pub async fn commit(client: &mut Client, key: &str, value: &[u8]) -> client::Result<()> {
+    let mut txn = Transaction::begin(client).await?;
+    txn.put(key.to_owned(), value.to_vec());
+    txn.commit().await.map(drop)
+}
+
+/// Reads `key` in a transaction.
+pub async fn read(client: &mut Client, key: &str) -> Option<Vec<u8>> {
+    Transaction::begin(client).await.unwrap().get(key.as_bytes()).await.unwrap().map(Vec::from)
+}
+
+/// Waits until the GC safe point has passed the current time.
+pub async fn until_the_safe_point_advances(client: &mut Client) {
+    let now = client.pd().timestamp().await.unwrap();
+    until("the safe point advances", async || client.pd().gc_safe_point().await.unwrap() > now).await;
+}
+
+impl Cluster {
+    /// Returns a connection to the store, and the context of the region that holds `key`, once that serves.
+    pub async fn direct(&self, key: &[u8]) -> (TikvClient<Channel>, Option<Context>) {
+        let mut client = self.client().await;
+        client.get("", key).await.unwrap();
+        let info = client.pd().region_at(key).await.unwrap();
+        let (region_id, region_epoch) = (info.region.id, info.region.region_epoch);
+        let context = Context { region_id, region_epoch, peer: info.leader, term: 0 };
+        let address = format!("http://{}", self.stores[0].as_ref().unwrap().addr);
+        (TikvClient::connect(address).await.unwrap(), Some(context))
+    }
+
+    /// Returns the key format that the scheduler has stored.
+    pub async fn key_format(&self) -> KeyFormat {
+        self.client().await.pd().claim_key_format(KeyFormat::Undecided, false).await.unwrap()
+    }
+
+    /// Overrides the key format. With `Mixed`, a test can store what versions without key formats accepted.
+    pub async fn set_key_format(&self, format: KeyFormat) {
+        self.client().await.pd().claim_key_format(format, true).await.unwrap();
+    }
+
+    /// Restarts the store with an undecided format, as after an upgrade, and with fast garbage collection.
+    pub async fn upgrade(&mut self) -> Client {
+        self.stop_store(0).await;
+        self.set_key_format(KeyFormat::Undecided).await;
+        let mut config = self.config(0);
+        config.server.version_life_ms = 2_000;
+        self.stores[0] = Some(server::server::start(config).await.unwrap());
+        self.client().await
+    }
+}
