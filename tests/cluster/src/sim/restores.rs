@@ -248,7 +248,8 @@ mod tests {
 
     #[test]
     fn each_fault_does_harm_without_the_guard_and_none_with_it() {
-        let kinds: [(fn(RestoreFault) -> bool, usize); 3] = [
+        type IsOfKind = fn(RestoreFault) -> bool;
+        let kinds: [(IsOfKind, usize); 3] = [
             (|fault| matches!(fault, RestoreFault::CopyScheduler | RestoreFault::RestoreScheduler), 0),
             (|fault| matches!(fault, RestoreFault::LoseStore { .. }), 1),
             (
