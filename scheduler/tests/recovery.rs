@@ -132,6 +132,21 @@ fn other_stores_remember_a_generation_that_the_restored_scheduler_has_forgotten(
 }
 
 #[test]
+fn the_decisions_of_a_lost_store_are_not_adopted() {
+    let mut world = World::new();
+    let (copy, survivor) = (world.save(), world.stores[&1].clone());
+    (1..=9)
+        .for_each(|moves| world.cluster.tune("moves-max", Some(moves)).map(|()| _ = world.save()).unwrap());
+    world.report_all(0, 0);
+    world.restore(copy);
+    world.stores.insert(1, survivor);
+    world.report(1, 0, 10_000).unwrap();
+    world.cluster.declare_lost(&[2]).unwrap();
+    assert!(world.report(2, 0, 10_000).unwrap().is_tombstone);
+    assert!(world.cluster.settings().iter().all(|setting| setting.value != 9));
+}
+
+#[test]
 fn a_store_is_not_made_a_tombstone_by_an_outdated_region_table() {
     let mut world = World::new();
     let spare = *world.stores.keys().last().unwrap();

@@ -122,6 +122,8 @@ impl Cluster {
     pub fn learn_from(&mut self, report: &ReportRequest, now_ms: u64) -> Result<bool> {
         let store_id = self.check_report(report)?;
         match &report.decisions {
+            // The cluster has given up this store's history, including its copy of the decisions.
+            _ if self.stores.get(&store_id).is_some_and(is_tombstone) => {}
             Some(decisions) if decisions.revision > self.reports.revision => {
                 self.adopt(decisions, store_id)?
             }
