@@ -36,25 +36,17 @@ pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
         Err(error) if [ErrorKind::NotFound, ErrorKind::NotADirectory].contains(&error.kind()) => None,
         read => Some(read.with_context(|| format!("cannot read {}", file.display()))?),
     };
-    let was_standalone = match recorded.as_deref() {
-        Some(text) if text == CLUSTER.as_bytes() => Some(false),
-        Some(text) if text == STANDALONE.as_bytes() => Some(true),
-        Some(_) => bail!("{} is damaged, or a newer version wrote it", file.display()),
-        // Earlier versions wrote no such file. Only a store of a cluster has these two folders.
-        None if path.join(RAFT_DIR).exists() || path.join(SNAP_DIR).exists() => Some(false),
-        None => path.join(KV_DIR).exists().then_some(true),
-    };
-    // An earlier version left a raftdb in a standalone directory when it was started there without the flag. The
-    // store's identity in kvdb decides then, in `check_standalone`.
-    let is_unclear = recorded.is_none() && path.join(KV_DIR).exists() && !path.join(SNAP_DIR).exists();
-    match was_standalone {
-        Some(false) if is_standalone && is_unclear => Ok(()),
-        Some(false) if is_standalone => bail!(in_replica(path)),
-        Some(true) if !is_standalone => {
+    match recorded.as_deref().map(String::from_utf8_lossy).as_deref() {
+        Some(CLUSTER) if is_standalone => bail!(in_replica(path)),
+        Some(STANDALONE) if !is_standalone => {
             bail!("{shown} belongs to a standalone store: add --standalone, or choose another --path")
         }
-        // The folders of an earlier version keep telling its purpose.
-        Some(_) => Ok(()),
+        Some(CLUSTER | STANDALONE) => Ok(()),
+        Some(_) => bail!("{} is damaged, or a newer version wrote it", file.display()),
+        // Earlier versions wrote no such file. Only a store of a cluster has snapshots, and otherwise the identity
+        // in kvdb decides.
+        None if is_standalone && path.join(SNAP_DIR).exists() => bail!(in_replica(path)),
+        None if path.join(KV_DIR).exists() || path.join(RAFT_DIR).exists() => Ok(()),
         None => record(path, is_standalone).with_context(|| format!("cannot use the directory {shown}")),
     }
 }

@@ -61,9 +61,9 @@ mod tests {
         let limits = Config::default().limits();
         let options = toml::Table::try_from(Config::default()).unwrap();
         let options = options.values().filter_map(|table| table.as_table()).flat_map(|table| table.keys());
-        // How large a region may become is a matter of its data, and not of a store's memory.
-        let in_bytes: Vec<_> =
-            options.filter(|name| name.contains("bytes") && !name.starts_with("region_")).collect();
+        // How large a region may become is a matter of its data, and not of a store's memory. A rate is no size.
+        let is_size = |name: &&String| !name.starts_with("region_") && !name.ends_with("_per_second");
+        let in_bytes: Vec<_> = options.filter(|name| name.contains("bytes")).filter(is_size).collect();
         assert!(in_bytes.len() > 12, "{in_bytes:?}");
         for option in in_bytes {
             assert!(limits.all().iter().any(|limit| limit.name == option), "{option} is not listed");

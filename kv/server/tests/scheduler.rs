@@ -126,14 +126,19 @@ async fn a_copy_of_a_store_that_lives_ends_and_says_why() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_was_taken_for_dead_ends_when_another_has_its_place() {
     let (mut cluster, config) = copied().await;
-    // The scheduler waits for nobody: the copy is let in while the original lives.
-    let copy = server::server::start(config).await.unwrap();
+    // The scheduler waits for no store here, so another process can register under the original's id.
+    let mut pd = server::pd::Pd::connect(&config.server.scheduler).await.unwrap();
+    let store = cluster.stores[0].as_ref().unwrap().board.identity().store;
+    let elsewhere = "127.0.0.1:1".to_owned();
+    pd.put_store(proto::metapb::Store { address: elsewhere.clone(), ..store }).await.unwrap();
     let mut original = cluster.stores[0].take().unwrap();
     let why = format!("{:#}", original.failed().await.unwrap_err());
-    for word in [&copy.addr.to_string(), &original.addr.to_string(), "taken for dead"] {
+    for word in [&elsewhere, &original.addr.to_string(), "taken for dead"] {
         assert!(why.contains(word), "{word:?} is not in: {why}");
     }
-    copy.stop().await.unwrap();
+    // The copy was made before the original's last start.
+    let why = format!("{:#}", server::server::start(config).await.err().unwrap());
+    assert!(why.contains("is an old copy"), "{why}");
     cluster.stop().await;
 }
 

@@ -393,7 +393,7 @@ async fn run_region<W: Write>(
         RegionCommand::Split { keys, kind } => {
             if !kind.raw && !kind.txn {
                 bail!(
-                    "say whose keys these are: --raw or --txn. No transaction gets over a cut at a raw key, and no cut is undone"
+                    "give --txn or --raw. A split at a raw key cannot be undone, and rules out transactions: use --txn if in doubt"
                 );
             }
             let keys = keys.iter().map(|key| Ok(kind.key(key)?.into())).collect::<Result<Vec<_>>>()?;
