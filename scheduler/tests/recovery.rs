@@ -87,7 +87,7 @@ fn nothing_goes_back_after_a_restore_or_a_rebuild_even_if_the_clock_does() {
         world.cluster.tune("replicas", Some(4)).unwrap();
         world.cluster.declare_lost(&[2]).unwrap();
         world.report_all(5 * HOUR, 0);
-        // The stores never hear of these.
+        // These ids and this timestamp are allocated after the stores' last reports.
         let id = (0..900).map(|_| world.cluster.alloc_id()).max().unwrap();
         let timestamp = world.timestamp(5 * HOUR + 2500, 2500);
 
