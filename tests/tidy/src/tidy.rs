@@ -1,6 +1,7 @@
 //! What clippy and rustfmt cannot say: sizes, heads, leftovers, layers, links, dead files. Each test lists everything it
 //! dislikes, and passes if the list is empty. Deliberate exceptions stand in [`exceptions`], each with its reason.
 
+mod cycles;
 mod docs;
 mod exceptions;
 mod given;
@@ -14,8 +15,8 @@ mod tree;
 use exceptions::is_excepted;
 use tree::{Tree, complain};
 
-/// A file that no longer fits into a head does not fit into a review either.
-const LINES_MAX: usize = 500;
+/// A file this long almost certainly has more than one job. Shorter files are never cut for their length.
+const LINES_MAX: usize = 1000;
 
 #[test]
 fn source_files_are_short() {
@@ -23,7 +24,9 @@ fn source_files_are_short() {
     let long = tree.rust().filter(|file| !is_test(&file.path)).filter_map(|file| {
         let lines = file.text.lines().take_while(|line| !line.starts_with("#[cfg(test)]")).count();
         let fine = lines <= LINES_MAX || is_excepted("sizes", &file.path);
-        (!fine).then(|| format!("{}: {lines} lines, at most {LINES_MAX}: cut it by concern", file.path))
+        (!fine).then(|| {
+            format!("{}: {lines} lines, at most {LINES_MAX}: give each of its jobs a file", file.path)
+        })
     });
     complain(long);
 }

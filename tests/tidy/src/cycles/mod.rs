@@ -1,0 +1,110 @@
+//! No crate has an import cycle between its modules.
+//!
+//! Each module is checked together with its children. The nodes of that graph are the module's own file and
+//! each child, which includes everything below that child. An edge is a path in the code that names an item
+//! of another node. It leads to the file that defines the item, through any re-exports.
+//!
+//! These are not edges:
+//!
+//! - a `mod` declaration, and a parent's re-export of its children's items;
+//! - a child's use of its parent's items, if the child has an `impl` block for a type of the parent, because
+//!   both files then implement one type;
+//! - a method call, because it names no module;
+//! - `#[cfg(test)]` code, links in doc comments, and `#[doc(hidden)]` re-exports and aliases.
+//!
+//! Otherwise a parent may use a child's items, or the child may use the parent's, but not both. To break a
+//! cycle, move the shared items into the lower file or into a third one, or join the files.
+
+mod modules;
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use modules::Crate;
+
+use crate::exceptions::is_excepted;
+use crate::tree::{Tree, complain};
+
+/// The edges between the nodes of one module, which are named by their files.
+type Graph<'a> = BTreeMap<(&'a str, &'a str), Edge>;
+
+/// The uses of one node's items in another node.
+struct Edge {
+    /// The file and line of the first use.
+    at: String,
+    /// The names of all used items.
+    items: BTreeSet<String>,
+}
+
+#[test]
+fn no_crate_has_an_import_cycle() {
+    let tree = Tree::read();
+    let roots = crate_roots(&tree);
+    assert!(roots.len() > 20, "found only these crates: {roots:?}");
+    let checked = roots.iter().filter(|root| !is_excepted("cycles", root));
+    complain(checked.flat_map(|root| cycles(root, &|path| tree.text(path))));
+}
+
+/// Returns the root files of all libraries, programs, tests, examples and benchmarks.
+fn crate_roots(tree: &Tree) -> BTreeSet<String> {
+    let mut roots = BTreeSet::new();
+    for manifest in &tree.files {
+        let Some(package) = manifest.path.strip_suffix("/Cargo.toml") else { continue };
+        let manifest: toml::Table = manifest.text.parse().expect("a manifest is TOML");
+        let listed = ["bin", "test", "example", "bench"].map(|kind| manifest.get(kind)?.as_array());
+        let targets = listed.into_iter().flatten().flatten().chain(manifest.get("lib"));
+        let paths: Vec<&str> = targets.filter_map(|target| target.get("path")?.as_str()).collect();
+        let is_root = |path: &str| match path.split('/').collect::<Vec<_>>()[..] {
+            ["src", "lib.rs" | "main.rs"] | ["src", "bin", _] | ["src", "bin", _, "main.rs"] => true,
+            ["tests" | "examples" | "benches", _] | ["tests" | "examples" | "benches", _, "main.rs"] => true,
+            _ => paths.contains(&path),
+        };
+        let prefix = format!("{package}/");
+        let files = tree.rust().map(|file| &file.path);
+        roots.extend(files.filter(|path| path.strip_prefix(&prefix).is_some_and(is_root)).cloned());
+    }
+    roots
+}
+
+/// Describes the cycles of the crate at `root`. No two of them share an edge.
+fn cycles<'a>(root: &str, read: &dyn Fn(&str) -> Option<&'a str>) -> Vec<String> {
+    let krate = Crate::load(root, read);
+    let mut graphs: BTreeMap<&str, Graph<'_>> = BTreeMap::new();
+    for used in krate.uses() {
+        let (from, to) = (&used.from, &used.to);
+        let shared = from.iter().zip(to).take_while(|(from, to)| from == to).count();
+        let parent = from[shared - 1];
+        let nodes = (*from.get(shared).unwrap_or(&parent), *to.get(shared).unwrap_or(&parent));
+        let at = format!("{}:{}", from[from.len() - 1], used.line);
+        let edge = graphs.entry(parent).or_default().entry(nodes);
+        edge.or_insert(Edge { at, items: BTreeSet::new() }).items.insert(used.item);
+    }
+    let mut found = Vec::new();
+    for graph in graphs.values_mut() {
+        while let Some(cycle) = shortest_cycle(graph) {
+            let mut text = format!("import cycle: {}", cycle.join(" -> "));
+            for nodes in cycle.windows(2) {
+                let Edge { at, items } =
+                    graph.remove(&(nodes[0], nodes[1])).expect("the cycle has this edge");
+                text += &format!("\n    {at} uses {} from {}", Vec::from_iter(items).join(", "), nodes[1]);
+            }
+            found.push(text);
+        }
+    }
+    found
+}
+
+/// Returns the nodes of a shortest cycle, with the first node repeated at the end.
+fn shortest_cycle<'a>(graph: &Graph<'a>) -> Option<Vec<&'a str>> {
+    let mut paths: VecDeque<Vec<&str>> = graph.keys().map(|(from, to)| vec![*from, *to]).collect();
+    let mut seen: BTreeSet<_> = graph.keys().copied().collect();
+    while let Some(path) = paths.pop_front() {
+        let (first, last) = (path[0], path[path.len() - 1]);
+        if first == last {
+            return Some(path);
+        }
+        let next = graph.keys().filter(|(from, to)| *from == last && seen.insert((first, to)));
+        paths.extend(next.map(|(_, to)| [&path[..], &[to]].concat()));
+    }
+    None
+}

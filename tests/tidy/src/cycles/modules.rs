@@ -1,0 +1,347 @@
+//! Parses the modules of a crate, and resolves the paths in their code to the files that define the items.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proc_macro2::{Spacing, TokenStream, TokenTree};
+use quote::ToTokens;
+use syn::parse::{ParseStream, Parser};
+use syn::visit::{self, Visit};
+use syn::{Attribute, Ident, Item, UseTree, Visibility};
+
+/// The modules of one crate. A module is identified by its index, and the root is the first.
+pub struct Crate(Vec<Module>);
+
+/// A use of an item that another file defines.
+pub struct Use<'a> {
+    /// The files from the crate root down to the one that uses the item.
+    pub from: Vec<&'a str>,
+    /// The files from the crate root down to the one that defines the item.
+    pub to: Vec<&'a str>,
+    /// The line of the use.
+    pub line: usize,
+    /// The name of the item.
+    pub item: String,
+}
+
+type Path = Vec<String>;
+
+#[derive(Default)]
+struct Module {
+    /// The file that contains the module. An inline module shares it with its parent.
+    file: String,
+    parent: Option<usize>,
+    children: BTreeMap<String, usize>,
+    items: BTreeSet<String>,
+    /// The imported names with their paths. The name of a glob import is `*`.
+    imports: Vec<(String, Path)>,
+    /// The paths in the code, each with its line and whether it is a re-export.
+    paths: Vec<(Path, usize, bool)>,
+    /// The types of the module's `impl` blocks.
+    extended: Vec<Path>,
+}
+
+/// What a path refers to.
+enum Target {
+    Module(usize),
+    Item(usize, String),
+}
+
+/// The lookups that are in progress. Glob imports can lead back to one of them.
+type Lookups = Vec<(usize, String)>;
+
+impl Crate {
+    /// Parses the crate whose root is the file `root`. `read` returns the text of a file.
+    pub fn load<'a>(root: &str, read: &dyn Fn(&str) -> Option<&'a str>) -> Crate {
+        let mut krate = Crate(Vec::new());
+        krate.add_file(None, root, folder_of(root), read);
+        krate
+    }
+
+    /// Returns the uses that count as dependencies between files.
+    pub fn uses(&self) -> Vec<Use<'_>> {
+        let mut uses = Vec::new();
+        for (id, module) in self.0.iter().enumerate() {
+            let resolve = |path: &Path| self.resolve(id, path, false, &mut Lookups::new());
+            let extends = |owner: usize| {
+                let mut types = module.extended.iter().filter_map(resolve);
+                types.any(|target| matches!(target, Target::Item(defined_in, _) if defined_in == owner))
+            };
+            for (path, line, is_reexport) in &module.paths {
+                let Some(Target::Item(owner, item)) = resolve(path) else { continue };
+                let (from, to) = (self.files_to(id), self.files_to(owner));
+                let is_exempt = from == to
+                    || *is_reexport && to.starts_with(&from)
+                    || from.starts_with(&to) && extends(owner);
+                uses.extend((!is_exempt).then_some(Use { from, to, line: *line, item }));
+            }
+        }
+        uses
+    }
+
+    /// Returns the files from the crate root down to the one that contains the module `id`.
+    fn files_to(&self, id: usize) -> Vec<&str> {
+        let mut files = self.0[id].parent.map_or_else(Vec::new, |parent| self.files_to(parent));
+        files.push(&self.0[id].file);
+        files.dedup();
+        files
+    }
+
+    /// Resolves `path` as the module `id` sees it. Returns `None` for a local name or another crate's.
+    fn resolve(&self, id: usize, path: &[String], is_prefix: bool, lookups: &mut Lookups) -> Option<Target> {
+        let mut at = id;
+        for (n, name) in path.iter().enumerate() {
+            let target = match name.as_str() {
+                "crate" => Target::Module(0),
+                "self" => Target::Module(at),
+                "super" => Target::Module(self.0[at].parent?),
+                _ => match self.look_up(at, name, is_prefix || n + 1 < path.len(), lookups) {
+                    Some(target) => target,
+                    None if n == 0 => return None,
+                    // The module imports the item from another crate, or else a macro defines it.
+                    None if self.0[at].imports.iter().any(|(import, _)| import == name) => return None,
+                    None => Target::Item(at, name.clone()),
+                },
+            };
+            match target {
+                Target::Module(module) => at = module,
+                item => return Some(item),
+            }
+        }
+        Some(Target::Module(at))
+    }
+
+    /// Finds `name` in the module `id`. A function may share its name with a module, which is meant if
+    /// `is_prefix` says that more of the path follows.
+    fn look_up(&self, id: usize, name: &str, is_prefix: bool, lookups: &mut Lookups) -> Option<Target> {
+        if lookups.contains(&(id, name.to_owned())) {
+            return None;
+        }
+        lookups.push((id, name.to_owned()));
+        let module = &self.0[id];
+        let mut found = Vec::from_iter(module.children.get(name).copied().map(Target::Module));
+        found.extend(module.items.contains(name).then(|| Target::Item(id, name.to_owned())));
+        let imports = |name| module.imports.iter().filter(move |(import, _)| import == name);
+        found.extend(imports(name).filter_map(|(_, path)| self.resolve(id, path, is_prefix, lookups)));
+        if found.is_empty() && imports(name).next().is_none() {
+            found.extend(imports("*").find_map(|(_, path)| match self.resolve(id, path, true, lookups)? {
+                Target::Module(other) => self.look_up(other, name, is_prefix, lookups),
+                Target::Item(..) => None,
+            }));
+        }
+        lookups.pop();
+        found.into_iter().min_by_key(|target| matches!(target, Target::Module(_)) != is_prefix)
+    }
+
+    /// Adds the module in `file`, whose children are in `folder`.
+    fn add_file<'a>(
+        &mut self,
+        parent: Option<usize>,
+        file: &str,
+        folder: &str,
+        read: &dyn Fn(&str) -> Option<&'a str>,
+    ) -> usize {
+        let text = read(file).unwrap_or_else(|| panic!("cannot read {file}"));
+        let syntax = syn::parse_file(text).unwrap_or_else(|error| panic!("cannot parse {file}: {error}"));
+        let items = if is_test_only(&syntax.attrs) { &[] } else { &syntax.items[..] };
+        self.add_module(Module { file: file.to_owned(), parent, ..Module::default() }, items, folder, read)
+    }
+
+    fn add_module<'a>(
+        &mut self,
+        mut module: Module,
+        items: &[Item],
+        folder: &str,
+        read: &dyn Fn(&str) -> Option<&'a str>,
+    ) -> usize {
+        for item in items {
+            module.items.extend(defined_name(item).map(Ident::to_string));
+            module.visit_item(item);
+        }
+        let (id, file) = (self.0.len(), module.file.clone());
+        self.0.push(module);
+        for item in items {
+            let Item::Mod(child) = item else { continue };
+            if is_test_only(&child.attrs) {
+                continue;
+            }
+            let below = format!("{folder}/{}", child.ident);
+            let child_id = if let Some((_, items)) = &child.content {
+                let inline = Module { file: file.clone(), parent: Some(id), ..Module::default() };
+                self.add_module(inline, items, &below, read)
+            } else if let Some(path) = path_attribute(&child.attrs, folder_of(&file)) {
+                self.add_file(Some(id), &path, folder_of(&path), read)
+            } else {
+                let flat = Some(format!("{below}.rs")).filter(|flat| read(flat).is_some());
+                self.add_file(Some(id), &flat.unwrap_or(format!("{below}/mod.rs")), &below, read)
+            };
+            self.0[id].children.insert(child.ident.to_string(), child_id);
+        }
+        id
+    }
+}
+
+impl Module {
+    /// Returns the names that a `use` tree below `prefix` imports, each with its path and line.
+    fn flatten(prefix: &[String], tree: &UseTree) -> Vec<(String, Path, usize)> {
+        let below = |ident: &Ident| match ident == "self" && !prefix.is_empty() {
+            true => prefix.to_vec(),
+            false => [prefix, &[ident.to_string()]].concat(),
+        };
+        match tree {
+            UseTree::Path(path) => Module::flatten(&below(&path.ident), &path.tree),
+            UseTree::Group(group) => {
+                group.items.iter().flat_map(|tree| Module::flatten(prefix, tree)).collect()
+            }
+            UseTree::Glob(_) => vec![("*".to_owned(), prefix.to_vec(), 0)],
+            UseTree::Rename(to) => vec![(to.rename.to_string(), below(&to.ident), line(&to.ident))],
+            UseTree::Name(name) => {
+                let path = below(&name.ident);
+                vec![(path[path.len() - 1].clone(), path, line(&name.ident))]
+            }
+        }
+    }
+
+    /// Records the paths among the arguments of a macro, which need not be valid Rust.
+    fn scan(&mut self, tokens: TokenStream) {
+        let tokens: Vec<TokenTree> = tokens.into_iter().collect();
+        let is = |token: &TokenTree, sign| matches!(token, TokenTree::Punct(it) if it.as_char() == sign);
+        let is_colon = |token: &TokenTree| matches!(token, TokenTree::Punct(it) if it.as_char() == ':' && it.spacing() == Spacing::Alone);
+        for (n, token) in tokens.iter().enumerate() {
+            let mut path = match (&tokens[..n], token) {
+                (_, TokenTree::Group(group)) => {
+                    self.scan(group.stream());
+                    continue;
+                }
+                ([.., one, other], _) if is(one, ':') && is(other, ':') => continue,
+                ([.., dot], _) if is(dot, '.') && !(n > 1 && is(&tokens[n - 2], '.')) => continue,
+                (_, TokenTree::Ident(_)) if !tokens.get(n + 1).is_some_and(is_colon) => {
+                    vec![token.to_string()]
+                }
+                _ => continue,
+            };
+            let mut rest = &tokens[n + 1..];
+            while let [one, other, TokenTree::Ident(name), more @ ..] = rest
+                && is(one, ':')
+                && is(other, ':')
+            {
+                path.push(name.to_string());
+                rest = more;
+            }
+            self.paths.push((path, token.span().start().line, false));
+        }
+    }
+}
+
+impl<'ast> Visit<'ast> for Module {
+    fn visit_item(&mut self, item: &'ast Item) {
+        let attributes = attributes(item);
+        let is_old_name = matches!(item, Item::Type(_)) && is_hidden(&attributes);
+        if !is_test_only(&attributes) && !is_old_name && !matches!(item, Item::Mod(_)) {
+            visit::visit_item(self, item);
+        }
+    }
+
+    fn visit_impl_item(&mut self, item: &'ast syn::ImplItem) {
+        if !is_test_only(&attributes(item)) {
+            visit::visit_impl_item(self, item);
+        }
+    }
+
+    fn visit_stmt(&mut self, statement: &'ast syn::Stmt) {
+        if !is_test_only(&attributes(statement)) {
+            visit::visit_stmt(self, statement);
+        }
+    }
+
+    fn visit_item_use(&mut self, item: &'ast syn::ItemUse) {
+        let is_reexport = !matches!(item.vis, Visibility::Inherited);
+        for (name, path, line) in Module::flatten(&[], &item.tree) {
+            if name != "*" && !is_hidden(&item.attrs) {
+                self.paths.push((path.clone(), line, is_reexport));
+            }
+            self.imports.push((name, path));
+        }
+    }
+
+    fn visit_item_impl(&mut self, block: &'ast syn::ItemImpl) {
+        if let syn::Type::Path(own) = &*block.self_ty {
+            self.extended.push(names(&own.path));
+        }
+        visit::visit_item_impl(self, block);
+    }
+
+    fn visit_path(&mut self, path: &'ast syn::Path) {
+        if let (None, Some(first)) = (path.leading_colon, path.segments.first()) {
+            self.paths.push((names(path), line(&first.ident), false));
+        }
+        visit::visit_path(self, path);
+    }
+
+    fn visit_macro(&mut self, call: &'ast syn::Macro) {
+        self.visit_path(&call.path);
+        self.scan(call.tokens.clone());
+    }
+
+    fn visit_attribute(&mut self, _: &'ast Attribute) {}
+}
+
+fn names(path: &syn::Path) -> Path {
+    path.segments.iter().map(|segment| segment.ident.to_string()).collect()
+}
+
+fn line(ident: &Ident) -> usize {
+    ident.span().start().line
+}
+
+fn folder_of(file: &str) -> &str {
+    file.rsplit_once('/').map_or("", |(folder, _)| folder)
+}
+
+fn defined_name(item: &Item) -> Option<&Ident> {
+    match item {
+        Item::Const(item) => Some(&item.ident),
+        Item::Enum(item) => Some(&item.ident),
+        Item::Fn(item) => Some(&item.sig.ident),
+        Item::Macro(item) => item.ident.as_ref(),
+        Item::Static(item) => Some(&item.ident),
+        Item::Struct(item) => Some(&item.ident),
+        Item::Trait(item) => Some(&item.ident),
+        Item::Type(item) => Some(&item.ident),
+        _ => None,
+    }
+}
+
+/// Returns the attributes that precede any kind of syntax node.
+fn attributes(node: &impl ToTokens) -> Vec<Attribute> {
+    let leading =
+        |input: ParseStream<'_>| Ok((Attribute::parse_outer(input)?, input.parse::<TokenStream>()?).0);
+    leading.parse2(node.to_token_stream()).unwrap_or_default()
+}
+
+/// Returns whether one of `attributes` starts with `text`, ignoring spaces.
+fn has(attributes: &[Attribute], text: &str) -> bool {
+    attributes.iter().any(|it| it.meta.to_token_stream().to_string().replace(' ', "").starts_with(text))
+}
+
+fn is_test_only(attributes: &[Attribute]) -> bool {
+    has(attributes, "cfg(test)") || has(attributes, "cfg(all(test,")
+}
+
+fn is_hidden(attributes: &[Attribute]) -> bool {
+    has(attributes, "doc(hidden)")
+}
+
+/// Returns the file that a `#[path]` attribute of a file in `folder` names.
+fn path_attribute(attributes: &[Attribute], folder: &str) -> Option<String> {
+    let attribute = attributes.iter().find(|attribute| attribute.path().is_ident("path"))?;
+    let relative = attribute.meta.require_name_value().ok()?.value.to_token_stream().to_string();
+    let mut parts: Vec<&str> = folder.split('/').collect();
+    for part in relative.trim_matches('"').split('/') {
+        if part == ".." {
+            parts.pop();
+        } else {
+            parts.push(part);
+        }
+    }
+    Some(parts.join("/"))
+}
