@@ -13,7 +13,7 @@ use verdict::{Knobs, Request};
 
 use super::event::{Duty, Event};
 use super::laws;
-use super::scheduler::Scheduler;
+use super::scheduler_core::Core;
 use super::settled::describe;
 use super::store::Store;
 use super::story::What;
@@ -172,7 +172,7 @@ impl World<'_> {
         self.disk_calls = calls;
         self.clients.forget_plans();
         self.tellers.forget_plans();
-        self.scheduler.iter_mut().for_each(Scheduler::heal);
+        self.scheduler.iter_mut().for_each(|scheduler| scheduler.call(Core::heal));
         for i in 0..self.stores.len() {
             self.stores[i].tick_us = TICK_US;
             self.stores[i].clogs = 0;

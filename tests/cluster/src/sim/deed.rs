@@ -12,7 +12,7 @@ use proto::raft_cmdpb::RaftCmdRequest;
 use proto::raft_serverpb::RaftMessage;
 
 use super::request::{Refusal, Reply};
-use super::scheduler::{Process, Word};
+use super::word::{Process, Word};
 use crate::check::history::Answer;
 use crate::check::observe::{CommandId, Db, FileEvent, SnapshotFile};
 use crate::witness::OfCluster;

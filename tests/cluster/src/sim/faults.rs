@@ -4,7 +4,7 @@ use harness::rng::Stream;
 use verdict::{Fault, StoreFault};
 
 use super::event::{End, Event};
-use super::scheduler::Scheduler;
+use super::scheduler_core::Core;
 use super::story::What;
 use super::world::{Stop, World};
 
@@ -105,7 +105,9 @@ impl World<'_> {
                 self.stores[i].is_lost = true;
                 self.die(i, true, 0);
             }
-            StoreFault::SchedulerRestart => self.scheduler.iter_mut().for_each(Scheduler::restart),
+            StoreFault::SchedulerRestart => {
+                self.scheduler.iter_mut().for_each(|scheduler| scheduler.call(Core::restart))
+            }
             StoreFault::Restore(fault) => self.on_restore_fault(fault),
         }
     }

@@ -9,7 +9,7 @@
 //! | `net.rs`, `transfer.rs` | messages and snapshots on their way |
 //! | `client.rs`, `request.rs` | what clients ask for, and what they make of the answers |
 //! | `faults.rs`, `strays.rs`, `restores.rs` | what goes wrong |
-//! | `scheduler.rs`, `reshape.rs`, `many.rs` | clusters whose regions split and move |
+//! | `scheduler.rs`, `scheduler_core.rs`, `word.rs`, `reshape.rs`, `many.rs` | clusters whose regions split and move |
 //! | `teller.rs`, `desk.rs`, `money.rs` | clients that have transactions |
 //! | `garbage.rs` | how old versions go |
 //! | `cache.rs`, `route.rs` | what clients know of the regions, and whom they ask |
@@ -53,6 +53,7 @@ mod reshape;
 mod restores;
 mod route;
 mod scheduler;
+mod scheduler_core;
 pub mod script;
 mod seam;
 mod settled;
@@ -62,5 +63,6 @@ mod strays;
 mod swarm;
 mod teller;
 mod transfer;
+mod word;
 mod work;
 mod world;

@@ -15,6 +15,7 @@ use verdict::{RegionAct, RegionChange, SplitPlace};
 use super::money::{self, TXN_KEYS};
 use super::request::data_key;
 use super::scheduler::Scheduler;
+use super::scheduler_core::Core;
 use super::story::What;
 use super::world::{Stop, World};
 
@@ -25,10 +26,10 @@ impl World<'_> {
             return Ok(());
         }
         let Some(scheduler) = &mut self.scheduler else { return Ok(()) };
-        if !scheduler.is_informed(self.now / 1_000) {
+        if !scheduler.call(|core| core.is_informed(self.now / 1_000)) {
             return Ok(());
         }
-        let Some(info) = scheduler.region_at(&key_at(act.key)) else { return Ok(()) };
+        let Some(info) = scheduler.call(|core| core.find(&key_at(act.key), false)) else { return Ok(()) };
         let Some((leader, admin)) = info.leader.zip(command(scheduler, &info, act)) else { return Ok(()) };
         self.ask_leader(&info.region, leader, admin)
     }
@@ -64,12 +65,14 @@ fn command(scheduler: &mut Scheduler, info: &RegionInfo, act: RegionAct) -> Opti
     match act.change {
         RegionChange::Split { place, more, right_derive } => {
             let keys = cuts(region, act.key, place, more);
-            scheduler.split(region, keys, right_derive).map(AdminCommand::Split)
+            scheduler.call(|core| core.split(region, keys, right_derive)).map(AdminCommand::Split)
         }
         RegionChange::Member { store, learner } => {
             let (change_type, peer) = match on(store) {
-                None if learner => (ConfChangeType::AddLearnerNode, Peer::learner(scheduler.new_id(), store)),
-                None => (ConfChangeType::AddNode, Peer::voter(scheduler.new_id(), store)),
+                None if learner => {
+                    (ConfChangeType::AddLearnerNode, Peer::learner(scheduler.call(Core::new_id), store))
+                }
+                None => (ConfChangeType::AddNode, Peer::voter(scheduler.call(Core::new_id), store)),
                 Some(peer) if peer.is_learner() => (ConfChangeType::AddNode, Peer::voter(peer.id, store)),
                 Some(peer) => (ConfChangeType::RemoveNode, peer),
             };

@@ -18,7 +18,7 @@ use verdict::{Fault, Plan, RestoreFault, RestoredPart, StoreFault, Timed};
 use super::event::{End, Event};
 use super::harsh;
 use super::profile::StoreTest;
-use super::scheduler::{Saved, Scheduler};
+use super::scheduler::Scheduler;
 use super::store::Disks;
 use super::world::World;
 use crate::disk::{Disk, OpenGate, SimEngine};
@@ -33,7 +33,6 @@ pub struct Restores {
     /// writes do not count as the raftstore's. They reach the real disk when the store is down.
     guards: BTreeMap<usize, (RestoreGuard, Arc<SimEngine>)>,
     store_copies: BTreeMap<usize, [Disk; 2]>,
-    scheduler_copy: Option<Saved>,
     /// Stores neither report nor are checked. This shows that the faults do harm without the guard.
     is_unguarded: bool,
 }
@@ -102,19 +101,12 @@ pub fn describe(fault: RestoreFault) -> String {
 impl World<'_> {
     /// Applies one of the faults.
     pub fn on_restore_fault(&mut self, fault: RestoreFault) {
-        let (Some(restores), Some(scheduler)) = (&mut self.restores, &mut self.scheduler) else { return };
+        let Some(scheduler) = &mut self.scheduler else { return };
         let now_ms = self.now / 1_000;
         match fault {
-            RestoreFault::CopyScheduler => {
-                restores.scheduler_copy = Some(scheduler.copy());
-                scheduler.restart_from(restores.scheduler_copy.clone(), now_ms);
-            }
-            RestoreFault::RestoreScheduler => {
-                if let Some(copy) = restores.scheduler_copy.clone() {
-                    scheduler.restart_from(Some(copy), now_ms);
-                }
-            }
-            RestoreFault::RebuildScheduler => scheduler.restart_from(None, now_ms),
+            RestoreFault::CopyScheduler => scheduler.call(|core| core.take_copy(now_ms)),
+            RestoreFault::RestoreScheduler => scheduler.call(|core| core.restore(now_ms)),
+            RestoreFault::RebuildScheduler => scheduler.call(|core| core.rebuild(now_ms)),
             RestoreFault::CopyStore { node } => self.with_stopped_store(node, |restores, i, disks| {
                 restores.store_copies.insert(i, [disks.raft.clone(), disks.kv.clone()]);
             }),
@@ -222,9 +214,10 @@ fn report(
     now_ms: u64,
 ) -> kv::raftstore::Result<bool> {
     let store = metapb::Store { id, address: format!("n{id}"), ..metapb::Store::default() };
-    let mut response = scheduler.on_report(&guard.report(&store, is_starting, false), now_ms);
+    let mut send = |report| scheduler.call(|core| core.on_report(&report, now_ms));
+    let mut response = send(guard.report(&store, is_starting, false));
     if response.as_ref().is_some_and(|response| response.needs_decisions) {
-        response = scheduler.on_report(&guard.report(&store, is_starting, true), now_ms);
+        response = send(guard.report(&store, is_starting, true));
     }
     response.map_or(Ok(false), |response| guard.on_response(&response).map(|()| true))
 }

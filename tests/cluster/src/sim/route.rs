@@ -10,7 +10,7 @@ use scheduler::regions::RegionInfo;
 use super::cache::{Known, RegionCache};
 use super::event::Event;
 use super::request::Refusal;
-use super::scheduler::Word;
+use super::word::Word;
 use super::world::World;
 use crate::check::history::{Call, DataKey, Range};
 

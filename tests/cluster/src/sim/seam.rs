@@ -19,7 +19,7 @@ use verdict::FailPoint;
 
 use super::deed::Deed;
 use super::request::Reply;
-use super::scheduler::{Process, Word};
+use super::word::{Process, Word};
 use crate::check::Checker;
 use crate::check::observe::{self, CommandId, Db, FileEvent, SnapshotFile};
 use crate::disk::{Gate, Passage};

@@ -21,7 +21,7 @@ use super::garbage::{self, SafePoint};
 use super::money::{self, AUDIT, Notes};
 use super::request::{Refusal, Reply};
 use super::route::{self, Address};
-use super::scheduler::Word;
+use super::word::Word;
 use super::world::{Stop, World};
 
 /// Longest way between a client and a store, or the scheduler.

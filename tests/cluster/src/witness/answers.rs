@@ -26,6 +26,7 @@ use proto::kvrpcpb::{
 use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::raft_cmdpb::{RaftCmdRequest, RaftCmdResponse};
 use proto::raft_serverpb::{RaftApplyState, RaftMessage};
+use proto::recoverypb::ReportResponse;
 use raft::{Error as RaftError, LogId, Role, Status, StorageError as LogError};
 use scheduler::operator::{Instruction, Progress};
 use scheduler::regions::RegionInfo;
@@ -37,6 +38,7 @@ answers! { OfCluster, messages:
     Entry HardState Snapshot Peer Region RegionEpoch RegionError RaftApplyState RaftCmdRequest RaftCmdResponse RaftMessage
     KvPair RawDeleteResponse RawGetResponse RawPutResponse RawScanResponse
     KeyError BatchRollbackResponse CheckTxnStatusResponse CommitResponse GetResponse PrewriteResponse
+    ReportResponse
 }
 
 answers! { OfCluster, structs:

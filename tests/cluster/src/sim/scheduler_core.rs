@@ -1,0 +1,242 @@
+//! The real core of the scheduler on a simulated disk: it handles messages, saves its changes and restarts.
+//!
+//! The core is code under test. The simulation keeps it in a [`Tested`](crate::witness::Tested), so a process
+//! that verifies evidence never runs anything in this file.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kv::raftstore::command::{Cut, Split};
+use kv::txn::time::LOGICAL_BITS;
+use proto::metapb::{Region, Store};
+use proto::pdpb::StoreStats;
+use proto::recoverypb::{ReportRequest, ReportResponse};
+use scheduler::Cluster;
+use scheduler::cluster::ClusterConfig;
+use scheduler::placement::Options;
+use scheduler::regions::RegionInfo;
+use scheduler::tso::AHEAD_MS;
+use verdict::RegionKnobs;
+
+use super::word::Word;
+
+/// The first id for regions and peers. It is above all store ids, so no number in an event log is ambiguous.
+const FIRST_ID: u64 = 1_000;
+/// Room on a store's disk, as it tells the scheduler.
+const DISK: u64 = 1 << 30;
+/// A scheduler that does in a second what others do in an hour.
+const HASTY: Options = Options {
+    is_manual: false,
+    repairs: true,
+    balances_regions: true,
+    balances_leaders: true,
+    disconnected_ms: 500,
+    down_ms: 1_500,
+    operator_ms: 2_000,
+    balance_ms: 50,
+    moves_max: 4,
+    repairs_max: 16,
+    transfers_max: 32,
+    warm_up_ms: 300,
+};
+
+/// What a scheduler has saved.
+type Saved = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// The scheduler's core and its disk.
+pub struct Core {
+    cluster: Cluster,
+    disk: Saved,
+    /// An earlier copy of the disk.
+    copy: Option<Saved>,
+    /// The time of the last start from a copy or from an empty disk, in milliseconds.
+    restored_ms: Option<u64>,
+    /// The options for every start.
+    options: Options,
+    /// Restarts may have moved timestamps this many milliseconds ahead of the clock.
+    skipped_ms: u64,
+    /// The part of `skipped_ms` that has been added to the clock.
+    made_up_ms: u64,
+}
+
+impl Core {
+    /// Creates a cluster with `stores` registered stores.
+    pub fn new(stores: u64, knobs: &RegionKnobs) -> Core {
+        let mut cluster = Cluster::new(ClusterConfig { cluster_id: 42, replicas: knobs.replicas as usize });
+        (1..FIRST_ID).for_each(|_| _ = cluster.alloc_id());
+        let options = Options { is_manual: !knobs.places, ..HASTY };
+        cluster.set_options(options);
+        let disk = Saved::new();
+        let mut core =
+            Core { cluster, disk, copy: None, restored_ms: None, options, skipped_ms: 0, made_up_ms: 0 };
+        for id in 1..=stores {
+            let store = Store { id, address: format!("n{id}"), ..Store::default() };
+            core.cluster.put_store(store, 0, 1).expect("a new id, and an address of its own");
+            core.save();
+        }
+        core
+    }
+
+    /// Writes the pending changes to the disk.
+    fn save(&mut self) {
+        for change in self.cluster.take_changes() {
+            match change.value {
+                Some(value) => self.disk.insert(change.key, value),
+                None => self.disk.remove(&change.key),
+            };
+        }
+    }
+
+    /// Starts from the disk, or rebuilds the cluster if the disk is empty.
+    fn load(&mut self) {
+        let loaded = Cluster::load(self.disk.clone()).expect("it reads what it has written");
+        self.cluster = loaded.unwrap_or_else(|| Cluster::rebuilt(self.cluster.config()));
+        self.cluster.set_options(self.options);
+    }
+
+    /// Kills the scheduler between two messages, and starts it again.
+    pub fn restart(&mut self) {
+        self.save();
+        self.load();
+        self.skipped_ms += AHEAD_MS;
+    }
+
+    /// Stops the scheduler, copies its disk, and starts it again.
+    pub fn take_copy(&mut self, now_ms: u64) {
+        self.save();
+        self.copy = Some(self.disk.clone());
+        self.restore(now_ms);
+    }
+
+    /// Restarts the scheduler from the copy, if there is one.
+    pub fn restore(&mut self, now_ms: u64) {
+        if let Some(copy) = self.copy.clone() {
+            self.restart_from(copy, now_ms);
+        }
+    }
+
+    /// Restarts the scheduler from an empty disk.
+    pub fn rebuild(&mut self, now_ms: u64) {
+        self.restart_from(Saved::new(), now_ms);
+    }
+
+    fn restart_from(&mut self, disk: Saved, now_ms: u64) {
+        (self.disk, self.restored_ms) = (disk, Some(now_ms));
+        self.load();
+    }
+
+    /// Advances the clock to the timestamps. Locks do not age until it has caught up with them.
+    pub fn heal(&mut self) {
+        self.made_up_ms = self.skipped_ms;
+    }
+
+    /// Returns all known regions, in key order.
+    pub fn regions(&self) -> Vec<RegionInfo> {
+        self.cluster.scan_regions(b"", b"", usize::MAX).into_iter().flatten().cloned().collect()
+    }
+
+    /// Allocates an id.
+    pub fn new_id(&mut self) -> u64 {
+        self.cluster.alloc_id()
+    }
+
+    /// Handles a message and saves the changes. Returns the response, if there is one.
+    pub fn handle(&mut self, word: Word, now_ms: u64) -> Option<Word> {
+        let reply = self.reply(word, now_ms);
+        self.save();
+        reply
+    }
+
+    /// The region that holds a key, or the keys right below it.
+    pub fn find(&self, key: &[u8], below: bool) -> Option<RegionInfo> {
+        let at = self.cluster.region_at(key).ok()?;
+        if below && at.region.start_key == key { self.cluster.region_before(key).ok() } else { Some(at) }
+            .cloned()
+    }
+
+    /// Answers a word, if it is to be answered.
+    fn reply(&mut self, word: Word, now_ms: u64) -> Option<Word> {
+        if !self.is_informed(now_ms) && !matches!(word, Word::Where { .. } | Word::Find { .. }) {
+            return None;
+        }
+        match word {
+            Word::Heartbeat { from: to, info } => {
+                let (region, leader) = (info.region.clone(), info.leader?);
+                // An error is old news: those who know better have been heard already.
+                self.cluster.region_heartbeat(info).ok()?;
+                let instruction = self.cluster.instruct(region.id, now_ms)?;
+                Some(Word::Instruct { to, region, leader, instruction })
+            }
+            Word::Alive { store_id } => {
+                let stats = StoreStats { store_id, capacity: DISK, available: DISK, ..StoreStats::default() };
+                let told = self.cluster.store_heartbeat(stats, now_ms);
+                told.expect("all stores have registered");
+                self.cluster.balance(now_ms);
+                None
+            }
+            Word::AskSplit { from: to, region, leader, keys } => {
+                let split = self.split(&region, keys, false)?;
+                Some(Word::SplitIds { to, region, leader, split })
+            }
+            Word::IsMember { from: to, region_id, peer } => {
+                let known = &self.cluster.region(region_id).ok()?.region;
+                let since = known.region_epoch.unwrap_or_default();
+                let is_member = known.peers.iter().any(|member| member.id == peer.id);
+                (!is_member).then_some(Word::Gone { to, region_id, peer_id: peer.id, since })
+            }
+            Word::Where { client, key, below } => Some(Word::There { client, info: self.find(&key, below) }),
+            Word::Now { teller, wish } => {
+                let time_ms = self.time_ms(now_ms);
+                let stamp = self.cluster.timestamp(1, time_ms).ok()?;
+                let ts = ((stamp.physical as u64) << LOGICAL_BITS) + stamp.logical as u64;
+                Some(Word::Timestamp { teller, wish, ts })
+            }
+            Word::Find { teller, wish, key } => {
+                Some(Word::Found { teller, wish, info: self.find(&key, false) })
+            }
+            Word::SplitIds { .. }
+            | Word::Gone { .. }
+            | Word::There { .. }
+            | Word::Instruct { .. }
+            | Word::Timestamp { .. }
+            | Word::Found { .. } => None,
+        }
+    }
+
+    /// Returns a split of `region` at `keys`, with ids for the new regions and peers.
+    pub fn split(&mut self, region: &Region, keys: Vec<Bytes>, right_derive: bool) -> Option<Split> {
+        let ids = self.cluster.ask_split(region, keys.len() as u32).ok()?;
+        let cut = |(key, ids): (Bytes, proto::pdpb::SplitId)| Cut {
+            key,
+            region_id: ids.new_region_id,
+            peer_ids: ids.new_peer_ids,
+        };
+        Some(Split { cuts: keys.into_iter().zip(ids).map(cut).collect(), right_derive })
+    }
+
+    /// Returns whether enough stores have reported for it to allocate and decide.
+    pub fn is_informed(&mut self, now_ms: u64) -> bool {
+        self.restored_ms.is_none_or(|since_ms| self.cluster.check_informed(now_ms - since_ms).is_ok())
+    }
+
+    /// Returns the time for timestamps. A restored scheduler is ahead of the clock, by the limits in the reports.
+    fn time_ms(&mut self, now_ms: u64) -> u64 {
+        let clock_ms = now_ms + self.made_up_ms;
+        self.restored_ms.map_or(clock_ms, |since_ms| self.cluster.time_ms(clock_ms, now_ms - since_ms))
+    }
+
+    /// Handles a store's report. Returns `None` while it waits for other stores.
+    pub fn on_report(&mut self, report: &ReportRequest, now_ms: u64) -> Option<ReportResponse> {
+        let age_ms = now_ms - self.restored_ms.unwrap_or_default();
+        let response = if !self.cluster.learn_from(report, age_ms).expect("stores send valid reports") {
+            Some(ReportResponse { needs_decisions: true, ..ReportResponse::default() })
+        } else if self.is_informed(now_ms) {
+            let time_ms = self.time_ms(now_ms);
+            Some(self.cluster.respond_to(report, time_ms))
+        } else {
+            None
+        };
+        self.save();
+        response
+    }
+}
