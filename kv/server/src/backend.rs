@@ -8,13 +8,13 @@ use kv::engine::Cf;
 use kv::storage::{self, Callback, Error, KeyRange, Modify, Reader, StandaloneStorage, Storage};
 use proto::kvrpcpb;
 use proto::metapb::Store;
+use runtime::disk::KV_DIR;
 
 use crate::config::{Addresses, Config};
 use crate::control::Control;
 use crate::databases::Database;
 use crate::descriptors::Shares;
 use crate::directory;
-use crate::disk::KV_DIR;
 use crate::key_format::KeyFormats;
 use crate::metrics::Metrics;
 use crate::node::Node;

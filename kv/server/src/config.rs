@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use kv::config::RaftStoreConfig;
 use kv::service::{AnswerLimits, LatchLimits, ServiceLimits};
-use rpc::address;
+use runtime::address;
 use serde::{Deserialize, Serialize};
 
 /// All options of a store's process.

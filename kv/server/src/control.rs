@@ -12,6 +12,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::pd::{self, Pd};
 use kv::codec::encode_key;
 use kv::raftstore::cmd_resp;
 use kv::raftstore::command::{AdminCommand, Command, CommandBody, Cut, EpochParts, Split};
@@ -33,7 +34,6 @@ use tokio::sync::oneshot;
 use tonic::{Request, Response, Status};
 
 use crate::key_format::KeyFormats;
-use crate::pd::{self, Pd};
 use crate::reporter::Reporter;
 use crate::status::Board;
 

@@ -25,7 +25,7 @@ pub struct Shares {
 impl Shares {
     /// Shares out what this process may have, with `connections_max` connections at the most.
     pub fn of_this_process(connections_max: usize) -> Shares {
-        Shares::of(rpc::descriptors::limit(), connections_max)
+        Shares::of(runtime::descriptors::limit(), connections_max)
     }
 
     fn of(limit: usize, connections_max: usize) -> Shares {

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use kv::engine::Engine;
 use kv::raftstore::meta::states;
 
-use crate::disk::{KV_DIR, RAFT_DIR, SNAP_DIR};
+use runtime::disk::{KV_DIR, RAFT_DIR, SNAP_DIR};
 
 /// The file that records the purpose.
 const FILE: &str = "purpose";

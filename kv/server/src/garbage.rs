@@ -14,6 +14,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::pd::Pd;
+use client::{Client, Options};
 use kv::client::resolve_locks;
 use kv::raftstore::context::PeerStatus;
 use kv::service::KvService;
@@ -22,8 +24,6 @@ use proto::recoverypb::KeyFormat;
 use raft::Role;
 use tokio::sync::{oneshot, watch};
 
-use crate::client::{Client, Options};
-use crate::pd::Pd;
 use crate::service::View;
 use crate::status::Board;
 use crate::stopping::Stopping;

@@ -18,16 +18,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use client::pd::{self, Heartbeats, Pd};
 use kv::config::RaftStoreConfig;
 use kv::raftstore::context::{self, PeerStatus};
 use kv::snap::SnapManager;
 use proto::metapb::{Peer, Region, Store};
 use proto::pdpb::{PeerStats, RegionHeartbeatRequest, StoreStats};
+use runtime::disk::capacity;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::control::Control;
-use crate::disk::capacity;
-use crate::pd::{self, Heartbeats, Pd};
 use crate::status::Board;
 use crate::stopping::Stopping;
 use crate::trouble::Trouble;

@@ -7,14 +7,13 @@
 //! |---|---|
 //! | `survey.rs` | finds out what data exists before the format is decided |
 //! | `boundaries.rs` | the keys at which a region may be split |
-//! | `command.rs` | `tinykv-ctl key-format` |
 //! | this one | which requests conflict, and a store's copy of the format |
 
 mod boundaries;
-mod command;
 mod survey;
 
-pub use command::{Choice, show_or_set};
+#[doc(hidden)]
+pub use tools::key_format::{Choice, show_or_set};
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -26,7 +25,7 @@ use kv::storage::Storage;
 use proto::recoverypb::KeyFormat;
 use tokio::sync::Mutex;
 
-use crate::pd::Pd;
+use client::pd::Pd;
 
 /// The longest wait for the scheduler before a request is rejected on the basis of the cached format.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Parser;
-use rpc::program::{self, Signals};
+use runtime::program::{self, Signals};
 use server::config::Config;
 
 /// A request is taken apart on one thread and dropped on another, which is where the system's allocator is slow. Huge pages
@@ -96,7 +96,7 @@ fn serve(config: Config) -> Result<()> {
     program::init_log(config.server.loglevel.parse().unwrap_or(log::LevelFilter::Info));
     let (version, path) = (env!("CARGO_PKG_VERSION"), config.server.path.display());
     log::info!("{NAME} {version}, process {}, in {path}", std::process::id());
-    rpc::descriptors::raise_limit();
+    runtime::descriptors::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let ended = runtime.block_on(run(config));
     // What still waits for a disk, or for a scheduler, must not keep the process.

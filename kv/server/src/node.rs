@@ -15,6 +15,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use client::pd::{self, Pd};
 use kv::config::RaftStoreConfig;
 use kv::engine::{Cf, Engines};
 use kv::raftstore::bootstrap::{
@@ -32,15 +33,14 @@ use kv::storage::raft::RaftStorage;
 use proto::metapb::{Region, RegionEpoch, Store};
 use proto::raft_serverpb::StoreIdent;
 use raft::SnapshotStatus;
+use runtime::disk::{KV_DIR, RAFT_DIR, SNAP_DIR};
 
 use crate::clock::SystemClock;
 use crate::config::{Addresses, Config};
 use crate::control::{Asking, Control};
 use crate::databases::Database;
-use crate::disk::{KV_DIR, RAFT_DIR, SNAP_DIR};
 use crate::heartbeat;
 use crate::metrics::{DatabaseTimes, Metrics};
-use crate::pd::{self, Pd};
 use crate::recovery::RecoveryService;
 use crate::reporter::Reporter;
 use crate::resolver::Resolver;

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use client::pd::{self, Pd};
 use kv::raftstore::command::Split;
 use kv::raftstore::context::{Observer, PeerStatus, StoreEvent};
 use kv::raftstore::restore_guard::RestoreGuard;
@@ -12,7 +13,6 @@ use proto::metapb::Region;
 use proto::recoverypb::ReportResponse;
 
 use crate::metrics::DatabaseTimes;
-use crate::pd::{self, Pd};
 use crate::status::Board;
 
 /// The reports of one store.

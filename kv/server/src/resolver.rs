@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use proto::metapb::StoreState;
 
-use crate::pd::{self, Pd};
+use client::pd::{self, Pd};
 
 /// Longest wait for the scheduler where there is an address to be tried.
 const ASK_MAX: Duration = Duration::from_millis(500);

@@ -17,12 +17,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use kv::service::KvService;
-use rpc::address;
-use rpc::connections::{self, Seats};
 use rpc::controlpb::control_server::ControlServer;
-use rpc::hosts::AllowedHosts;
 use rpc::recoverypb::store_recovery_server::StoreRecoveryServer;
 use rpc::tikvpb::tikv_server::TikvServer;
+use runtime::address;
+use runtime::connections::{self, Seats};
+use runtime::hosts::AllowedHosts;
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
 use tonic::transport::Server;

@@ -12,9 +12,9 @@ use std::time::Duration;
 use kv::storage::{Callback, Error, KeyRange, Modify, Reader, Result, Storage};
 use proto::errorpb;
 use proto::kvrpcpb::Context;
+use runtime::disk::capacity;
 
 use crate::config::ServerConfig;
-use crate::disk::capacity;
 use crate::status::Board;
 use crate::stopping::Stopping;
 

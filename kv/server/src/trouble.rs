@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use rpc::page::age;
+use runtime::page::age;
 
 /// Trouble that stays is told of so often.
 const TELL_EVERY: Duration = Duration::from_secs(30);

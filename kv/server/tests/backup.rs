@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use client::Client;
 use kv::client::Transaction;
 use kv::codec::{encode_key, encode_version};
 use kv::engine::KEY_BYTES_MAX;
@@ -20,9 +21,8 @@ use processes::{Cluster, Ctl, Pairs, until};
 use proto::recoverypb::KeyFormat;
 use rustix::process::Signal;
 use serde_json::Value;
-use server::bank::Bank;
-use server::client::Client;
 use support::Draws;
+use tools::bank::Bank;
 
 const MANIFEST: &str = "backup.manifest";
 const FAMILIES: [&str; 3] = ["default", "lock", "write"];

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use client::pd::Pd;
+use client::{Client, Error, Options};
 use proto::metapb::Store;
 use proto::pdpb::RegionHeartbeatRequest;
 use scheduler_server::server as scheduler;
-use server::client::{Client, Error, Options};
-use server::pd::Pd;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;

@@ -7,6 +7,7 @@ mod support;
 use std::fmt::Debug;
 
 use bytes::Bytes;
+use client::Client;
 use kv::client::Transaction;
 use kv::codec::{encode_key, encode_version};
 use kv::txn::mvcc::{Kind, Lock, Write};
@@ -14,7 +15,6 @@ use kv::txn::time::at_ms;
 use proto::kvrpcpb::*;
 use proto::recoverypb::KeyFormat;
 use rpc::tikvpb::tikv_client::TikvClient;
-use server::client::Client;
 use support::cluster::Cluster;
 use support::one_store::{commit, read, until, until_the_safe_point_advances};
 

@@ -6,6 +6,7 @@ mod support;
 
 use std::time::{Duration, Instant};
 
+use client::{Client, Options};
 use kv::engine::{Cf, Engine, FjallEngine, Read, WriteBatch};
 use kv::raftstore::meta::{keys, states};
 use proto::eraftpb;
@@ -13,14 +14,13 @@ use proto::kvrpcpb::*;
 use proto::metapb::{Peer, RegionEpoch};
 use proto::raft_serverpb::{RaftMessage, SnapshotChunk};
 use rpc::tikvpb::tikv_client::TikvClient;
-use server::client::{Client, Options};
-use server::inspect::inspect;
 use support::Draws;
 use support::cluster::Cluster;
 use support::raw_codec::send_bytes;
 use support::small_disk::SmallDisk;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
+use tools::inspect::inspect;
 
 /// Nothing here takes longer than this, unless it never happens.
 const PATIENCE: Duration = Duration::from_secs(30);

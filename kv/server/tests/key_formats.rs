@@ -8,6 +8,7 @@ use std::fmt::Debug;
 use std::process::Command;
 
 use bytes::Bytes;
+use client::Client;
 use kv::client::Transaction;
 use kv::codec::{decode_key, encode_key, encode_version};
 use kv::txn::mvcc::Write;
@@ -16,11 +17,10 @@ use proto::raft_cmdpb::{AdminCmdType, AdminRequest, RaftCmdRequest, RaftRequestH
 use proto::recoverypb::KeyFormat;
 use rpc::controlpb::control_client::ControlClient;
 use rpc::tikvpb::tikv_client::TikvClient;
-use server::client::Client;
 use server::config::Config;
-use server::regions::{self, Regions};
 use support::cluster::Cluster;
 use support::one_store::{DEADLINE, commit, read, until, until_the_safe_point_advances};
+use tools::regions::{self, Regions};
 
 /// A value that is too long for a write record, so that it is stored in `default`.
 const LONG: &[u8] = &[b'x'; 1000];

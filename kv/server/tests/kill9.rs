@@ -17,17 +17,17 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use client::pd::RegionInfo;
+use client::{Client, Error};
 use cluster_tests::check::history::{Answer, Call, DataKey, History, Operation, Outcome};
 use cluster_tests::check::linear::{self, Verdict};
-use kv::client::{self, Transaction, resolve_locks};
+use kv::client::{Transaction, resolve_locks};
 use kv::codec::encode_key;
 use scheduler_server::server::placement::Options as Placement;
-use server::bank::Bank;
-use server::client::{Client, Error};
-use server::pd::RegionInfo;
-use server::regions::Regions;
 use support::Draws;
 use support::killing::{Fight, Shared, variable, wait_for};
+use tools::bank::Bank;
+use tools::regions::Regions;
 
 /// Clients at work at the same time.
 const CLIENTS: u64 = 4;
@@ -164,7 +164,7 @@ async fn move_money(id: u64, mut client: Client, shared: Arc<Shared>) -> (u64, u
                 acknowledged = attempted;
                 shared.answered.fetch_add(1, Ordering::SeqCst);
             }
-            Err(client::Error::Refused(why)) => panic!("a transfer was refused: {why}"),
+            Err(kv::client::Error::Refused(why)) => panic!("a transfer was refused: {why}"),
             Err(_) => {}
         }
     }

@@ -7,11 +7,11 @@ mod support;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use client::pd::{Pd, RegionInfo};
 use proto::metapb::StoreState;
 use scheduler_server::server::placement;
-use server::pd::{Pd, RegionInfo};
-use server::regions::Regions;
 use support::cluster::Cluster;
+use tools::regions::Regions;
 
 /// Nothing here takes longer than this, unless it never happens.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -9,13 +9,13 @@ use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use scheduler_server::server::placement;
-use server::local::{LocalCluster, Programs, Scheduler};
 use support::cluster::Cluster;
 use support::killing::start_scheduler;
 use tonic::transport::Endpoint;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
+use tools::local::{LocalCluster, Programs, Scheduler};
 
 /// Runs a program to its end, where backtraces are wanted: of panics, not of what an operator has to mend.
 fn run(program: &str, args: &[&str]) -> Output {

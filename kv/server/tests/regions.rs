@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use kv::codec::encode_key;
 use proto::kvrpcpb::{Context, RawGetRequest, SplitRegionRequest};
 use rpc::tikvpb::tikv_client::TikvClient;
-use server::regions::{Error, Regions};
 use support::cluster::Cluster;
 use tokio::net::{TcpListener, TcpStream};
 use tonic::Code;
+use tools::regions::{Error, Regions};
 
 /// Nothing here takes longer than this, unless it never happens.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -23,7 +23,7 @@ async fn regions(cluster: &Cluster) -> Regions {
 }
 
 /// The scheduler hears of changes from the leaders: waits until it shows what is so.
-async fn until(regions: &mut Regions, what: &str, is_so: impl Fn(&[server::pd::RegionInfo]) -> bool) {
+async fn until(regions: &mut Regions, what: &str, is_so: impl Fn(&[client::pd::RegionInfo]) -> bool) {
     let began = Instant::now();
     while !is_so(&regions.list().await.unwrap()) {
         assert!(began.elapsed() < PATIENCE, "it never happens that {what}");

@@ -73,7 +73,7 @@ fn a_leader_stops_a_store_whose_copy_the_scheduler_cannot_recognise() {
     let region = site.json("region list").unwrap()[0]["region"].clone();
     site.ctl(&format!("region transfer {region} 1"));
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let client = server::client::Client::connect(site.address(2379), Default::default());
+    let client = client::Client::connect(site.address(2379), Default::default());
     let mut client = runtime.block_on(client).unwrap();
     runtime.block_on(client.get("default", b"before")).unwrap();
     site.kill("scheduler");

@@ -4,10 +4,10 @@
 
 mod support;
 
+use client::pd::Pd;
 use rustix::process::Signal;
-use server::local::Etcd;
-use server::pd::Pd;
 use support::site::{Site, until};
+use tools::local::Etcd;
 
 /// Three stores with 26 keys in three regions.
 fn filled() -> Site {
@@ -22,7 +22,7 @@ fn allocate(site: &Site) -> (u64, u64) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let attempt = || async {
         let mut pd = Pd::connect(site.address(2379)).await?;
-        server::pd::Result::Ok((pd.alloc_id().await?, pd.timestamp().await?))
+        client::pd::Result::Ok((pd.alloc_id().await?, pd.timestamp().await?))
     };
     until("the scheduler allocates", || runtime.block_on(attempt()).map_err(|error| error.to_string()))
 }

@@ -8,13 +8,13 @@ use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use client::pd::Pd;
+use client::{Client, Options};
 use scheduler_server::server::{self as scheduler, Running, State};
-use server::client::{Client, Options};
 use server::config::Config;
-use server::local::Etcd;
-use server::pd::Pd;
 use support::ANY_PORT;
 use support::cluster::Cluster;
+use tools::local::Etcd;
 
 /// Nothing here takes longer than this, unless it never happens.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -127,7 +127,7 @@ async fn a_copy_of_a_store_that_lives_ends_and_says_why() {
 async fn a_store_that_was_taken_for_dead_ends_when_another_has_its_place() {
     let (mut cluster, config) = copied().await;
     // The scheduler waits for no store here, so another process can register under the original's id.
-    let mut pd = server::pd::Pd::connect(&config.server.scheduler).await.unwrap();
+    let mut pd = client::pd::Pd::connect(&config.server.scheduler).await.unwrap();
     let store = cluster.stores[0].as_ref().unwrap().board.identity().store;
     let elsewhere = "127.0.0.1:1".to_owned();
     pd.put_store(proto::metapb::Store { address: elsewhere.clone(), ..store }).await.unwrap();

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use client::{Client, Options};
 use scheduler_server::server as scheduler;
-use server::client::{Client, Options};
-use server::local::{LocalCluster, Programs, Scheduler};
 use support::ANY_PORT;
+use tools::local::{LocalCluster, Programs, Scheduler};
 
 /// Clients that write all the time.
 const WRITERS: u64 = 16;

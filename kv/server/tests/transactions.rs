@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use kv::client::{Error, Transaction};
 use kv::codec::encode_key;
-use server::bank::Bank;
-use server::regions::Regions;
 use support::Draws;
 use support::cluster::Cluster;
+use tools::bank::Bank;
+use tools::regions::Regions;
 
 const BANK: Bank = Bank { accounts: 40, balance: 100 };
 
@@ -87,7 +87,7 @@ async fn money_is_neither_made_nor_lost() {
     cluster.stop().await;
 }
 
-async fn check(client: &mut server::client::Client) {
+async fn check(client: &mut client::Client) {
     let balances = BANK.balances(client).await.unwrap();
     assert_eq!(balances.len() as u64, BANK.accounts, "every account is there once");
     assert_eq!(balances.iter().sum::<u64>(), BANK.sum(), "{balances:?}");

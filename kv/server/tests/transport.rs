@@ -10,6 +10,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use client::pd::Pd;
 use kv::raftstore::context::Transport;
 use kv::raftstore::peer_message::{PeerContent, PeerMessage};
 use kv::snap::{MemFiles, SnapLimits, SnapManager};
@@ -25,7 +26,6 @@ use rpc::tikvpb::tikv_server::TikvServer;
 use scheduler_server::server as scheduler;
 use server::config::ServerConfig;
 use server::metrics::Metrics;
-use server::pd::Pd;
 use server::resolver::Resolver;
 use server::service::{RaftStreams, Service};
 use server::stopping;

@@ -11,20 +11,14 @@
 //! | [`pdpb`] | `PD`: members, timestamps, ids, stores and regions | the scheduler |
 //! | [`etcdserverpb`] | `KV` and `Lease`: where several schedulers keep their state, and elect one of them | etcd |
 //!
-//! What both servers have in common lies here, too: [`connections`], so that idle ones lock nobody out, [`descriptors`], what an
-//! [`address`] is, which [`hosts`] a page is served under, how a [`program`] begins and ends, [`numbers`] for Prometheus, the looks of their pages ([`page`]), and keys as
-//! people read them ([`text`]).
+//! [`streams`] has the metadata that the streams between stores carry.
 //!
 //! Names are kvproto's, so that official clients find them; the handouts' words *tinykvpb* and *schedulerpb* are aliases.
 
-pub mod address;
-pub mod connections;
-pub mod descriptors;
-pub mod hosts;
-pub mod numbers;
-pub mod page;
-pub mod program;
-pub mod text;
+pub mod streams;
+
+#[doc(hidden)]
+pub use runtime::{address, connections, descriptors, hosts, numbers, page, program, text};
 
 /// The store's service: `Tikv`.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]

@@ -8,7 +8,7 @@ use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, Version, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use rpc::hosts::AllowedHosts;
+use runtime::hosts::AllowedHosts;
 
 /// Passes on gRPC requests, and requests for a page under one of the `hosts`.
 pub(crate) async fn guard(State(hosts): State<AllowedHosts>, request: Request, next: Next) -> Response {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Parser;
-use rpc::address;
-use rpc::program::{self, Signals};
+use runtime::address;
+use runtime::program::{self, Signals};
 use scheduler::placement;
 use scheduler_server::rebuild;
 use scheduler_server::server::{self, Options, State};
@@ -65,7 +65,7 @@ fn main() -> ExitCode {
 fn serve(flags: Flags) -> Result<()> {
     program::init_log(flags.loglevel);
     log::info!("{NAME} {}, process {}", env!("CARGO_PKG_VERSION"), std::process::id());
-    rpc::descriptors::raise_limit();
+    runtime::descriptors::raise_limit();
     let options = Options {
         addr: flags.addr,
         advertise_addr: flags.advertise_addr,

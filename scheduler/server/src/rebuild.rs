@@ -24,7 +24,7 @@ pub async fn cluster_id_of(source: &str) -> Result<u64> {
     if let Ok(cluster_id @ 1..) = source.parse() {
         return Ok(cluster_id);
     }
-    if rpc::address::check_call(source).is_err() {
+    if runtime::address::check_call(source).is_err() {
         bail!("--rebuild {source:?}: give the address of a running store, or the cluster's id");
     }
     let identified = async {

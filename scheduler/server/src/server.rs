@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-use rpc::connections::{self, Seats};
 use rpc::controlpb::placement_server::PlacementServer;
-use rpc::descriptors;
-use rpc::hosts::AllowedHosts;
 use rpc::pdpb::pd_server::PdServer;
 use rpc::recoverypb::scheduler_recovery_server::SchedulerRecoveryServer;
+use runtime::connections::{self, Seats};
+use runtime::descriptors;
+use runtime::hosts::AllowedHosts;
 use scheduler::cluster::ClusterConfig;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};

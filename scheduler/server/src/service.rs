@@ -10,7 +10,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use proto::pdpb::*;
-use rpc::connections::Seat;
+use runtime::connections::Seat;
 use scheduler::regions::RegionInfo;
 use scheduler::{Cluster, Error};
 use tonic::{Request, Response, Status};

@@ -21,7 +21,7 @@ use axum::routing::get;
 use proto::metapb::{Store, StoreState};
 use proto::pdpb::StoreStats;
 use rpc::controlpb::ListOperatorsResponse;
-use rpc::numbers::write_process;
+use runtime::numbers::write_process;
 use scheduler::Cluster;
 use scheduler::regions::RegionInfo;
 use tonic::Status;

@@ -15,14 +15,12 @@ mod pb {
     include!(concat!(env!("OUT_DIR"), "/etcdserverpb.rs"));
 }
 
+use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::kv_client::KvClient;
 use pb::maintenance_client::MaintenanceClient;
-use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
 use pb::response_op::Response;
-use pb::{
-    Compare, KeyValue, PutRequest, RangeRequest, RequestOp, StatusRequest, TxnRequest, TxnResponse,
-};
+use pb::{Compare, KeyValue, PutRequest, RangeRequest, RequestOp, StatusRequest, TxnRequest, TxnResponse};
 
 const MEMBERS: usize = 3;
 /// Operations of one transaction, by default.
@@ -107,7 +105,8 @@ impl Client for KvClient<Channel> {
 
     async fn put_all(&mut self, pairs: Vec<(Bytes, Bytes)>) -> Result<()> {
         for some in pairs.chunks(OPERATIONS_MAX) {
-            self.txn(TxnRequest { compare: Vec::new(), success: some.iter().cloned().map(put).collect() }).await?;
+            self.txn(TxnRequest { compare: Vec::new(), success: some.iter().cloned().map(put).collect() })
+                .await?;
         }
         Ok(())
     }

@@ -5,8 +5,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use client::{Client, Options};
 use kv::client::{Error, Transaction};
-use server::client::{Client, Options};
 
 use crate::cluster::{self, Cluster, balance, connect};
 use crate::process::{Server, free_addresses, until_ready};

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use server::client::{Client, Options};
-use server::local::{LocalCluster, LocalStore, Programs};
-use server::pd::Pd;
+use client::pd::Pd;
+use client::{Client, Options};
 use tempfile::TempDir;
+use tools::local::{LocalCluster, LocalStore, Programs};
 
 use crate::direct::Direct;
 use crate::figures::megabytes;

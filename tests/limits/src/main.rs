@@ -58,8 +58,8 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Parser;
-use server::local::Programs;
 use tokio::signal::unix::{SignalKind, signal};
+use tools::local::Programs;
 
 use bench::Bench;
 use logs::Logs;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use server::client::{Client, Options};
+use client::{Client, Options};
 use tokio::task::JoinSet;
 
 use crate::bench::Cluster;

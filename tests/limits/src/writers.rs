@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use bytes::Bytes;
-use server::client::{Client, Error, Options};
+use client::{Client, Error, Options};
 use tokio::task::JoinSet;
 
 use crate::bench::Cluster;

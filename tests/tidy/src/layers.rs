@@ -5,22 +5,27 @@ use crate::tree::{Tree, complain};
 /// Each package of the workspace, and the packages of the workspace that it may use.
 const PACKAGES: &[(&str, &[&str])] = &[
     ("proto", &[]),
-    ("proto/rpc", &["proto"]),
+    ("kv/runtime", &[]),
+    // Needs `runtime` only to re-export the modules that earlier releases had here.
+    ("proto/rpc", &["proto", "runtime"]),
     // Opens functions of student trees that are sealed.
     ("labs/sealed", &[]),
     ("raft", &["proto", "sealed-body"]),
     ("kv", &["proto", "raft", "sealed-body"]),
-    ("kv/server", &["proto", "rpc", "raft", "kv"]),
+    ("kv/client", &["proto", "rpc", "kv"]),
+    ("kv/tools", &["proto", "rpc", "runtime", "kv", "client"]),
+    // Needs `tools` only for the programs in `src/bin`, and for re-exports.
+    ("kv/server", &["proto", "rpc", "runtime", "raft", "kv", "client", "tools"]),
     ("scheduler", &["proto", "sealed-body"]),
-    ("scheduler/server", &["proto", "rpc", "scheduler"]),
+    ("scheduler/server", &["proto", "rpc", "runtime", "scheduler"]),
     ("tests/verdict", &[]),
     // Knows neither the Raft core nor the store: what their suites have in common.
     ("tests/harness", &["verdict"]),
     ("tests/raft", &["proto", "raft", "verdict", "harness"]),
     ("tests/cluster", &["proto", "raft", "kv", "scheduler", "verdict", "harness", "raft-tests"]),
     ("tests/tidy", &[]),
-    // Sees processes from outside; the server's package has the client and the cluster of processes.
-    ("tests/limits", &["proto", "rpc", "kv", "server"]),
+    // Sees processes from outside.
+    ("tests/limits", &["proto", "rpc", "kv", "client", "tools"]),
     // Reads source text and runs programs: shares the records with the workers, and nothing else.
     ("labs", &["verdict"]),
     ("labs/grader", &["labs"]),
@@ -29,12 +34,15 @@ const PACKAGES: &[(&str, &[&str])] = &[
 ];
 
 /// Names by which packages of the workspace depend on each other.
-const INTERNAL: [&str; 13] = [
+const INTERNAL: &[&str] = &[
     "proto",
     "rpc",
     "raft",
     "kv",
+    "client",
+    "runtime",
     "server",
+    "tools",
     "scheduler",
     "verdict",
     "harness",

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use bytes::Bytes;
+use client::pd::Pd;
+use client::{Client, Options};
 use futures_util::{StreamExt, stream};
 use kv::engine::Cf;
 use kv::storage::{self, Reader, Storage};
@@ -16,9 +18,6 @@ use proto::recoverypb::KeyFormat;
 use tokio::sync::oneshot;
 
 use super::is_transactional_key;
-use crate::client::{self, Client, Options};
-use crate::pd::Pd;
-use crate::regions::Regions;
 
 /// The families in which transactions store locks and write records.
 const FAMILIES: [Cf; 2] = [Cf::Lock, Cf::Write];
@@ -73,7 +72,7 @@ pub(super) async fn cluster(pd: &Pd, wanted: KeyFormat) -> Result<Found> {
 async fn all_regions(pd: &Pd, found: &mut Found) -> Result<()> {
     let began = Instant::now();
     // The ranges between the start keys cover all keys, even if the scheduler does not know every region yet.
-    let regions = Regions::new(pd.clone(), TIMEOUT).list().await?;
+    let regions = pd.clone().all_regions().await?;
     let mut bounds = vec![Bytes::new()];
     bounds.extend(regions.into_iter().map(|info| info.region.start_key).filter(|key| !key.is_empty()));
     bounds.push(Bytes::new());

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::pd::Pd;
 use kv::engine::Cf;
 use kv::service::check::check_key;
 use kv::storage::Error;
@@ -11,7 +12,6 @@ use proto::kvrpcpb::*;
 
 use super::bounds::{ClusterTime, check_ttl};
 use crate::key_format::{KeyFormats, Rejection, conflicts_with_transactions};
-use crate::pd::Pd;
 use crate::stopping::Stopping;
 
 /// How often a store fetches the key format and the time from the scheduler.

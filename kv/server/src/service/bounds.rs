@@ -8,14 +8,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use bytes::Bytes;
+use client::pd::Pd;
+use client::{Client, Options};
 use kv::client::{Link, Lost};
 use kv::codec::encode_key;
 use kv::txn::time::physical_ms;
 use proto::kvrpcpb::{CheckTxnStatusRequest, ScanLockRequest};
 
-use crate::client::{Client, Options};
 use crate::key_format::Rejection;
-use crate::pd::Pd;
 
 const HOUR_MS: u64 = 3_600_000;
 /// Every TTL is below this limit. A TTL counts from the start of its transaction.

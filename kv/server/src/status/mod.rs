@@ -24,14 +24,13 @@ use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
-use rpc::connections::{Connection, Seats};
-use rpc::hosts::AllowedHosts;
+use runtime::connections::{Connection, Seats};
+use runtime::hosts::AllowedHosts;
 use tokio::net::TcpListener;
 
 use crate::metrics::Metrics;
 
-/// The phase in which a store answers requests.
-pub const SERVING: &str = "serving";
+pub use runtime::program::SERVING;
 
 /// What the pages show.
 #[derive(Clone)]

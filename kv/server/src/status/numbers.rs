@@ -2,10 +2,10 @@
 
 use std::fmt::{Result, Write};
 
-use rpc::numbers::{write_one, write_process};
+use runtime::disk::{KV_DIR, RAFT_DIR, SNAP_DIR, capacity, used};
+use runtime::numbers::{write_one, write_process};
 
 use super::{Board, Disk, SERVING, Status};
-use crate::disk::{KV_DIR, RAFT_DIR, SNAP_DIR, capacity, used};
 
 /// All of it in Prometheus' text format. Waits for the disk.
 pub fn render(status: &Status) -> String {

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use kv::raftstore::context::PeerStatus;
 use proto::metapb::Store;
-use rpc::page::{self, age, bound, escape, grouped, size};
+use runtime::page::{self, age, bound, escape, grouped, size};
 
 use super::{SERVING, Status};
 use crate::metrics::Requests;

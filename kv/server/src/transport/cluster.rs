@@ -8,20 +8,12 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 
+use rpc::streams::CLUSTER_ID;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
-/// Key in the metadata of the streams `Raft` and `Snapshot`: the cluster's id, in decimal.
-const CLUSTER_ID: &str = "tinykv-cluster-id";
 /// So many connections of strangers are remembered. After that, one may be told of again.
 const STRANGERS_MAX: usize = 1024;
-
-/// A stream that says of which cluster it is.
-pub fn stream_of<S>(cluster_id: u64, stream: S) -> Request<S> {
-    let mut request = Request::new(stream);
-    request.metadata_mut().insert(CLUSTER_ID, cluster_id.into());
-    request
-}
 
 /// Keeps the streams of other clusters out.
 pub struct ClusterGate {
@@ -72,6 +64,8 @@ fn claimed(metadata: &MetadataMap) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
+    use rpc::streams::stream_of;
+
     use super::*;
 
     #[test]

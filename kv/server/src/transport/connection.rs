@@ -10,8 +10,8 @@ use rpc::tikvpb::tikv_client::TikvClient;
 use tokio_stream::Stream;
 use tonic::transport::{Channel, Endpoint};
 
+use super::Shared;
 use super::queue::Receiver;
-use super::{Shared, cluster};
 
 /// Longest wait for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -86,7 +86,7 @@ async fn stream(
 ) -> (Receiver, Broken) {
     let source = Arc::new(Mutex::new(Source { first: Some(first), queue: Some(queue) }));
     let mut client = TikvClient::new(channel).max_encoding_message_size(shared.config.message_bytes_max);
-    let messages = cluster::stream_of(shared.cluster_id, Outgoing(source.clone()));
+    let messages = rpc::streams::stream_of(shared.cluster_id, Outgoing(source.clone()));
     let sending = client.raft(messages);
     tokio::pin!(sending);
     let ended = match tokio::time::timeout(shared.config.reconnect_max, &mut sending).await {

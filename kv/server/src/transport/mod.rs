@@ -18,7 +18,9 @@ mod queue;
 mod reach;
 mod snapshot;
 
-pub use cluster::{ClusterGate, stream_of};
+pub use cluster::ClusterGate;
+#[doc(hidden)]
+pub use rpc::streams::stream_of;
 pub use snapshot::receive as receive_snapshot;
 
 use std::collections::BTreeMap;

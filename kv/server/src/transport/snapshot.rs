@@ -17,7 +17,7 @@ use tokio::sync::mpsc::error::SendTimeoutError;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{Shared, cluster, connection, peer_of, refusal, store_of};
+use super::{Shared, connection, peer_of, refusal, store_of};
 use crate::metrics::Metrics;
 
 /// Pieces read from the disk before they are sent. Flow control of HTTP/2 reaches back to the file through this.
@@ -67,7 +67,7 @@ async fn try_send(shared: &Shared, message: &RaftMessage) -> Result<(), String> 
         move || read_chunks(file, first, chunk_bytes, &take, &metrics)
     });
     let mut client = TikvClient::new(channel).max_encoding_message_size(shared.config.message_bytes_max);
-    let chunks = cluster::stream_of(shared.cluster_id, ReceiverStream::new(receiver));
+    let chunks = rpc::streams::stream_of(shared.cluster_id, ReceiverStream::new(receiver));
     let sent = client.snapshot(chunks);
     tokio::pin!(sent, reading);
     let (sent, read) = tokio::select! {

@@ -6,18 +6,18 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use client::{Client, Options};
 use kv::client::{Link, Transaction};
 use kv::codec::encode_key;
 use proto::kvrpcpb::{Mutation, PrewriteRequest};
 use rustix::process::{Pid, Signal, kill_process};
 use scheduler_server::server as scheduler;
 use serde_json::Value;
-use server::backup::RESTORE_MARKER;
-use server::client::{Client, Options};
-use server::local::{LocalCluster, Programs, Scheduler};
-use server::regions::Regions;
 use tempfile::TempDir;
 use tokio::task::block_in_place;
+use tools::backup::RESTORE_MARKER;
+use tools::local::{LocalCluster, Programs, Scheduler};
+use tools::regions::Regions;
 
 use crate::support::ANY_PORT;
 

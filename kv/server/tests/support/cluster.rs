@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use client::{Client, Options};
 use scheduler_server::server as scheduler;
-use server::client::{Client, Options};
 use server::config::Config;
 use server::server::Running;
 use tempfile::TempDir;

@@ -14,12 +14,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use client::{Client, Options};
 use scheduler_server::server as scheduler;
-use server::client::{Client, Options};
-use server::local::{LocalCluster, Programs, Scheduler};
-use server::regions::Regions;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
+use tools::local::{LocalCluster, Programs, Scheduler};
+use tools::regions::Regions;
 
 use super::{ANY_PORT, Draws};
 

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use kv::client::{self, Transaction};
+use client::Client;
+use kv::client::Transaction;
 use proto::kvrpcpb::Context;
 use proto::recoverypb::KeyFormat;
 use rpc::tikvpb::tikv_client::TikvClient;
-use server::client::Client;
 use tonic::transport::Channel;
 
 use super::cluster::Cluster;
@@ -24,7 +24,7 @@ pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
 }
 
 /// Sets `key` in a transaction.
-pub async fn commit(client: &mut Client, key: &str, value: &[u8]) -> client::Result<()> {
+pub async fn commit(client: &mut Client, key: &str, value: &[u8]) -> kv::client::Result<()> {
     let mut txn = Transaction::begin(client).await?;
     txn.put(key.to_owned(), value.to_vec());
     txn.commit().await.map(drop)

@@ -3,11 +3,11 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use client::pd::{Pd, RegionInfo};
 use scheduler_server::server as scheduler;
-use server::local::{LocalCluster, Programs, Scheduler};
-use server::pd::{Pd, RegionInfo};
 use tempfile::TempDir;
 use tokio::task::block_in_place;
+use tools::local::{LocalCluster, Programs, Scheduler};
 
 use super::killing::start_scheduler;
 
@@ -39,8 +39,7 @@ impl Processes {
         let programs = Programs { store, scheduler: Scheduler::At(scheduler.addr) };
         let flags = ["--config", config.to_str().unwrap()];
         let cluster = block_in_place(|| LocalCluster::start(programs, dir.path(), 3, &flags)).unwrap();
-        let mut client =
-            server::client::Client::connect(&cluster.scheduler, Default::default()).await.unwrap();
+        let mut client = client::Client::connect(&cluster.scheduler, Default::default()).await.unwrap();
         let mut processes =
             Processes { cluster, pd: client.pd().clone(), region_id: 0, _scheduler: scheduler, dir };
         processes.ctl("put key right").unwrap();

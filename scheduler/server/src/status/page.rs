@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::metapb::Peer;
 use rpc::controlpb::Operator;
-use rpc::page::{self, age, bound, escape, grouped, size};
+use runtime::page::{self, age, bound, escape, grouped, size};
 use scheduler::regions::RegionInfo;
 
 use super::{Overview, StoreView};

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use client::pd::Pd;
 use prost::Message;
 use proto::eraftpb::{self, Snapshot, SnapshotMetadata};
 use proto::kvrpcpb::RawScanRequest;
 use proto::metapb::{Peer, Region};
 use proto::raft_serverpb::{RaftMessage, RaftSnapshotData, SnapshotChunk};
-use server::pd::Pd;
-use server::transport::stream_of;
+use rpc::streams::stream_of;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::bench::{Bench, Cluster};

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use client::{Client, Options};
 use kv::client::{Link, Transaction};
 use proto::kvrpcpb::{KvPair, RawBatchPutRequest};
-use server::client::{Client, Options};
 use tokio::task::JoinSet;
 
 use crate::bench::{Bench, Cluster};

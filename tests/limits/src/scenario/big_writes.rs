@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use server::client::Options;
+use client::Options;
 
 use crate::bench::{Bench, STORES, pause};
 use crate::figures::megabytes;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use server::client::Options;
+use client::Options;
 
 use crate::bench::{Bench, Cluster, STORES, pause};
 use crate::figures::{megabytes, milliseconds};

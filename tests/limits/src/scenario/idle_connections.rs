@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use bytes::Bytes;
-use server::local::Programs;
+use tools::local::Programs;
 
 use crate::bench::{Bench, Cluster};
 use crate::direct::Direct;

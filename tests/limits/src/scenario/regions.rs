@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
-use server::client::{Client, Options};
-use server::pd::Pd;
-use server::regions::Regions;
+use client::pd::Pd;
+use client::{Client, Options};
 use tokio::task::JoinSet;
+use tools::regions::Regions;
 
 use crate::bench::{Bench, Cluster, STORES, pause};
 use crate::figures::{megabytes, milliseconds};

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use client::pd::{self, Pd};
 
 use super::cluster::Cluster;
-use crate::pd::{self, Pd};
 
 const RENEW_INTERVAL_MAX: Duration = Duration::from_secs(60);
 

@@ -6,7 +6,7 @@ use anyhow::Result;
 use proto::recoverypb::KeyFormat;
 use serde_json::json;
 
-use crate::pd::Pd;
+use client::pd::Pd;
 
 /// A key format that the administrator can set.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]

@@ -9,6 +9,9 @@ use anyhow::{Result, bail};
 use log::LevelFilter;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+/// The response of a store's `/healthz` once the store serves requests.
+pub const SERVING: &str = "serving";
+
 /// A server that stops has as long before it is said what it waits for.
 const PATIENCE: Duration = Duration::from_secs(10);
 

@@ -301,7 +301,7 @@ impl LocalStore {
 }
 
 fn is_serving(health: &str) -> bool {
-    health.trim_end() == crate::status::SERVING
+    health.trim_end() == runtime::program::SERVING
 }
 
 /// Ports that were free a moment ago, all different.

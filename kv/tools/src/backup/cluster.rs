@@ -12,8 +12,8 @@ use kv::engine::{Cf, KEY_BYTES_MAX};
 use proto::kvrpcpb::{KvPair, RawScanRequest};
 use tokio::time::Instant;
 
-use crate::client::{Client, Options};
-use crate::pd::{self, Pd};
+use client::pd::{self, Pd};
+use client::{Client, Options};
 
 /// The longest wait for one response. Requests and responses here have megabytes.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);

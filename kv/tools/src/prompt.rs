@@ -4,9 +4,9 @@ use std::io::{BufRead, Write};
 
 use anyhow::Result;
 use kv::client::Transaction;
-use rpc::text::{parse, readable};
+use runtime::text::{parse, readable};
 
-use crate::client::Client;
+use client::Client;
 
 /// Pairs that one scan prints.
 const PAIRS: usize = 100;

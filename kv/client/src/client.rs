@@ -138,7 +138,7 @@ impl Client {
     }
 
     /// Connects to the stores that can be reached, so that clones of this client share the connections.
-    pub(crate) async fn connect_to_stores(&mut self) {
+    pub async fn connect_to_stores(&mut self) {
         for store in self.pd.stores().await.unwrap_or_default() {
             // A request that needs this store reports the error.
             let _ = self.store(store.id).await;

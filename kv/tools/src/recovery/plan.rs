@@ -18,7 +18,7 @@ use kv::raftstore::meta::region::ranges_overlap;
 use proto::eraftpb::ConfChangeType;
 use proto::metapb::{Peer, Region};
 use proto::recoverypb::{Replica, ReplicaState};
-use rpc::text::readable;
+use runtime::text::readable;
 
 /// The replicas on all surviving stores.
 pub(super) struct Survey {

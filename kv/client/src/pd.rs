@@ -211,6 +211,25 @@ impl Pd {
         Ok(answer.regions.into_iter().filter_map(info).collect())
     }
 
+    /// Returns all regions in key order.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn all_regions(&mut self) -> Result<Vec<RegionInfo>> {
+        let mut all: Vec<RegionInfo> = Vec::new();
+        loop {
+            let next = all.last().map(|info| info.region.end_key.clone()).unwrap_or_default();
+            if !all.is_empty() && next.is_empty() {
+                return Ok(all);
+            }
+            let found = self.regions_from(&next).await?;
+            if found.is_empty() {
+                return Ok(all);
+            }
+            all.extend(found);
+        }
+    }
+
     /// Tells how a store is, and returns the regions led from there of which the scheduler wants something.
     ///
     /// # Errors

@@ -18,7 +18,7 @@ use rpc::tikvpb::tikv_client::TikvClient;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::pd::{self, Pd, RegionInfo};
+use client::pd::{self, Pd, RegionInfo};
 
 /// Wait between two attempts.
 const AGAIN: Duration = Duration::from_millis(100);
@@ -62,18 +62,7 @@ impl Regions {
     /// # Errors
     /// A scheduler that does not answer.
     pub async fn list(&mut self) -> Result<Vec<RegionInfo>, Error> {
-        let mut all: Vec<RegionInfo> = Vec::new();
-        loop {
-            let next = all.last().map(|info| info.region.end_key.clone()).unwrap_or_default();
-            if !all.is_empty() && next.is_empty() {
-                return Ok(all);
-            }
-            let found = self.pd.regions_from(&next).await?;
-            if found.is_empty() {
-                return Ok(all);
-            }
-            all.extend(found);
-        }
+        Ok(self.pd.all_regions().await?)
     }
 
     /// The region that holds `key`.

@@ -1,16 +1,16 @@
 //! What `tinykv-ctl` prints: a line for people, or a JSON object for programs, for each thing. Keys and values are text with escapes
-//! ([`rpc::text`]) in both.
+//! ([`runtime::text`]) in both.
 
 use std::io::{Result, Write};
 use std::time::Duration;
 
 use proto::metapb::{Region, Store, StoreState};
 use rpc::controlpb::{Operator, Setting};
-use rpc::page::age;
-use rpc::text::readable;
+use runtime::page::age;
+use runtime::text::readable;
 use serde_json::{Value, json};
 
-use crate::pd::RegionInfo;
+use client::pd::RegionInfo;
 
 /// Prints things to `out`.
 pub struct Printer<W> {

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use indicatif::HumanBytes;
-use kv::client::{self, Transaction};
+use kv::client::Transaction;
 use kv::engine::Cf;
 use proto::kvrpcpb::{KvPair, RawBatchPutRequest};
 use proto::recoverypb::KeyFormat;
@@ -132,7 +132,7 @@ async fn replace_marker(cluster: &mut Cluster, expected: Option<Bytes>, marker: 
             // An earlier attempt with an unknown outcome may have succeeded.
             Ok((is_swapped, found)) if is_swapped || found.as_ref() == Some(&value) => return Ok(value),
             Ok(_) => bail!("another `tinykv-ctl restore` has taken over this cluster: let that one finish"),
-            Err(crate::client::Error::Refused(why)) => return Err(Rejected(why).into()),
+            Err(client::Error::Refused(why)) => return Err(Rejected(why).into()),
             Err(error) => backoff.wait(error).await?,
         }
     }
@@ -222,8 +222,10 @@ async fn commit_prefix(cluster: &mut Cluster, mut records: &[Record]) -> Result<
                 return Ok(records.len());
             }
             // The batch may exceed a limit that is configured lower than its default.
-            Err(client::Error::Refused(_)) if records.len() > 1 => records = &records[..records.len() / 2],
-            Err(client::Error::Refused(why)) => return Err(Rejected(why).into()),
+            Err(kv::client::Error::Refused(_)) if records.len() > 1 => {
+                records = &records[..records.len() / 2]
+            }
+            Err(kv::client::Error::Refused(why)) => return Err(Rejected(why).into()),
             Err(error) => backoff.wait(error).await?,
         }
     }

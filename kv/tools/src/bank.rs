@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kv::client::{Result, Transaction};
 
-use crate::client::Client;
+use client::Client;
 
 /// Accounts with numbers from 0 on.
 #[derive(Clone, Copy, Debug)]

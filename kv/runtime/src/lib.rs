@@ -1,0 +1,21 @@
+//! The code that the store, the scheduler and the tools share as programs. It knows nothing of the protocol.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | [`program`] | logging, signals and the exit status |
+//! | [`address`], [`hosts`] | validation of `host:port` addresses; the host names that a status page accepts |
+//! | [`connections`], [`descriptors`] | limits on connections and file descriptors |
+//! | [`disk`] | the subdirectories of a store, and disk usage |
+//! | [`numbers`] | process metrics for Prometheus |
+//! | [`page`] | the frame, style and formatting of status pages |
+//! | [`text`] | keys and values as text, with escapes |
+
+pub mod address;
+pub mod connections;
+pub mod descriptors;
+pub mod disk;
+pub mod hosts;
+pub mod numbers;
+pub mod page;
+pub mod program;
+pub mod text;

@@ -1,0 +1,27 @@
+//! The tools that administer and demonstrate a cluster. They reach it through [`client`], and do not link the server.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | [`ctl`], [`show`] | the program `tinykv-ctl`, and its output |
+//! | [`regions`] | splits, membership changes and leadership transfers |
+//! | [`key_format`] | prints or overrides the cluster's key format |
+//! | [`recovery`] | forced recovery after regions have lost a majority |
+//! | [`backup`] | backup, restore and verification of all data of a cluster |
+//! | [`inspect`] | describes the directory of a stopped store |
+//! | [`prompt`] | an interactive prompt for transactions |
+//! | [`demo`], [`bank`] | the program `tinykv-demo`, and its transactional workload |
+//! | [`local`] | a cluster of processes on this machine |
+//!
+//! The `main` functions of both programs are in the package `tinykv-server`.
+
+pub mod backup;
+pub mod bank;
+pub mod ctl;
+pub mod demo;
+pub mod inspect;
+pub mod key_format;
+pub mod local;
+pub mod prompt;
+pub mod recovery;
+pub mod regions;
+pub mod show;

@@ -1,0 +1,307 @@
+//! `tinykv-ctl recover`: forced recovery after regions have lost a majority of their replicas.
+//!
+//! 1. Every store that is not lost lists its replicas, and the command shows what it would do.
+//! 2. The scheduler makes the lost stores tombstones. They cannot start again, and the others ignore them.
+//! 3. Each region without a quorum continues from its most advanced surviving replica, one step per round. The
+//!    module `plan` chooses the steps, and [`kv::raftstore::forced`] takes them on the store.
+//!
+//! Each round starts from a new listing, so an interrupted recovery is continued by running the command again.
+
+mod plan;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead, Write};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use client::pd::Pd;
+use kv::raftstore::command::{AdminCommand, Command, CommandBody, Cut, Split};
+use proto::metapb::{Peer, Region, RegionEpoch, Store};
+use proto::raft_cmdpb::RaftRequestHeader;
+use proto::recoverypb::force_request::Action;
+use proto::recoverypb::{ForceCommit, ForceRequest, IdentifyRequest, ListReplicasRequest, Replica};
+use rpc::recoverypb::store_recovery_client::StoreRecoveryClient;
+use serde_json::json;
+use tonic::transport::{Channel, Endpoint};
+
+use self::plan::{Gap, Repair, Step, Survey};
+use crate::regions::Regions;
+use crate::show::Printer;
+
+/// The longest wait for a connection to a store, and for a lost store that might still respond.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest wait for a store's response.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause between two rounds.
+const PAUSE: Duration = Duration::from_millis(250);
+/// The recovery gives up when no region has come closer to serving for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// The arguments of the command.
+#[derive(clap::Args)]
+pub struct Args {
+    /// Ids of the stores that are permanently lost
+    #[arg(long, required = true, value_delimiter = ',', value_name = "ID,ID")]
+    lost: Vec<u64>,
+    /// Print the plan, and change nothing
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Runs the command. The confirmation is read from `input`.
+///
+/// # Errors
+/// A store that is neither lost nor reachable, a missing confirmation, or a recovery that makes no progress.
+pub async fn run<W: Write>(
+    args: &Args,
+    pd: Pd,
+    input: &mut impl BufRead,
+    printer: &mut Printer<W>,
+) -> Result<()> {
+    let mut recovery = Recovery::connect(pd, &args.lost).await?;
+    let survey = recovery.survey().await?;
+    let lost: BTreeSet<u64> = args.lost.iter().copied().chain(survey.missing_stores()).collect();
+    print_plan(&survey, &lost, printer)?;
+    if args.dry_run {
+        return Ok(());
+    }
+    if !args.yes {
+        printer.out().flush()?;
+        eprint!("This cannot be undone. Type \"yes\" to continue: ");
+        let mut answer = String::new();
+        input.read_line(&mut answer)?;
+        if !answer.trim().eq_ignore_ascii_case("yes") {
+            bail!("the recovery was not confirmed, and nothing has changed. Scripts can pass --yes");
+        }
+    }
+    recovery.pd.declare_lost(lost.into_iter().collect()).await?;
+    recovery.repair(&survey.gaps()).await?;
+    Ok(printer
+        .done("every region has a leader: start new stores, and the scheduler adds the missing replicas")?)
+}
+
+fn print_plan<W: Write>(survey: &Survey, lost: &BTreeSet<u64>, printer: &mut Printer<W>) -> Result<()> {
+    let ids: Vec<String> = lost.iter().map(u64::to_string).collect();
+    let line = format!("these stores will be declared lost, and can never start again: {}", ids.join(", "));
+    printer.print(line, json!({ "lost_stores": lost }))?;
+    let (repairs, gaps) = (survey.repairs(), survey.gaps());
+    for Repair { replica, .. } in &repairs {
+        let (region, store) = (plan::region_of(replica), replica.peer.unwrap_or_default().store_id);
+        let (start, end) = plan::readable_range(region);
+        let line = format!(
+            "region {} [{start:?}, {end:?}) continues from store {store}, whose log ends at entry {} of term {}",
+            region.id, replica.last_index, replica.last_term
+        );
+        let (last_index, last_term) = (replica.last_index, replica.last_term);
+        let object = json!({
+            "region": region.id, "start": start, "end": end, "store": store,
+            "last_index": last_index, "last_term": last_term,
+        });
+        printer.print(line, object)?;
+    }
+    for gap in &gaps {
+        let (start, end) = plan::readable_range(&gap.range);
+        let line =
+            format!("ALL DATA in [{start:?}, {end:?}) IS LOST: no replica is left, so it starts empty");
+        printer.print(line, json!({ "all_data_lost": true, "start": start, "end": end }))?;
+    }
+    let summary = match repairs.len() + gaps.len() {
+        0 => "every region still has a quorum, so no write is lost".to_owned(),
+        _ => format!(
+            "{} regions have no quorum. Acknowledged writes after the entries above are lost, writes that were never \
+             acknowledged may take effect, and a transaction may be left incomplete",
+            repairs.len()
+        ),
+    };
+    Ok(printer
+        .print(summary, json!({ "regions_without_quorum": repairs.len(), "ranges_lost": gaps.len() }))?)
+}
+
+/// Connections to the scheduler and to the surviving stores.
+struct Recovery {
+    pd: Pd,
+    survivors: BTreeMap<u64, StoreRecoveryClient<Channel>>,
+}
+
+impl Recovery {
+    /// Checks that exactly the stores in `lost` do not respond.
+    async fn connect(mut pd: Pd, lost: &[u64]) -> Result<Recovery> {
+        let (mut survivors, mut silent) = (BTreeMap::new(), Vec::new());
+        let stores = pd.stores().await?;
+        for store in &stores {
+            match (reach(store, pd.cluster_id()).await, lost.contains(&store.id)) {
+                (Some(_), true) => bail!(
+                    "store {} is not lost: it responds at {}. Leave it out of --lost, or stop it",
+                    store.id,
+                    store.address
+                ),
+                (Some(client), false) => _ = survivors.insert(store.id, client),
+                (None, true) => {}
+                (None, false) => silent.push(store.id),
+            }
+        }
+        for id in lost.iter().filter(|id| stores.iter().all(|store| store.id != **id)) {
+            // A store that an earlier attempt has declared lost is still known, as a tombstone.
+            pd.store(*id).await.context("`tinykv-ctl stores` lists the ids for --lost")?;
+        }
+        if !silent.is_empty() {
+            bail!(
+                "stores {silent:?} do not respond, and may hold the newest data. Start them, or add them to --lost if \
+                 they are permanently lost"
+            );
+        }
+        if survivors.is_empty() {
+            bail!("no store is left: restore a backup into a new cluster");
+        }
+        Ok(Recovery { pd, survivors })
+    }
+
+    async fn survey(&mut self) -> Result<Survey> {
+        let mut replicas = Vec::new();
+        for (id, store) in &mut self.survivors {
+            let listed = store.list_replicas(ListReplicasRequest {}).await;
+            replicas.extend(listed.map_err(|status| failed(*id, &status))?.into_inner().replicas);
+        }
+        Ok(Survey::new(self.survivors.keys().copied().collect(), replicas))
+    }
+
+    /// Takes steps until every key is in a region with a leader. Only ranges within `confirmed` start empty.
+    async fn repair(&mut self, confirmed: &[Gap]) -> Result<()> {
+        let (mut before, mut since) = (None, Instant::now());
+        loop {
+            // In this order: a new leader may apply a membership change that costs its region the quorum again.
+            let is_serving = self.is_serving().await?;
+            let survey = self.survey().await?;
+            let (repairs, gaps) = (survey.repairs(), survey.gaps());
+            if is_serving && repairs.is_empty() && gaps.is_empty() {
+                return Ok(());
+            }
+            let epochs: Vec<_> =
+                repairs.iter().map(|repair| plan::region_of(&repair.replica).region_epoch).collect();
+            let progress = Some((epochs, gaps.len()));
+            if progress != before {
+                match repairs.len() + gaps.len() {
+                    0 => eprintln!("waiting for elections"),
+                    left => eprintln!("{left} regions are left to repair"),
+                }
+                (before, since) = (progress, Instant::now());
+            } else if since.elapsed() > STALL_TIMEOUT {
+                bail!("the recovery makes no progress: look at the stores' logs, then run the command again");
+            }
+            self.take_steps(repairs).await?;
+            for gap in gaps {
+                if !confirmed.iter().any(|known| plan::contains(&known.range, &gap.range)) {
+                    bail!("another key range has no replica left: run the command again to see the new plan");
+                }
+                self.fill(gap).await?;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Returns whether the scheduler routes every key to a leader on a surviving store.
+    async fn is_serving(&self) -> Result<bool> {
+        let regions = Regions::new(self.pd.clone(), REQUEST_TIMEOUT).list().await?;
+        let is_led =
+            |leader: Option<Peer>| leader.is_some_and(|peer| self.survivors.contains_key(&peer.store_id));
+        let ranges = regions.iter().map(|info| &info.region);
+        Ok(regions.iter().all(|info| is_led(info.leader))
+            && plan::uncovered(&Region::default(), ranges).is_empty())
+    }
+
+    async fn take_steps(&mut self, repairs: Vec<Repair>) -> Result<()> {
+        let changing = repairs.iter().filter(|repair| matches!(repair.step, Step::Change(_)));
+        let changing: Vec<Region> = changing.map(|repair| plan::region_of(&repair.replica).clone()).collect();
+        for regions in changing.chunks(100) {
+            self.pd.forget_regions(regions.to_vec()).await?;
+        }
+        for Repair { replica, term, step } in repairs {
+            let region = plan::region_of(&replica);
+            let admin = match step {
+                Step::Wait => continue,
+                Step::Destroy(replicas) => {
+                    for replica in replicas {
+                        self.force(replica, Action::Destroy(true)).await?;
+                    }
+                    continue;
+                }
+                Step::Commit => None,
+                Step::Change(change) => Some(AdminCommand::ChangePeer(change)),
+                Step::Split { key, right_derive } => {
+                    let mut cut = Cut { key, region_id: self.pd.alloc_id().await?, peer_ids: Vec::new() };
+                    for _ in &region.peers {
+                        cut.peer_ids.push(self.pd.alloc_id().await?);
+                    }
+                    Some(AdminCommand::Split(Split { cuts: vec![cut], right_derive }))
+                }
+            };
+            let header = RaftRequestHeader {
+                region_id: region.id,
+                peer: replica.peer,
+                region_epoch: region.region_epoch,
+                ..RaftRequestHeader::default()
+            };
+            let command = admin.map(|admin| Command::new(header, CommandBody::Admin(admin))).transpose()?;
+            // Any other member can play the leader. One on a lost store keeps the survivors out of it.
+            let others = region.peers.iter().filter(|peer| Some(**peer) != replica.peer);
+            let leader = others.min_by_key(|peer| self.survivors.contains_key(&peer.store_id)).copied();
+            let commit = ForceCommit { term, leader, command: command.map(|command| command.to_request()) };
+            self.force(replica, Action::Commit(commit)).await?;
+        }
+        Ok(())
+    }
+
+    /// Creates an empty region for a range that has no replica left.
+    async fn fill(&mut self, gap: Gap) -> Result<()> {
+        // Stale replicas of a neighbour may still cover the range on every store, until they have caught up.
+        let Some(store_id) = gap.free_store else { return Ok(()) };
+        // Clients prefer the higher version of two overlapping regions, so it exceeds every one that is known.
+        let known = Regions::new(self.pd.clone(), REQUEST_TIMEOUT).list().await?;
+        let versions = known.iter().map(|info| info.region.region_epoch.unwrap_or_default().version);
+        let version = versions.fold(gap.version, u64::max) + 1;
+        let (id, peer) = (self.pd.alloc_id().await?, Peer::voter(self.pd.alloc_id().await?, store_id));
+        let region_epoch = Some(RegionEpoch { conf_ver: 1, version });
+        let region = Region { id, region_epoch, peers: vec![peer], ..gap.range };
+        self.pd.forget_regions(vec![region.clone()]).await?;
+        self.force(
+            Replica { region: Some(region), peer: Some(peer), ..Replica::default() },
+            Action::Create(true),
+        )
+        .await
+    }
+
+    async fn force(&mut self, replica: Replica, action: Action) -> Result<()> {
+        let id = replica.peer.unwrap_or_default().store_id;
+        let store = self.survivors.get_mut(&id).context("a store has listed another store's replica")?;
+        let forced = store.force(ForceRequest { replica: Some(replica), action: Some(action) }).await;
+        forced.map(drop).map_err(|status| failed(id, &status))
+    }
+}
+
+/// Connects to `store`. Returns `None` if it does not respond, or another store does at its address.
+async fn reach(store: &Store, cluster_id: u64) -> Option<StoreRecoveryClient<Channel>> {
+    let endpoint = Endpoint::from_shared(format!("http://{}", store.address)).ok()?;
+    let channel = endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(REQUEST_TIMEOUT).connect_lazy();
+    let mut client = StoreRecoveryClient::new(channel).max_decoding_message_size(usize::MAX);
+    match tokio::time::timeout(2 * CONNECT_TIMEOUT, client.identify(IdentifyRequest {})).await.ok()? {
+        Ok(found) => (found.get_ref().cluster_id == cluster_id && found.get_ref().store_id == store.id)
+            .then_some(client),
+        // A store of an older version runs there. The first request for its replicas says so.
+        Err(status) => (status.code() == tonic::Code::Unimplemented).then_some(client),
+    }
+}
+
+fn failed(store_id: u64, status: &tonic::Status) -> anyhow::Error {
+    match status.code() {
+        tonic::Code::Unimplemented => {
+            anyhow::anyhow!("store {store_id} is too old for this command: upgrade it")
+        }
+        _ => anyhow::anyhow!(
+            "store {store_id}: {}. Run the command again when that is fixed",
+            status.message()
+        ),
+    }
+}
