@@ -11,7 +11,7 @@ pub const RULES: [&str; 4] = [
     "tests/raft/src/check/rules.rs",
     "tests/raft/src/sim/laws.rs",
     "tests/cluster/src/check/rules.rs",
-    "tests/cluster/src/sim/laws.rs",
+    "tests/cluster/src/sim/world/laws.rs",
 ];
 
 /// One section for each rule.

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    harness::worker::main(&cluster_tests::suite::SUITES, cluster_tests::sim::profile::bench)
+    harness::worker::main(&cluster_tests::suite::SUITES, cluster_tests::sim::scenarios::profile::bench)
 }

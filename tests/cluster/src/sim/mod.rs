@@ -1,68 +1,383 @@
-//! The simulated world: one seed decides a whole run of a cluster under faults, in virtual time.
+//! A cluster in virtual time. One seed decides a whole run, including its faults.
 //!
-//! | file | what it tells |
-//! |---|---|
-//! | `profile.rs`, `swarm.rs`, `script.rs` | what a test may meet, and how a seed becomes a plan |
-//! | `event.rs`, `world.rs` | what happens, and when |
-//! | `store.rs`, `machine.rs`, `seam.rs`, `work.rs` | one store at its seams: input, duties, effects, death |
-//! | `deed.rs` | what stores do, written down for a judge |
-//! | `net.rs`, `transfer.rs` | messages and snapshots on their way |
-//! | `client.rs`, `request.rs` | what clients ask for, and what they make of the answers |
-//! | `faults.rs`, `strays.rs`, `restores.rs` | what goes wrong |
-//! | `scheduler.rs`, `scheduler_core.rs`, `word.rs`, `reshape.rs`, `many.rs` | clusters whose regions split and move |
-//! | `teller.rs`, `desk.rs`, `money.rs` | clients that have transactions |
-//! | `garbage.rs` | how old versions go |
-//! | `cache.rs`, `route.rs` | what clients know of the regions, and whom they ask |
-//! | `modes.rs` | the modes that the product offers, in a student's runs |
-//! | `beyond.rs`, `leases.rs`, `load.rs`, `harsh.rs`, `limits.rs` | plans beyond the course |
-//! | `demand.rs`, `memory.rs` | what is demanded while faults go on |
-//! | `bootstrap.rs` | what goes wrong before the cluster is one |
-//! | `settled.rs`, `acts.rs`, `laws.rs`, `budget.rs`, `leftovers.rs` | the three acts, and what is demanded of a healed cluster |
-//! | `play.rs`, `story.rs` | from a run to a verdict, and to words |
+//! | module | contents | imports |
+//! |---|---|---|
+//! | [`world`] | stores, the network and the scheduler | |
+//! | [`faults`] | fault injection | `world` |
+//! | `workloads` | clients and administrators | `world` |
+//! | [`scenarios`] | plans from seeds, and the checks of a whole run | `world`, `workloads` |
 //!
-//! Entry point: [`profile::StoreTest`] as a [`Simulation`](harness::simulation::Simulation).
+//! This file has the state of a run and its event loop. Each of the modules adds the methods that handle its
+//! events. The entry point is [`scenarios::profile::StoreTest`], which is a
+//! [`Simulation`](harness::simulation::Simulation).
 
-mod acts;
-mod beyond;
-pub mod bootstrap;
-mod budget;
-mod cache;
-mod client;
-mod deed;
-mod demand;
-mod desk;
-pub mod event;
-mod faults;
-mod garbage;
-mod harsh;
-pub mod laws;
-mod leases;
-mod leftovers;
-mod limits;
-mod load;
-mod machine;
-pub mod many;
-mod memory;
-mod modes;
-mod money;
-mod net;
-mod play;
-pub mod profile;
-mod request;
-mod reshape;
-mod restores;
-mod route;
-mod scheduler;
-mod scheduler_core;
-pub mod script;
-mod seam;
-mod settled;
-mod store;
-mod story;
-mod strays;
-mod swarm;
-mod teller;
-mod transfer;
-mod word;
-mod work;
-mod world;
+pub mod faults;
+pub mod scenarios;
+mod workloads;
+pub mod world;
+
+#[doc(hidden)]
+pub use self::{
+    faults::bootstrap,
+    scenarios::{many, profile, script},
+    world::{event, laws},
+};
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use harness::budget::Messages;
+use harness::links::Weather;
+use harness::plan::{Clock, TICK_US};
+use harness::queue::Queue;
+use harness::record::Recorder;
+use harness::rng::{self, Noise};
+use harness::simulation::Place;
+use kv::raftstore::context::PeerStatus;
+use proto::metapb::Region;
+use raft::Role;
+use verdict::{Cost, Layers, Operation, Plan};
+
+use self::faults::bootstrap::Cut;
+use self::faults::restores::Restores;
+use self::faults::strays::Strays;
+use self::scenarios::checks::acts::Acts;
+use self::workloads::client::Clients;
+use self::workloads::teller::Tellers;
+use self::world::event::{Bell, Event};
+use self::world::net::Net;
+use self::world::scheduler::Scheduler;
+use self::world::seam::{Seam, Shared};
+use self::world::stop::Stop;
+use self::world::store::{Store, first_region};
+use self::world::transfer::Transfer;
+use crate::check::Checker;
+
+/// One run.
+struct World<'a> {
+    /// What decides it.
+    plan: &'a Plan,
+    /// Checks that are on.
+    layers: Layers,
+    /// All chance.
+    noise: Noise,
+    /// Virtual time.
+    now: u64,
+    /// What happens next.
+    queue: Queue<Event>,
+    /// Messages on their way.
+    net: Net,
+    /// Messages of the past.
+    strays: Strays,
+    /// Snapshots on their way.
+    transfers: Vec<Option<Transfer>>,
+    /// Pieces of snapshots that have arrived so far.
+    pieces: u64,
+    /// Stores, by position: store `id` is at `id - 1`.
+    stores: Vec<Store>,
+    /// The first region, as it was in the beginning. Where there is no scheduler, there is no other.
+    region: Region,
+    /// The scheduler, where regions split and move.
+    scheduler: Option<Scheduler>,
+    /// Guards and copies, where directories are lost or restored.
+    restores: Option<Restores>,
+    /// Peers that have started or gone so far.
+    comings_and_goings: u64,
+    /// What passes between stores and world, and the checks on it.
+    shared: Arc<Mutex<Shared>>,
+    /// The clients.
+    clients: Clients,
+    /// Clients that have transactions.
+    tellers: Tellers,
+    /// Where in the play we are.
+    acts: Acts,
+    /// Messages that were sent in this virtual second.
+    messages: Messages,
+    /// Digest of all events so far.
+    hash: u64,
+    /// Most bytes that a store was seen to hold beyond its data.
+    held_most: u64,
+    /// For the scorecard.
+    cost: Cost,
+    /// Writes everything down, in runs that are to be told.
+    recorder: Option<Box<Recorder>>,
+    /// What is being done.
+    doing: Place,
+    /// Machines are as slow as in the plan; otherwise never slow.
+    slow_machines: bool,
+    /// Calls that each store had made to its disks when the faults ended.
+    disk_calls: Vec<u64>,
+    /// The bootstrap of every store was cut short there, and done again.
+    bootstrap_cut: Option<Cut>,
+}
+
+impl<'a> World<'a> {
+    /// The world of a plan, before anything happened.
+    fn new(plan: &'a Plan, layers: Layers) -> World<'a> {
+        let noise = Noise(plan.noise);
+        let nodes = plan.knobs.nodes;
+        let checker = match plan.knobs.store.read_mode {
+            0 | 1 => Checker::new(),
+            _ => Checker::with_lease_reads(),
+        };
+        let regions = &plan.knobs.store.beyond.regions;
+        let scheduler = (regions.replicas > 0).then(|| Scheduler::new(nodes, regions));
+        let first = scheduler.as_ref().map(|scheduler| scheduler.regions()[0].region.clone());
+        World {
+            plan,
+            layers,
+            noise,
+            now: 0,
+            queue: Queue::default(),
+            net: Net::new(noise, Weather::of(&plan.knobs), plan.knobs.store.beyond.held_bytes_max > 0),
+            strays: Strays::default(),
+            transfers: Vec::new(),
+            pieces: 0,
+            stores: Vec::new(),
+            region: first.unwrap_or_else(|| first_region(nodes)),
+            scheduler,
+            restores: Restores::of(plan),
+            comings_and_goings: 0,
+            shared: Shared::new(nodes, noise, plan.knobs.slow_disk_ppm, checker),
+            clients: Clients::new(plan),
+            tellers: Tellers::new(plan),
+            acts: Acts::new(&plan.knobs),
+            messages: Messages::default(),
+            hash: rng::fold(0, nodes),
+            held_most: 0,
+            cost: Cost { runs: 1, ..Cost::default() },
+            recorder: None,
+            doing: Place::default(),
+            slow_machines: true,
+            disk_calls: Vec::new(),
+            bootstrap_cut: None,
+        }
+    }
+
+    /// Plays the plan to its end.
+    ///
+    /// # Errors
+    /// What went wrong.
+    fn run(&mut self) -> Result<(), Stop> {
+        let played = self.play();
+        self.cost.messages = self.net.count;
+        self.cost.ticks = self.now / TICK_US;
+        (self.cost.writes, self.cost.syncs) = {
+            let shared = self.shared();
+            (shared.writes, shared.syncs)
+        };
+        let commits: BTreeMap<u64, u64> =
+            self.statuses().map(|peer| (peer.region.id, peer.raft.commit)).collect();
+        self.cost.committed = commits.values().sum();
+        played
+    }
+
+    fn play(&mut self) -> Result<(), Stop> {
+        for id in 1..=self.plan.knobs.nodes {
+            self.add_store(id);
+        }
+        for i in 0..self.stores.len() {
+            self.start(i)?;
+        }
+        for (index, fault) in self.plan.faults.iter().enumerate() {
+            self.queue.push(fault.at_us, Event::Fault { index });
+        }
+        for client in 0..self.clients.all.len() {
+            self.queue.push(1, Event::Ask { client });
+        }
+        self.expect_beyond();
+        self.queue.push(self.plan.knobs.chaos_ms * 1_000, Event::Watch);
+        while !self.acts.is_over() {
+            let Some((at, event)) = self.queue.pop() else { break };
+            self.now = at;
+            self.cost.events += 1;
+            self.check_events()?;
+            self.dispatch(event)?;
+        }
+        Ok(())
+    }
+
+    /// Puts what goes beyond the course into the queue.
+    fn expect_beyond(&mut self) {
+        for (index, operation) in self.plan.operations.iter().enumerate() {
+            if !matches!(operation.what, Operation::Client(_) | Operation::Txn(_)) {
+                self.queue.push(operation.at_us, Event::Operation { index });
+            }
+        }
+        for teller in 0..self.tellers.all.len() {
+            self.queue.push(1, Event::Teller { teller, what: Bell::Next });
+        }
+        for store in (0..self.stores.len()).filter(|_| self.scheduler.is_some()) {
+            self.queue.push(1, Event::Heartbeat { store });
+        }
+        let beyond = &self.plan.knobs.store.beyond;
+        for (index, demand) in beyond.demands.iter().enumerate() {
+            self.queue.push(demand.at_us, Event::Demand { index });
+        }
+        if beyond.held_bytes_max > 0 {
+            self.queue.push(1, Event::Weigh);
+        }
+    }
+
+    fn add_store(&mut self, id: u64) {
+        let store = self.stores.len();
+        let Clock { tick_us, first_us } = Clock::of(id, &self.plan.knobs, self.noise);
+        let disks = self.first_disks(id);
+        let percent = self.plan.knobs.store.beyond.clock_percent.get(store);
+        let clock_us = percent.map_or(tick_us, |percent| TICK_US * percent / 100);
+        self.stores.push(Store { clock_us, ..Store::new(id, disks, tick_us) });
+        self.queue.push(first_us, Event::Tick { store });
+    }
+
+    /// Does what is due.
+    fn dispatch(&mut self, event: Event) -> Result<(), Stop> {
+        if let Some(i) = self.meets_paused(event) {
+            self.stores[i].backlog.push(event);
+            return Ok(());
+        }
+        match event {
+            Event::Tick { store } => self.on_tick(store),
+            Event::Work { store, life, duty } => self.on_work(store, life, duty),
+            Event::Deliver { slot } => self.on_deliver(slot),
+            Event::Piece { transfer } => self.on_piece(transfer),
+            Event::Report { store, life, region, peer, what } => {
+                self.on_report(store, life, (region, peer), what)
+            }
+            Event::Ask { client } => self.on_ask(client),
+            Event::Arrive { attempt } => self.on_arrive(attempt),
+            Event::Answer { attempt } => self.on_answer(attempt),
+            Event::Teller { teller, what } => self.on_bell(teller, what),
+            Event::Timeout { client, request } => {
+                self.on_timeout(client, request);
+                Ok(())
+            }
+            Event::Fault { index } => self.on_fault(index),
+            Event::End(what) => self.on_end(what),
+            Event::Finish { store, life, round } => self.on_finish(store, life, round),
+            Event::Operation { index } => self.on_operation(index),
+            Event::Demand { index } => self.on_demand(index),
+            Event::Weigh => self.on_weigh(),
+            Event::Word { slot } => self.on_word(slot),
+            Event::Heartbeat { store } => {
+                self.on_heartbeat(store);
+                Ok(())
+            }
+            Event::Watch => self.on_watch(),
+        }
+    }
+
+    /// The paused store that the event is for. Ticks do not wait: a stopped process misses them.
+    fn meets_paused(&self, event: Event) -> Option<usize> {
+        let store = match event {
+            Event::Deliver { slot } => self.net.ends(slot).1,
+            Event::Piece { transfer } => self.transfers[transfer].as_ref()?.to(),
+            Event::Work { store, .. } | Event::Report { store, .. } | Event::Finish { store, .. } => store,
+            Event::Arrive { attempt } => self.clients.store_of(attempt),
+            Event::Teller { what: Bell::Arrive { slot }, .. } => self.tellers.store_of(slot),
+            Event::Word { slot } => self.scheduler.as_ref()?.receiver(slot)?,
+            _ => return None,
+        };
+        self.stores.get(store).is_some_and(|store| store.paused > 0).then_some(store)
+    }
+
+    /// Goes through what came up at a store while it was paused.
+    fn catch_up(&mut self, i: usize) -> Result<(), Stop> {
+        for event in std::mem::take(&mut self.stores[i].backlog) {
+            self.dispatch(event)?;
+        }
+        Ok(())
+    }
+
+    /// What all seams share.
+    fn shared(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().expect("no code under test runs under this lock")
+    }
+
+    /// The seams of a store in its present life.
+    fn seam(&self, i: usize) -> Seam {
+        Seam::new(self.shared.clone(), i, self.stores[i].life)
+    }
+
+    /// State of the first region's peer on a store, if it runs.
+    fn status(&self, i: usize) -> Option<PeerStatus> {
+        self.status_in(i, self.region.id)
+    }
+
+    /// The same for its peer of any region.
+    fn status_in(&self, i: usize, region: u64) -> Option<PeerStatus> {
+        if !self.stores[i].is_up() {
+            return None;
+        }
+        self.shared().stores[i].peers.get(&region).cloned()
+    }
+
+    /// States of all peers on a store that runs, by region.
+    fn peers(&self, i: usize) -> Vec<PeerStatus> {
+        if !self.stores[i].is_up() {
+            return Vec::new();
+        }
+        self.shared().stores[i].peers.values().cloned().collect()
+    }
+
+    /// What a store's peers have applied, all together, as far as is known.
+    fn applied(&self, i: usize) -> u64 {
+        self.shared().stores[i].peers.values().map(|peer| peer.apply_state.applied_index).sum()
+    }
+
+    /// States of all peers that run.
+    fn statuses(&self) -> impl Iterator<Item = PeerStatus> + '_ {
+        (0..self.stores.len()).flat_map(|i| self.peers(i))
+    }
+
+    /// For each region, the position of the store whose peer leads in the highest term; paused ones lead too.
+    fn leaders(&self) -> BTreeMap<u64, (u64, usize)> {
+        let shared = self.shared();
+        let mut leaders = BTreeMap::new();
+        for i in (0..self.stores.len()).filter(|i| self.stores[*i].is_up()) {
+            for (region, peer) in &shared.stores[i].peers {
+                let best = leaders.get(region).map_or(0, |(term, _)| *term);
+                if peer.raft.role == Role::Leader && peer.raft.term >= best {
+                    leaders.insert(*region, (peer.raft.term, i));
+                }
+            }
+        }
+        leaders
+    }
+
+    /// Position of the store that leads: of several regions, it is now one's turn and now another's.
+    fn leader(&self) -> Option<usize> {
+        let leaders = self.leaders();
+        let turn = (self.now / 1_000) as usize % leaders.len().max(1);
+        leaders.values().nth(turn).map(|(_, i)| *i)
+    }
+
+    /// Folds an event at a store, and the state it left behind, into the trace hash.
+    fn fold_event(&mut self, i: usize, kind: u64, detail: u64) {
+        let mut hash = rng::fold(self.hash, self.now);
+        hash = rng::fold(hash, kind << 32 | i as u64);
+        hash = rng::fold(hash, detail);
+        for status in self.shared().stores[i].peers.values() {
+            let raft = &status.raft;
+            let role = match raft.role {
+                Role::Follower => 1,
+                Role::PreCandidate => 2,
+                Role::Candidate => 3,
+                Role::Leader => 4,
+            };
+            let parts = [
+                raft.term << 3 | role,
+                raft.vote << 32 | raft.leader_id,
+                raft.commit,
+                raft.applied,
+                raft.first_index,
+                raft.last.index << 16 | raft.last.term,
+                status.apply_state.applied_index,
+            ];
+            hash = parts.into_iter().fold(hash, rng::fold);
+        }
+        self.hash = hash;
+        if let Some(recorder) = &mut self.recorder {
+            recorder.mark(hash);
+        }
+    }
+}

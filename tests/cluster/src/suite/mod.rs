@@ -16,12 +16,12 @@ mod regressions;
 
 use harness::suite::{SOAK, Suites, Test, simulated};
 
-use crate::sim::many::SWEEP as REGION_SWEEP;
-use crate::sim::profile::{
+use crate::sim::scenarios::many::SWEEP as REGION_SWEEP;
+use crate::sim::scenarios::profile::{
     AWAY, FLOOD, FULL_DISK, LEASES, PLACED, Profile, REGIONS, RESTORES, Regions, SLOW_STORE, StoreTest,
     Story, TRANSACTIONS,
 };
-use crate::sim::script::{NAMED, SWEEP};
+use crate::sim::scenarios::script::{NAMED, SWEEP};
 
 /// The suites of the parts that build the store. `2c-store` and `2c-raft` together are project2c.
 pub static SUITES: Suites = Suites {

@@ -4,7 +4,7 @@
 
 use harness::suite::{Test, simulated};
 
-use crate::sim::profile::{Kinds, Profile, StoreTest, Story};
+use crate::sim::scenarios::profile::{Kinds, Profile, StoreTest, Story};
 
 const PART: &str = "2c-store";
 const HANDOUT: &str = "2c-store.md#simulation";

@@ -2,7 +2,7 @@
 
 use harness::suite::{Test, simulated};
 
-use crate::sim::profile::{Kinds, Profile, Regions, StoreTest, Story};
+use crate::sim::scenarios::profile::{Kinds, Profile, Regions, StoreTest, Story};
 
 const PART: &str = "3b";
 const HANDOUT: &str = "3b-regions.md#simulation";

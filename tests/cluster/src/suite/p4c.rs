@@ -2,7 +2,7 @@
 
 use harness::suite::{Test, exact, simulated};
 
-use crate::sim::profile::{Kinds, Profile, Regions, StoreTest, Story};
+use crate::sim::scenarios::profile::{Kinds, Profile, Regions, StoreTest, Story};
 use crate::unit::p4::{ends, scan, status};
 
 const PART: &str = "4c";

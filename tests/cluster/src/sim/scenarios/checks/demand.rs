@@ -1,0 +1,177 @@
+//! What is demanded of a cluster while the faults go on: a fault of a minority neither stops nor starves the majority, and a
+//! store that returns catches up under load.
+
+use harness::rule::Violation;
+use verdict::{Demand, StoreFault};
+
+use crate::check::history::Outcome;
+use crate::sim::World;
+use crate::sim::workloads::request;
+use crate::sim::world::laws;
+use crate::sim::world::stop::Stop;
+
+impl World<'_> {
+    /// A demand of the plan is due.
+    pub fn on_demand(&mut self, index: usize) -> Result<(), Stop> {
+        if self.acts.healed() || !self.layers.liveness {
+            return Ok(());
+        }
+        match self.plan.knobs.store.beyond.demands[index].what {
+            Demand::CaughtUp { node, since_ms, lag_entries, snapshots_max } => {
+                self.check_caught_up(node, since_ms, (lag_entries, snapshots_max))
+            }
+            Demand::Served { since_ms, gap_ms, reads } => self.check_served(since_ms, gap_ms, reads),
+            Demand::Running { since_ms } => self.check_running(since_ms),
+        }
+    }
+
+    fn check_caught_up(
+        &self,
+        node: u64,
+        since_ms: u64,
+        (lag_entries, snapshots_max): (u64, u64),
+    ) -> Result<(), Stop> {
+        let i = node as usize - 1;
+        let committed = self.statuses().map(|peer| peer.raft.commit).max().unwrap_or(0);
+        let lacks = committed.saturating_sub(self.applied(i));
+        let sent = self.snapshots_to(i, since_ms);
+        let spent = (self.now / 1_000).saturating_sub(since_ms);
+        let held_up = self.status(i).is_none_or(|peer| peer.applying_snapshot);
+        let seen = if lacks > lag_entries || held_up {
+            format!(
+                "n{node} was back for {spent} virtual ms, with writes going on, and lacks {lacks} of {committed} entries; it was \
+                 sent {sent} snapshots"
+            )
+        } else if sent > snapshots_max {
+            format!("n{node} was sent {sent} snapshots within {spent} virtual ms; {snapshots_max} should do")
+        } else {
+            return Ok(());
+        };
+        Err(Violation { rule: &laws::CATCHES_UP_UNDER_LOAD, node, seen }.into())
+    }
+
+    fn check_served(&self, since_ms: u64, gap_ms: u64, reads: bool) -> Result<(), Stop> {
+        let since = since_ms * 1_000;
+        let answered = self.clients.history.operations.iter();
+        let answered = answered.filter(|done| request::writes(&done.call) != reads);
+        let answered = answered.filter(|done| matches!(done.outcome, Outcome::Ok(_)));
+        let mut times: Vec<u64> = answered.map(|done| done.returned).filter(|at| *at >= since).collect();
+        times.push(self.now);
+        let mut last = since;
+        for at in times {
+            if at - last > gap_ms * 1_000 {
+                let kind = if reads { "read" } else { "write" };
+                let seen = format!(
+                    "no {kind} was answered from {} to {} virtual ms, while most stores were well",
+                    last / 1_000,
+                    at / 1_000
+                );
+                return Err(Violation { rule: &laws::SERVES, node: 0, seen }.into());
+            }
+            last = at;
+        }
+        Ok(())
+    }
+
+    fn check_running(&self, since_ms: u64) -> Result<(), Stop> {
+        let stopped =
+            self.stores.iter().find(|store| store.stopped_at.is_some_and(|at| at >= since_ms * 1_000));
+        let Some(store) = stopped else { return Ok(()) };
+        let full = self.plan.faults.iter().any(|fault| {
+            matches!(fault.what, verdict::Fault::Store(StoreFault::FullDisk { node, .. }) if node == store.id)
+        });
+        let why = if full { "its disk was full" } else { "nothing had failed" };
+        let seen = format!(
+            "n{} has stopped at {} virtual ms: {why}",
+            store.id,
+            store.stopped_at.unwrap_or(0) / 1_000
+        );
+        Err(Violation { rule: &laws::STAYS_UP, node: store.id, seen }.into())
+    }
+
+    /// Snapshots that were sent to a store since then.
+    fn snapshots_to(&self, i: usize, since_ms: u64) -> u64 {
+        let since = since_ms * 1_000;
+        self.stores[i].snapshots.iter().filter(|at| **at >= since).count() as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use harness::simulation::{Simulation as _, Wrong};
+    use verdict::{Fault, Layers, Plan, StoreFault, Timed};
+
+    use crate::sim::scenarios::profile::{AWAY, FLOOD, FULL_DISK, SLOW_STORE, StoreTest};
+
+    fn broken(plan: &Plan, test: StoreTest) -> Option<&'static str> {
+        match test.play(plan, Layers::ALL, false).result {
+            Ok(()) => None,
+            Err(Wrong::Broken(violation)) => Some(violation.rule.id),
+            Err(Wrong::Panicked(panic, _)) => panic!("{panic:?}"),
+        }
+    }
+
+    #[test]
+    fn a_majority_that_is_slow_does_not_serve() {
+        for seed in 0..4 {
+            let mut plan = SLOW_STORE.draw_plan(seed);
+            assert_eq!(broken(&plan, SLOW_STORE), None, "seed {seed}: one is slow");
+            let slow = |node| StoreFault::SlowApply { node, wait_ms: 5_000, for_ms: 5_000 };
+            plan.faults =
+                (1..=3).map(|node| Timed { at_us: 500_000, what: Fault::Store(slow(node)) }).collect();
+            assert_eq!(broken(&plan, SLOW_STORE), Some("SL6"), "seed {seed}: all are slow");
+        }
+    }
+
+    #[test]
+    fn a_store_that_is_never_away_needs_no_snapshot_and_one_that_stays_away_lags() {
+        let mut plan = AWAY.draw_plan(0);
+        plan.faults.clear();
+        assert_eq!(broken(&plan, AWAY), None);
+        let for_ms = plan.knobs.chaos_ms;
+        plan.faults = vec![Timed { at_us: 1_000_000, what: Fault::Partition { side: 1, for_ms } }];
+        assert_eq!(broken(&plan, AWAY), Some("SL5"));
+    }
+
+    #[test]
+    fn a_disk_with_room_stops_nobody_and_a_full_one_stops_who_does_not_look() {
+        let mut plan = FULL_DISK.draw_plan(0);
+        let full = plan.faults[0];
+        plan.faults.clear();
+        assert_eq!(broken(&plan, FULL_DISK), None);
+        let Fault::Store(StoreFault::FullDisk { node, for_ms, .. }) = full.what else { panic!("{full:?}") };
+        let full = StoreFault::FullDisk { node, room_bytes: 10, for_ms };
+        plan.faults = vec![Timed { at_us: 800_000, what: Fault::Store(full) }];
+        assert_eq!(broken(&plan, FULL_DISK), Some("SC5"), "nothing at all can be written");
+    }
+
+    #[test]
+    fn a_budget_that_is_exceeded_is_told() {
+        let mut plan = FLOOD.draw_plan(0);
+        plan.knobs.store.beyond.held_bytes_max = 10_000;
+        assert_eq!(broken(&plan, FLOOD), Some("SB4"));
+    }
+
+    #[test]
+    fn it_is_the_limits_that_keep_a_store_up_and_within_its_budget() {
+        for (test, limit, rule) in
+            [(FLOOD, "raft_unapplied_bytes_max", "SB4"), (FULL_DISK, "disk_reserve_bytes", "SC5")]
+        {
+            let breaks_without = |seed| {
+                let mut plan = test.draw_plan(seed);
+                assert_eq!(broken(&plan, test), None, "seed {seed}, with {limit}");
+                plan.knobs.store.beyond.limits.remove(limit);
+                broken(&plan, test) == Some(rule)
+            };
+            assert!((0..8).any(breaks_without), "{limit} is never needed");
+        }
+    }
+
+    #[test]
+    fn without_a_log_behind_its_snapshot_nobody_catches_up_under_writes() {
+        let mut plan = AWAY.draw_plan(0);
+        let short = ["raft_log_gc_bytes_limit", "raft_log_bytes_max"].map(|name| (name.to_owned(), 10_000));
+        plan.knobs.store.beyond.limits.extend(short);
+        assert_eq!(broken(&plan, AWAY), Some("SL5"));
+    }
+}

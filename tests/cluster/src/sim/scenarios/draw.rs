@@ -1,0 +1,63 @@
+//! Turns a seed into a plan: a random base, and then each addition that the test's profile asks for.
+
+use harness::rng::{self, Dice};
+use verdict::Plan;
+
+use super::profile::{Regions, StoreTest, Story};
+use super::{beyond, harsh, leases, load, many, modes, script, swarm, transactions};
+
+/// Returns the plan of `seed`.
+pub fn draw_plan(test: &StoreTest, seed: u64) -> Plan {
+    let mut plan = swarm::draw_base(test, seed);
+    script::tell(&test.profile, seed, &mut plan);
+    if test.profile.extensions {
+        draw_beyond(test, seed, &mut plan);
+    } else {
+        modes::draw(test, seed, &mut plan);
+    }
+    if test.profile.regions != Regions::One && test.profile.story != Story::RegionSweep {
+        many::draw(test, seed, &mut plan);
+    }
+    if test.profile.transactions {
+        transactions::draw(test, seed, &mut plan);
+    }
+    if test.profile.harsh {
+        harsh::draw(test, seed, &mut plan);
+    }
+    if test.profile.restores {
+        harsh::draw_restores(test, seed, &mut plan);
+    }
+    plan
+}
+
+/// Adds the features that go beyond the course.
+fn draw_beyond(test: &StoreTest, seed: u64, plan: &mut Plan) {
+    let mut dice = Dice::new(seed, rng::name(test.name) ^ rng::name("beyond"));
+    match test.profile.story {
+        Story::Leases => leases::tell(plan, &mut dice),
+        Story::SlowStore => load::slow_store(plan, &mut dice),
+        Story::FullDisk => load::full_disk(plan, &mut dice),
+        Story::Flood => load::flood(plan, &mut dice),
+        Story::AwayUnderWrites => load::away_under_writes(plan),
+        _ => beyond::random(plan, &mut dice),
+    }
+    plan.faults.sort_by_key(|fault| fault.at_us);
+    plan.operations.sort_by_key(|operation| operation.at_us);
+}
+
+#[cfg(test)]
+mod tests {
+    use harness::proof;
+
+    use super::super::profile::{PROFILES, REGIONS};
+
+    #[test]
+    fn plans_make_sense() {
+        for test in PROFILES.iter().chain([&REGIONS]) {
+            for seed in 0..100 {
+                let plan = proof::of_a_plan(test, seed);
+                assert!(test.profile.snapshots || plan.knobs.store.log_gc_ticks == 0);
+            }
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Draws what makes a run harsher still: limits in bytes that a few requests fill, a scheduler that starts again, a store that is lost for
+//! good. With dice of its own, and for simulations of their own, so that the seeds that have shown bugs keep their plans.
+
+use harness::rng::{self, Dice};
+use verdict::{
+    Fault, Operation, Plan, RegionAct, RegionChange, RestoreFault, RestoredPart, StoreFault, Timed,
+};
+
+use super::profile::{Regions, StoreTest, Story};
+use crate::sim::world::limits::BYTE_LIMITS;
+
+/// Longest entry, and entries of one message, in bytes. No client writes more at once.
+const PIECE_BYTES: u64 = 4_000;
+
+/// Adds it to a plan.
+pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
+    if test.profile.story == Story::RegionSweep {
+        // The same for all seeds, and early enough for the scheduler to give that store up within the script.
+        return replace_store(plan, 3, 300_000);
+    }
+    let mut dice = Dice::new(seed, rng::name(test.name) ^ rng::name("harsh"));
+    let chaos_us = plan.knobs.chaos_ms * 1_000;
+    // Garbage of transactions goes in entries that are longer than these limits allow.
+    if !test.profile.transactions {
+        plan.knobs.store.value_bytes = dice.pick(&[100, 1_500, 3_000]);
+        plan.knobs.store.chunk_bytes = plan.knobs.store.chunk_bytes.max(PIECE_BYTES);
+        plan.knobs.store.beyond.held_bytes_max = 0;
+        draw_byte_limits(plan, &mut dice);
+    }
+    if test.profile.regions != Regions::One {
+        let what = Fault::Store(StoreFault::SchedulerRestart);
+        plan.faults.extend((0..dice.below(4)).map(|_| Timed { at_us: dice.below(chaos_us), what }));
+    }
+    if test.profile.regions == Regions::Placed {
+        replace_store(plan, dice.range(1, 3), dice.below(chaos_us));
+    }
+    plan.faults.sort_by_key(|fault| fault.at_us);
+}
+
+fn draw_byte_limits(plan: &mut Plan, dice: &mut Dice) {
+    plan.knobs.max_message_bytes = plan.knobs.max_message_bytes.min(PIECE_BYTES);
+    let limits = &mut plan.knobs.store.beyond.limits;
+    limits.insert("raft_entry_bytes_max".to_owned(), PIECE_BYTES);
+    for limit in BYTE_LIMITS {
+        if dice.one_in(2) {
+            limits.insert(limit.name.to_owned(), dice.pick(limit.values));
+        }
+    }
+}
+
+/// Store `node`, one of the first three, is wiped, and its machine comes back as the last store: empty, and with an id of its own. The
+/// scheduler has the replicas made anew.
+fn replace_store(plan: &mut Plan, node: u64, at_us: u64) {
+    prepare_replacement(plan, at_us);
+    plan.faults.push(Timed { at_us, what: Fault::Store(StoreFault::Lost { node }) });
+}
+
+/// Makes a plan in which the scheduler can replace one lost store by the last store, which starts at `at_us`.
+fn prepare_replacement(plan: &mut Plan, at_us: u64) {
+    let regions = &mut plan.knobs.store.beyond.regions;
+    (regions.replicas, regions.places) = (3, true);
+    // Regions that sleep miss their leader after three times as long.
+    plan.knobs.store.beyond.limits.insert("leader_missing_ticks".to_owned(), 50);
+    // Members that come and go at random could leave a region without a majority beside that store.
+    plan.operations.retain(|timed| {
+        !matches!(timed.what, Operation::Region(RegionAct { change: RegionChange::Member { .. }, .. }))
+    });
+    let not_yet = Fault::Crash { node: plan.knobs.nodes, down_ms: at_us / 1_000 };
+    plan.faults.insert(0, Timed { at_us: 0, what: not_yet });
+}
+
+/// Adds lost and restored directories to a plan. At most one store loses data, so a majority keeps its disks.
+pub fn draw_restores(test: &StoreTest, seed: u64, plan: &mut Plan) {
+    let mut dice = Dice::new(seed, rng::name(test.name) ^ rng::name("restores"));
+    let chaos_us = plan.knobs.chaos_ms * 1_000;
+    let mut times: Vec<u64> = (0..4).map(|_| dice.range(1, chaos_us - 1)).collect();
+    times.sort_unstable();
+    let node = dice.range(1, 3);
+    let part = dice.pick(&[RestoredPart::Raftdb, RestoredPart::Kvdb, RestoredPart::Both, RestoredPart::Both]);
+    let database = dice.pick(&[RestoredPart::Raftdb, RestoredPart::Kvdb]);
+    let of_store = match dice.below(3) {
+        0 => vec![RestoreFault::LoseStore { node, part: database }],
+        _ => vec![RestoreFault::CopyStore { node }, RestoreFault::RestoreStore { node, part }],
+    };
+    let of_scheduler = match dice.below(3) {
+        0 => vec![RestoreFault::RebuildScheduler],
+        _ => vec![RestoreFault::CopyScheduler, RestoreFault::RestoreScheduler],
+    };
+    // The scheduler's faults come first. If it forgot a store's start before another store had a copy of that,
+    // nobody could tell that the store's older directory is outdated.
+    let (faults, times) = match dice.below(3) {
+        0 => (of_store, vec![times[0], times[2]]),
+        1 => (of_scheduler, vec![times[0], times[2]]),
+        _ => ([of_scheduler, of_store].concat(), times),
+    };
+    prepare_replacement(plan, dice.below(chaos_us));
+    // Graded runs never probe before a membership change, and real stores always do.
+    if dice.one_in(2) {
+        plan.knobs.store.beyond.limits.insert("change_peer_probe_ticks".to_owned(), 20);
+    }
+    let timed = |(fault, at_us)| Timed { at_us, what: Fault::Store(StoreFault::Restore(fault)) };
+    plan.faults.extend(faults.into_iter().zip(times).map(timed));
+    plan.faults.sort_by_key(|fault| fault.at_us);
+}

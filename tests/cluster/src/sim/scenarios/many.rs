@@ -1,0 +1,155 @@
+//! Draws clusters whose regions split, move, and change their members while clients work: with dice of its own, so that nothing of it
+//! shifts the other draws.
+
+use harness::rng::{self, Dice};
+use verdict::{Fault, Operation, Plan, RegionAct, RegionChange, RegionKnobs, SplitPlace, StoreFault, Timed};
+
+use super::profile::{Regions, StoreTest};
+use crate::sim::workloads::steady::steady;
+
+/// Adds it to a plan.
+pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
+    let mut dice = Dice::new(seed, rng::name(test.name) ^ rng::name("regions"));
+    let dice = &mut dice;
+    let knobs = &mut plan.knobs.store;
+    knobs.beyond.regions = RegionKnobs {
+        replicas: dice.pick(&[3, 3, 3, 2, 1]),
+        scheduler_us: dice.pick(&[500, 5_000, 50_000]),
+        scheduler_loss_ppm: dice.pick(&[0, 50_000, 300_000]),
+        heartbeat_ms: dice.pick(&[20, 50, 200]),
+        places: test.profile.regions == Regions::Placed,
+    };
+    let mut limit = |name: &str, value: u64| _ = knobs.beyond.limits.insert(name.to_owned(), value);
+    limit("leader_missing_ticks", dice.range(50, 200));
+    if dice.one_in(2) {
+        let most = dice.pick(&[100, 300, 1_000]);
+        limit("region_bytes_max", most);
+        limit("region_split_bytes", most / 2);
+        limit("split_check_ticks", dice.range(2, 20));
+    }
+    if test.profile.extensions && dice.one_in(3) {
+        limit("consistency_check_ticks", dice.range(20, 80));
+    }
+    if test.profile.extensions && dice.one_in(4) {
+        limit("hibernate_ticks", dice.pick(&[5, 20]));
+    }
+    draw_acts(test.profile.regions, plan, dice);
+    plan.operations.sort_by_key(|operation| operation.at_us);
+}
+
+/// Write boundaries of the script below that a sweep tries at each store.
+const BOUNDARIES: u64 = 1_200;
+/// Stores of the script.
+const STORES: u64 = 4;
+/// So many seeds cut the power at every boundary, of each store in turn.
+pub const SWEEP: u64 = STORES * BOUNDARIES;
+
+/// A short run in which regions split, and get, lose and replace peers. Seed `n` cuts the power of store `n mod 4` at the `n / 4`th
+/// boundary between its writes.
+pub fn sweep(seed: u64, plan: &mut Plan) {
+    // The script is the same for all seeds, and so is its noise: that is what makes the calls a sweep.
+    plan.noise = 1 + seed / SWEEP;
+    let knobs = &mut plan.knobs;
+    knobs.chaos_ms = 2_200;
+    knobs.compact_entries = 4;
+    knobs.store.log_gc_ticks = 5;
+    knobs.store.log_gc_count_limit = 8;
+    (knobs.store.clients, knobs.store.keys, knobs.store.read_mode) = (3, 6, 1);
+    knobs.store.beyond.regions = RegionKnobs {
+        replicas: 3,
+        scheduler_us: 500,
+        scheduler_loss_ppm: 0,
+        heartbeat_ms: 20,
+        places: false,
+    };
+    knobs.store.beyond.limits.insert("leader_missing_ticks".to_owned(), 50);
+    // Calls far apart in the script first, so that a few seeds are a sample of all.
+    let calls = seed / STORES * 193 % BOUNDARIES;
+    let cut = StoreFault::PowerLossAtWrite { node: 1 + seed % STORES, calls, down_ms: 60 };
+    plan.faults = vec![Timed { at_us: 0, what: Fault::Store(cut) }];
+    plan.operations = steady(plan, 2_100, 25);
+    let split = |place, right_derive| RegionChange::Split { place, more: 0, right_derive };
+    let member = |store, learner| RegionChange::Member { store, learner };
+    let acts = [
+        (250, 3, split(SplitPlace::Key, false)),
+        (400, 0, member(4, false)),
+        (550, 5, member(4, true)),
+        (700, 0, member(2, false)),
+        (850, 5, member(4, false)),
+        (1_000, 1, split(SplitPlace::Behind, true)),
+        (1_200, 0, member(2, false)),
+        (1_400, 5, member(3, false)),
+        (1_600, 5, member(3, true)),
+        (1_800, 4, split(SplitPlace::Key, true)),
+    ];
+    for (at_ms, key, change) in acts {
+        let what = Operation::Region(RegionAct { key, change });
+        plan.operations.push(Timed { at_us: at_ms * 1_000, what });
+    }
+    plan.operations.sort_by_key(|operation| operation.at_us);
+}
+
+fn draw_acts(regions: Regions, plan: &mut Plan, dice: &mut Dice) {
+    plan.operations.retain(|operation| !matches!(operation.what, Operation::Transfer { .. }));
+    let gap_ms = dice.pick(&[30, 100, 300]);
+    let mut at_us = dice.range(200_000, 500_000);
+    while at_us < plan.knobs.chaos_ms * 1_000 {
+        let act =
+            RegionAct { key: dice.below(plan.knobs.store.keys), change: draw_change(regions, plan, dice) };
+        plan.operations.push(Timed { at_us, what: Operation::Region(act) });
+        // Now and then two at once: one change meets the other on its way.
+        at_us += if dice.one_in(5) { 1 } else { 1_000 + dice.below(2_000 * gap_ms) };
+    }
+}
+
+fn draw_change(regions: Regions, plan: &Plan, dice: &mut Dice) -> RegionChange {
+    let store = dice.range(1, plan.knobs.nodes);
+    // Three of ten split, half of them change the members, and two hand over.
+    let kinds = match regions {
+        Regions::Splits => 0..3,
+        Regions::Members => 3..10,
+        // The scheduler changes members.
+        Regions::Placed if dice.one_in(2) => 0..3,
+        Regions::One | Regions::All | Regions::Placed => 0..10,
+    };
+    match dice.range(kinds.start, kinds.end - 1) {
+        0..3 => RegionChange::Split {
+            place: dice.pick(&[
+                SplitPlace::Key,
+                SplitPlace::Key,
+                SplitPlace::Key,
+                SplitPlace::Behind,
+                SplitPlace::Start,
+                SplitPlace::End,
+            ]),
+            more: if dice.one_in(4) { dice.range(1, 3) } else { 0 },
+            right_derive: dice.one_in(2),
+        },
+        3..8 => RegionChange::Member { store, learner: dice.one_in(3) },
+        _ => RegionChange::Transfer { store },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use harness::suite::Body;
+    use verdict::Layers;
+
+    use super::*;
+    use crate::sim::World;
+    use crate::suite::SUITES;
+
+    #[test]
+    fn sweeps_meet_every_boundary_and_fill_the_empty_store() {
+        for name in ["soak::region_sweep", "soak::replacement_sweep"] {
+            let Body::Simulation(sweep, _) = SUITES.find(name).unwrap().body else { panic!("{name}") };
+            let mut plan = sweep.draw_plan(0);
+            plan.faults
+                .retain(|fault| !matches!(fault.what, Fault::Store(StoreFault::PowerLossAtWrite { .. })));
+            let mut world = World::new(&plan, Layers::ALL);
+            world.run().expect("the reference passes");
+            let calls = &world.disk_calls;
+            assert!(calls.iter().all(|calls| (20..=BOUNDARIES).contains(calls)), "{name}: {calls:?}");
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! The programs of simulated transactions, and the checks of their results at the end of a run.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use harness::rule::Violation;
+use kv::client::{Error, Transaction};
+use kv::codec::{encode_key, split_version};
+use kv::engine::Cf;
+use kv::txn::mvcc::{Kind, SHORT_VALUE_BYTES_MAX, Write};
+use verdict::{Operation, TxnAct};
+
+use super::desk::SharedDesk;
+use crate::check::cycles::{self, Appender};
+use crate::check::history::DataKey;
+use crate::check::isolation::{self, Seen};
+use crate::check::log_order::{Applied, Change};
+use crate::check::records;
+use crate::check::rules::ALL_OR_NOTHING;
+use crate::sim::World;
+use crate::sim::world::stop::Stop;
+
+/// Where a plan names keys of all clients, those of transactions have numbers from here on.
+pub const TXN_KEYS: u64 = 1_000;
+/// All keys of transactions begin so, and no others.
+const PREFIX: &str = "t";
+/// Keys of transactions.
+pub const KEYS: u64 = 8;
+
+/// The key with this number.
+pub fn key(number: u64) -> Bytes {
+    format!("{PREFIX}{number:03}").into()
+}
+
+/// The keys of a set.
+fn keys(set: u64) -> impl Iterator<Item = Bytes> {
+    (0..KEYS).filter(move |number| set >> number & 1 == 1).map(key)
+}
+
+/// How a client has seen the end of its transaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Told {
+    /// It has not.
+    #[default]
+    Nothing,
+    /// It has taken effect, then.
+    Committed(u64),
+    /// It has had no effect.
+    Failed,
+}
+
+/// A transaction, as its client remembers it.
+#[derive(Clone, Debug, Default)]
+pub struct Memory {
+    /// What it saw.
+    pub seen: Seen,
+    /// What it was told in the end.
+    pub told: Told,
+}
+
+/// Where a program notes what happens. It may end anywhere.
+pub type Notes = Arc<Mutex<Memory>>;
+
+/// Does what the plan says, as a program with the real client would.
+pub async fn run(mut desk: SharedDesk, act: TxnAct, notes: Notes) {
+    desk.lock().skew_percent = act.skew_percent;
+    let told = transact(&mut desk, act, &notes).await;
+    notes.lock().expect("nobody panics with it").told = match told {
+        Ok(commit_ts) => Told::Committed(commit_ts),
+        Err(Error::Unknown(_)) => Told::Nothing,
+        Err(_) => Told::Failed,
+    };
+}
+
+async fn transact(desk: &mut SharedDesk, act: TxnAct, notes: &Notes) -> kv::client::Result<u64> {
+    let note = |change: &dyn Fn(&mut Seen)| change(&mut notes.lock().expect("nobody panics with it").seen);
+    let mut txn = Transaction::begin(desk).await?;
+    let start_ts = txn.start_ts();
+    note(&|seen| seen.start_ts = start_ts);
+    txn.set_lock_ttl(act.ttl_ms);
+    for key in keys(act.reads) {
+        let found = txn.get(&key).await?;
+        note(&|seen| seen.reads.push((key.clone(), found.clone())));
+    }
+    if act.scans {
+        let pairs = txn.scan(&key(0), &key(KEYS), KEYS as usize + 1).await?;
+        let pairs: BTreeMap<Bytes, Bytes> = pairs.into_iter().collect();
+        // What does not come has no value; what comes and is no key of ours would be found here as well.
+        let all = keys(u64::MAX).chain(pairs.keys().cloned());
+        let reads: Vec<(Bytes, Option<Bytes>)> =
+            all.map(|key| (key.clone(), pairs.get(&key).cloned())).collect();
+        note(&|seen| seen.reads.extend(reads.clone()));
+    }
+    let mut writes = BTreeMap::new();
+    let width = if act.is_long { SHORT_VALUE_BYTES_MAX + 1 } else { 0 };
+    for (nth, key) in keys(act.writes).enumerate() {
+        let is_removed = keys(act.removes).any(|removed| removed == key);
+        let value = if act.appends || act.pays {
+            let found = txn.get(&key).await?;
+            note(&|seen| seen.reads.push((key.clone(), found.clone())));
+            let gain = if nth == 0 { 1 - i64::from(act.writes.count_ones()) } else { 1 };
+            let found = found.as_ref();
+            Some(if act.pays {
+                (isolation::balance(found) + gain).to_string()
+            } else {
+                append(found, start_ts)
+            })
+        } else {
+            (!is_removed).then(|| format!("by {start_ts}"))
+        };
+        writes.insert(key, value.map(|value| Bytes::from(format!("{value:width$}"))));
+    }
+    for (key, value) in writes.clone() {
+        match value {
+            Some(value) => txn.put(key, value),
+            None => txn.delete(key),
+        }
+    }
+    note(&|seen| seen.writes = writes.clone());
+    let committed = txn.commit().await?;
+    let commit_ts = committed.commit_ts;
+    notes.lock().expect("nobody panics with it").told = Told::Committed(commit_ts);
+    committed.tidy(desk).await;
+    Ok(commit_ts)
+}
+
+/// A list with one more name.
+fn append(list: Option<&Bytes>, name: u64) -> String {
+    list.map_or_else(|| name.to_string(), |list| format!("{} {name}", list.escape_ascii()))
+}
+
+/// The names of a list.
+fn names(list: Option<&Bytes>) -> Vec<u64> {
+    let text = list.and_then(|list| std::str::from_utf8(list).ok()).unwrap_or_default();
+    text.split_whitespace().filter_map(|name| name.parse().ok()).collect()
+}
+
+/// Whoever looks at everything when all is over.
+pub const AUDIT: TxnAct = TxnAct { client: 1, scans: true, ttl_ms: 1, ..NOTHING };
+
+/// A transaction that reads and writes nothing.
+pub const NOTHING: TxnAct = TxnAct {
+    client: 0,
+    reads: 0,
+    scans: false,
+    writes: 0,
+    removes: 0,
+    ttl_ms: 0,
+    dies_after: 0,
+    appends: false,
+    pays: false,
+    is_long: false,
+    skew_percent: 0,
+    collects: false,
+};
+
+/// Whether an entry is that of a transaction: other clients know nothing of it.
+pub fn is_of_transactions(entry: &Applied) -> bool {
+    let is_ours = |key: &Bytes| key.starts_with(PREFIX.as_bytes());
+    entry.changes.iter().any(|change| match change {
+        Change::Set(key, _) => is_ours(&key.key),
+        Change::Clear { start, .. } => is_ours(start),
+    })
+}
+
+impl World<'_> {
+    /// What transactions have seen must be explained by when each began and was committed, and what is left by the last of them.
+    pub fn check_transactions(&self) -> Result<(), Stop> {
+        if self.tellers.notes.is_empty() || !self.layers.relation {
+            return Ok(());
+        }
+        let log = self.shared().checker.log();
+        records::check(log.iter().filter(|entry| is_of_transactions(entry)))?;
+        let (mut history, commits) = (Vec::new(), commits(&log));
+        for notes in &self.tellers.notes {
+            let memory = notes.lock().expect("nobody panics with it").clone();
+            let primary = memory.seen.writes.keys().next().map(|key| encode_key(key)).unwrap_or_default();
+            let commit_ts = commits.get(&(memory.seen.start_ts, primary)).copied().unwrap_or(0);
+            let seen = Seen { commit_ts, ..memory.seen };
+            check_told(&seen, memory.told)?;
+            history.push(seen);
+        }
+        let audit = history.last().map(|seen| &seen.reads[..]).unwrap_or_default();
+        let found = audit.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
+        if self.plan.operations.iter().any(|timed| matches!(timed.what, Operation::Txn(act) if act.appends)) {
+            cycles::check(&self.appenders())?;
+        }
+        isolation::check(&history)?;
+        if self.plan.operations.iter().any(|timed| matches!(timed.what, Operation::Txn(act) if act.pays)) {
+            isolation::check_sums(&history, KEYS as usize)?;
+        }
+        isolation::check_end(&history, &found)?;
+        Ok(())
+    }
+}
+
+impl World<'_> {
+    /// What transactions saw that append to lists.
+    fn appenders(&self) -> Vec<Appender> {
+        let appender = |notes: &Notes| {
+            let Memory { seen, told } = notes.lock().expect("nobody panics with it").clone();
+            let reads = seen.reads.iter().map(|(key, list)| (key.clone(), names(list.as_ref()))).collect();
+            Appender { name: seen.start_ts, has_failed: told == Told::Failed, reads }
+        };
+        self.tellers.notes.iter().map(appender).collect()
+    }
+}
+
+/// When transactions were committed, as the log tells of each key that they have written: by their start, and the key, encoded.
+fn commits(log: &[Applied]) -> BTreeMap<(u64, Vec<u8>), u64> {
+    let changes = log.iter().flat_map(|entry| &entry.changes);
+    let commit = |change: &Change| {
+        let Change::Set(DataKey { cf: Cf::Write, key }, Some(value)) = change else { return None };
+        let write = Write::decode(value.clone()).ok().filter(|write| write.kind != Kind::Rollback)?;
+        let (key, commit_ts) = split_version(key)?;
+        Some(((write.start_ts, key.to_vec()), commit_ts))
+    };
+    changes.filter_map(commit).collect()
+}
+
+/// What a client was told of its transaction is what its primary key says.
+fn check_told(seen: &Seen, told: Told) -> Result<(), Violation> {
+    let (start_ts, is) = (seen.start_ts, seen.commit_ts);
+    let seen = match told {
+        Told::Committed(ts) if ts != is && !seen.writes.is_empty() => format!(
+            "the client of the transaction of {start_ts} was told that it is committed at {ts}; at its primary key, {}",
+            if is == 0 { "it is not".to_owned() } else { format!("it is committed at {is}") }
+        ),
+        Told::Failed if is > 0 => format!(
+            "the client of the transaction of {start_ts} was told that it has had no effect; at its primary key, it is committed at {is}"
+        ),
+        _ => return Ok(()),
+    };
+    Err(Violation { rule: &ALL_OR_NOTHING, node: 0, seen })
+}

@@ -1,0 +1,129 @@
+//! Regions are asked to split, to take other members, and to be led by others: whatever the plan says, through the leader that the
+//! scheduler knows.
+
+use bytes::Bytes;
+use kv::codec::encode_key;
+use kv::raftstore::command::{AdminCommand, ChangePeer, Command, CommandBody};
+use kv::raftstore::context::Commands as _;
+use kv::raftstore::msg::{Callback, RaftCommand};
+use proto::eraftpb::ConfChangeType;
+use proto::metapb::{Peer, Region};
+use proto::raft_cmdpb::RaftRequestHeader;
+use scheduler::regions::RegionInfo;
+use verdict::{Operation, RegionAct, RegionChange, SplitPlace};
+
+use super::money::{self, TXN_KEYS};
+use super::request::data_key;
+use crate::sim::World;
+use crate::sim::world::scheduler::Scheduler;
+use crate::sim::world::scheduler_core::Core;
+use crate::sim::world::stop::Stop;
+use crate::sim::world::story::What;
+
+impl World<'_> {
+    /// Somebody asks the leader to hand over, if there is one; or a region to change.
+    pub fn on_operation(&mut self, index: usize) -> Result<(), Stop> {
+        if let Operation::Region(act) = self.plan.operations[index].what {
+            return self.change_region(act);
+        }
+        let Operation::Transfer { to } = self.plan.operations[index].what else { return Ok(()) };
+        let Some(i) = self.leader().filter(|i| self.stores[*i].paused == 0 && !self.acts.healed()) else {
+            return Ok(());
+        };
+        let Some(command) = transfer_leader(&self.region, i, to as usize - 1) else { return Ok(()) };
+        self.told(i, What::Transfer { to });
+        self.at(i, "a wish to hand over", |running| running.router.send_command(command))
+    }
+
+    /// Asks for a change of a region, if its leader is there to be asked. It may be refused: what the scheduler knows is a little old.
+    pub fn change_region(&mut self, act: RegionAct) -> Result<(), Stop> {
+        if self.acts.healed() {
+            return Ok(());
+        }
+        let Some(scheduler) = &mut self.scheduler else { return Ok(()) };
+        if !scheduler.call(|core| core.is_informed(self.now / 1_000)) {
+            return Ok(());
+        }
+        let Some(info) = scheduler.call(|core| core.find(&key_at(act.key), false)) else { return Ok(()) };
+        let Some((leader, admin)) = info.leader.zip(command(scheduler, &info, act)) else { return Ok(()) };
+        self.ask_leader(&info.region, leader, admin)
+    }
+
+    /// Asks the leader of a region to change it, if it is there to be asked.
+    pub fn ask_leader(&mut self, region: &Region, leader: Peer, admin: AdminCommand) -> Result<(), Stop> {
+        let i = leader.store_id as usize - 1;
+        if !self.stores[i].is_up() || self.stores[i].paused > 0 {
+            return Ok(());
+        }
+        self.told(i, What::Change { region: region.id, admin: &admin });
+        // Handing over is no entry: there is nothing to compare its answer with.
+        let is_watched = !matches!(admin, AdminCommand::TransferLeader { .. });
+        let header = RaftRequestHeader {
+            region_id: region.id,
+            peer: Some(leader),
+            region_epoch: region.region_epoch,
+            ..RaftRequestHeader::default()
+        };
+        // A split where a region begins makes no sense before it gets there.
+        let Ok(command) = Command::new(header, CommandBody::Admin(admin)) else { return Ok(()) };
+        let command = RaftCommand { command, guard_term: 0, callback: Callback::none() };
+        let seam = self.seam(i);
+        self.at(i, "a change of a region", |running| {
+            running.router.send_command(if is_watched { seam.watch(command) } else { command });
+        })
+    }
+}
+
+/// The command that asks the store at a position to hand leadership over to that at another. Nobody waits for its answer.
+fn transfer_leader(region: &Region, at: usize, to: usize) -> Option<RaftCommand> {
+    let header = RaftRequestHeader {
+        region_id: region.id,
+        peer: region.peers.get(at).copied(),
+        region_epoch: region.region_epoch,
+        ..RaftRequestHeader::default()
+    };
+    let to = region.peers.get(to).copied()?;
+    let body = CommandBody::Admin(AdminCommand::TransferLeader { to });
+    let command = Command::new(header, body).ok()?;
+    Some(RaftCommand { command, guard_term: 0, callback: Callback::none() })
+}
+
+fn command(scheduler: &mut Scheduler, info: &RegionInfo, act: RegionAct) -> Option<AdminCommand> {
+    let region = &info.region;
+    let on = |store: u64| region.peers.iter().find(|peer| peer.store_id == store).copied();
+    match act.change {
+        RegionChange::Split { place, more, right_derive } => {
+            let keys = cuts(region, act.key, place, more);
+            scheduler.call(|core| core.split(region, keys, right_derive)).map(AdminCommand::Split)
+        }
+        RegionChange::Member { store, learner } => {
+            let (change_type, peer) = match on(store) {
+                None if learner => {
+                    (ConfChangeType::AddLearnerNode, Peer::learner(scheduler.call(Core::new_id), store))
+                }
+                None => (ConfChangeType::AddNode, Peer::voter(scheduler.call(Core::new_id), store)),
+                Some(peer) if peer.is_learner() => (ConfChangeType::AddNode, Peer::voter(peer.id, store)),
+                Some(peer) => (ConfChangeType::RemoveNode, peer),
+            };
+            Some(AdminCommand::ChangePeer(ChangePeer { change_type, peer }))
+        }
+        RegionChange::Transfer { store } => on(store).map(|to| AdminCommand::TransferLeader { to }),
+    }
+}
+
+/// Where a region is to be cut.
+fn cuts(region: &Region, key: u64, place: SplitPlace, more: u64) -> Vec<Bytes> {
+    let mut keys = vec![match place {
+        SplitPlace::Key => key_at(key),
+        SplitPlace::Behind => [&key_at(key)[..], &[0]].concat().into(),
+        SplitPlace::Start => region.start_key.clone(),
+        SplitPlace::End => region.end_key.clone(),
+    }];
+    keys.extend((key + 1..=key + more).map(key_at));
+    keys
+}
+
+/// Where a key stands that a plan names: numbers from [`TXN_KEYS`] on are those of transactions.
+fn key_at(key: u64) -> Bytes {
+    key.checked_sub(TXN_KEYS).map_or_else(|| data_key(key).key, |key| encode_key(&money::key(key)).into())
+}

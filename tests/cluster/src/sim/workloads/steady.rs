@@ -1,0 +1,25 @@
+//! The fixed sequence of requests that scripted scenarios use.
+
+use verdict::{ClientRequest, Oddity, Operation, Plan, Request, Timed};
+
+/// Requests of all clients up to a moment, one about every `gap_ms` for each.
+pub fn steady(plan: &Plan, until_ms: u64, gap_ms: u64) -> Vec<Timed<Operation>> {
+    let (clients, keys) = (plan.knobs.store.clients, plan.knobs.store.keys);
+    let mut operations = Vec::new();
+    for (nth, at_ms) in (100..until_ms).step_by(gap_ms as usize).enumerate() {
+        for client in 1..=clients {
+            let turn = nth as u64 + client;
+            let key = turn * 7 % keys;
+            let request = match turn % 6 {
+                0 | 3 => Request::Get { key },
+                5 => Request::Cas { key },
+                4 if turn.is_multiple_of(4) => Request::Delete { key },
+                4 => Request::Scan { from: 0, to: keys, limit: keys, reverse: false },
+                _ => Request::Put { key },
+            };
+            let what = ClientRequest { client, request, oddity: Oddity::None };
+            operations.push(Timed { at_us: at_ms * 1_000 + client * 700, what: Operation::Client(what) });
+        }
+    }
+    operations
+}

@@ -1,0 +1,330 @@
+//! Clients that have transactions: each runs the program of one after the other, and dies now and then in the middle of it.
+
+use std::collections::VecDeque;
+use std::future::Future;
+use std::pin::Pin;
+use std::task::{Context as Waking, Poll, Waker};
+
+use bytes::Bytes;
+use harness::rng::Stream;
+use harness::slab::Slab;
+use kv::client::Lost;
+use proto::kvrpcpb::Context;
+use proto::metapb::Peer;
+use scheduler::regions::RegionInfo;
+use verdict::{Operation, Plan, TxnAct};
+
+use super::cache::{Known, RegionCache};
+use super::desk::{Got, Serve, SharedDesk, Want};
+use super::garbage::{self, SafePoint};
+use super::money::{self, AUDIT, Notes};
+use super::route::{self, Address};
+use crate::sim::World;
+use crate::sim::world::event::{Bell, Event};
+use crate::sim::world::reply::{Refusal, Reply};
+use crate::sim::world::stop::Stop;
+use crate::sim::world::word::Word;
+
+/// Longest way between a client and a store, or the scheduler.
+const WAY_US: u64 = 1_500;
+/// A client waits so long for an answer.
+const PATIENCE_US: u64 = 200_000;
+/// Longest rest of a client.
+const REST_US: u64 = 40_000;
+
+type Program = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// All of them.
+#[derive(Default)]
+pub struct Tellers {
+    /// By position.
+    pub all: Vec<Teller>,
+    /// What became of their transactions, in the order in which these began.
+    pub notes: Vec<Notes>,
+    /// What began up to it is over.
+    pub safe_point: SafePoint,
+    letters: Slab<Letter>,
+}
+
+/// One of them.
+#[derive(Default)]
+pub struct Teller {
+    todo: VecDeque<(u64, TxnAct)>,
+    program: Option<(Program, TxnAct)>,
+    desk: SharedDesk,
+    /// Number of what it waits for.
+    wish: u64,
+    /// What it waits for, until it knows whom to ask.
+    held: Option<Want>,
+    regions: RegionCache,
+    tries: u64,
+    draws: u64,
+}
+
+/// A request on its way to a store, or back.
+struct Letter {
+    teller: usize,
+    wish: u64,
+    store: usize,
+    address: Address,
+    serve: Option<Serve>,
+    answer: Result<Bytes, Reply>,
+}
+
+impl Tellers {
+    /// Those of a plan.
+    pub fn new(plan: &Plan) -> Tellers {
+        let mut all: Vec<Teller> = (0..plan.knobs.store.beyond.tellers).map(|_| Teller::default()).collect();
+        for timed in &plan.operations {
+            if let Operation::Txn(act) = timed.what
+                && !all.is_empty()
+            {
+                let at = (act.client.max(1) as usize - 1) % all.len();
+                all[at].todo.push_back((timed.at_us, act));
+            }
+        }
+        Tellers { all, ..Tellers::default() }
+    }
+
+    /// Nobody begins anything any more.
+    pub fn forget_plans(&mut self) {
+        self.all.iter_mut().for_each(|teller| teller.todo.clear());
+    }
+
+    /// Whether nothing is under way, and nothing is to come.
+    pub fn are_idle(&self) -> bool {
+        self.all.iter().all(|teller| teller.program.is_none() && teller.todo.is_empty())
+    }
+
+    /// Position of the store that a request goes to.
+    pub fn store_of(&self, slot: usize) -> usize {
+        self.letters.get(slot).store
+    }
+}
+
+impl World<'_> {
+    /// The first of them looks at everything.
+    pub fn audit(&mut self) {
+        if let Some(teller) = self.tellers.all.first_mut() {
+            teller.todo.push_back((self.now, AUDIT));
+            self.ring(0, 1, Bell::Next);
+        }
+    }
+
+    /// Something will happen to a client.
+    pub fn ring(&mut self, teller: usize, after_us: u64, what: Bell) {
+        self.queue.push(self.now + after_us, Event::Teller { teller, what });
+    }
+
+    /// Something happens to a client that has transactions.
+    pub fn on_bell(&mut self, at: usize, what: Bell) -> Result<(), Stop> {
+        match what {
+            Bell::Next => self.begin_transaction(at),
+            Bell::SafePoint { store } => self.hear_safe_point(store),
+            Bell::Arrive { slot } => self.on_letter(slot),
+            Bell::Answer { slot } => {
+                let Letter { wish, address, answer, .. } = self.tellers.letters.take(slot);
+                let got = self.read_answer(at, wish, &address, answer);
+                self.give(at, wish, got)
+            }
+            Bell::Rested { wish } => self.give(at, wish, Got::Rested),
+            Bell::Timeout { wish } => {
+                let why = "no answer".to_owned();
+                self.give(at, wish, Got::Lost(Lost { may_have_effect: true, is_refused: false, why }))
+            }
+        }
+    }
+
+    fn begin_transaction(&mut self, at: usize) -> Result<(), Stop> {
+        let teller = &mut self.tellers.all[at];
+        let Some(&(not_before, act)) = teller.todo.front().filter(|_| teller.program.is_none()) else {
+            return Ok(());
+        };
+        if not_before > self.now {
+            self.ring(at, not_before - self.now, Bell::Next);
+            return Ok(());
+        }
+        teller.todo.pop_front();
+        if act.collects {
+            teller.desk = SharedDesk::default();
+            teller.program = Some((Box::pin(garbage::run(teller.desk.clone(), act)), act));
+            return self.go_on(at);
+        }
+        let notes = Notes::default();
+        teller.desk = SharedDesk::default();
+        teller.program = Some((Box::pin(money::run(teller.desk.clone(), act, notes.clone())), act));
+        self.tellers.notes.push(notes);
+        self.go_on(at)
+    }
+
+    /// Gives a program what it has waited for, unless it waits for something else by now.
+    fn give(&mut self, at: usize, wish: u64, got: Got) -> Result<(), Stop> {
+        let teller = &mut self.tellers.all[at];
+        let Some((_, act)) = teller.program.as_ref().filter(|_| teller.wish == wish) else { return Ok(()) };
+        let answers = {
+            let mut desk = teller.desk.lock();
+            desk.got = Some(got);
+            desk.answers += 1;
+            desk.answers
+        };
+        if answers == act.dies_after {
+            // What it has locked stays, and what it has sent arrives.
+            teller.program = None;
+            teller.wish += 1;
+            self.ring(at, 1, Bell::Next);
+            return Ok(());
+        }
+        self.go_on(at)
+    }
+
+    /// A program goes on until it waits for the world, or has ended.
+    fn go_on(&mut self, at: usize) -> Result<(), Stop> {
+        loop {
+            let teller = &mut self.tellers.all[at];
+            teller.desk.lock().now_us = self.now;
+            teller.wish += 1;
+            let Some((program, _)) = &mut teller.program else { return Ok(()) };
+            if let Poll::Ready(()) = program.as_mut().poll(&mut Waking::from_waker(Waker::noop())) {
+                teller.program = None;
+                self.ring(at, 1, Bell::Next);
+                return Ok(());
+            }
+            let Some(want) = teller.desk.lock().want.take() else { return Ok(()) };
+            let Some(got) = self.see_to(at, want) else { return Ok(()) };
+            self.tellers.all[at].desk.lock().got = Some(got);
+        }
+    }
+
+    /// Sees to a wish. Returns what can be given at once.
+    fn see_to(&mut self, at: usize, want: Want) -> Option<Got> {
+        let wish = self.tellers.all[at].wish;
+        if let Want::Rest(attempts) = want {
+            let most = (1_000 << attempts.min(6)).min(REST_US);
+            let rest = 500 + self.teller_draw(at, most);
+            self.ring(at, rest, Bell::Rested { wish });
+            return None;
+        }
+        if let Want::SafePoint(safe_point) = want {
+            self.move_safe_point(at, safe_point);
+            return Some(Got::Rested);
+        }
+        self.ring(at, PATIENCE_US, Bell::Timeout { wish });
+        match want {
+            Want::Timestamp => self.say(Word::Now { teller: at, wish }),
+            Want::RegionEnd(key) => {
+                if let Some(known) = self.tellers.all[at].regions.find(&key, false) {
+                    return Some(Got::RegionEnd(known.region.end_key.clone()));
+                }
+                self.say(Word::Find { teller: at, wish, key: key.clone() });
+                self.tellers.all[at].held = Some(Want::RegionEnd(key));
+            }
+            Want::Answer(key, serve) => self.post(at, wish, key, serve),
+            Want::Rest(_) | Want::SafePoint(_) => {}
+        }
+        None
+    }
+
+    /// Sends a request to the region that holds `key`, or asks first which one that is.
+    fn post(&mut self, at: usize, wish: u64, key: Bytes, serve: Serve) {
+        let way = 1 + self.teller_draw(at, WAY_US);
+        let teller = &mut self.tellers.all[at];
+        let Some(Known { region, leader }) = teller.regions.find(&key, false).cloned() else {
+            teller.held = Some(Want::Answer(key.clone(), serve));
+            return self.say(Word::Find { teller: at, wish, key });
+        };
+        teller.tries += 1;
+        let any = region.peers.get(teller.tries as usize % region.peers.len().max(1)).copied();
+        let peer: Peer = leader.or(any).unwrap_or_default();
+        let store = (peer.store_id as usize).saturating_sub(1).min(self.stores.len() - 1);
+        let letter = Letter {
+            teller: at,
+            wish,
+            store,
+            address: Address { region, peer },
+            serve: Some(serve),
+            answer: Err(Reply::Broken),
+        };
+        let slot = self.tellers.letters.hold(letter);
+        self.ring(at, way, Bell::Arrive { slot });
+    }
+
+    /// Passes a timestamp from the scheduler to the client at position `at`.
+    pub fn on_timestamp(&mut self, at: usize, wish: u64, ts: u64) -> Result<(), Stop> {
+        self.give(at, wish, Got::Timestamp(ts))
+    }
+
+    /// The scheduler has told where a key is.
+    pub fn find_region(&mut self, at: usize, wish: u64, info: Option<RegionInfo>) -> Result<(), Stop> {
+        let teller = &mut self.tellers.all[at];
+        if teller.wish != wish || teller.program.is_none() {
+            return Ok(());
+        }
+        let Some(want) = teller.held.take() else { return Ok(()) };
+        let Some(RegionInfo { region, leader, .. }) = info else {
+            let why = "no region is known".to_owned();
+            return self.give(at, wish, Got::Lost(Lost { may_have_effect: false, is_refused: false, why }));
+        };
+        let end = region.end_key.clone();
+        teller.regions.learn(region, leader);
+        match want {
+            Want::Answer(key, serve) if teller.regions.find(&key, false).is_some() => {
+                self.post(at, wish, key, serve);
+                Ok(())
+            }
+            Want::RegionEnd(_) => self.give(at, wish, Got::RegionEnd(end)),
+            _ => {
+                let why = "the region is out of date".to_owned();
+                self.give(at, wish, Got::Lost(Lost { may_have_effect: false, is_refused: false, why }))
+            }
+        }
+    }
+
+    /// A request arrives at a store, whoever still waits for it.
+    fn on_letter(&mut self, slot: usize) -> Result<(), Stop> {
+        let letter = self.tellers.letters.get_mut(slot);
+        let (store, Address { region, peer }) = (letter.store, letter.address.clone());
+        let Some(serve) = letter.serve.take() else { return Ok(()) };
+        if !self.stores[store].is_up() {
+            self.on_served(slot, 0, Err(Reply::Refused(Refusal::Other("nobody listens"))));
+            return Ok(());
+        }
+        let context =
+            Context { region_id: region.id, region_epoch: region.region_epoch, peer: Some(peer), term: 0 };
+        let seam = self.seam(store);
+        self.at(store, "a request of a transaction", |running| {
+            serve(&running.service, context, Box::new(move |answer| seam.serve(slot, answer)));
+        })
+    }
+
+    /// A store has answered; the answer is on its way.
+    pub fn on_served(&mut self, slot: usize, stall_us: u64, answer: Result<Bytes, Reply>) {
+        let letter = self.tellers.letters.get_mut(slot);
+        letter.answer = answer;
+        let at = letter.teller;
+        let way = 1 + self.teller_draw(at, WAY_US);
+        self.ring(at, stall_us + way, Bell::Answer { slot });
+    }
+
+    /// What an answer means to a client, which learns from a refusal whom to ask next.
+    fn read_answer(&mut self, at: usize, wish: u64, address: &Address, answer: Result<Bytes, Reply>) -> Got {
+        let teller = &mut self.tellers.all[at];
+        let (may_have_effect, why) = match answer {
+            Ok(answer) => return Got::Answer(answer),
+            Err(Reply::Refused(refusal)) => {
+                if teller.wish == wish {
+                    route::learn(&mut teller.regions, address, &refusal, at.is_multiple_of(2));
+                }
+                (false, format!("{refusal:?}"))
+            }
+            Err(other) => (true, format!("{other:?}")),
+        };
+        Got::Lost(Lost { may_have_effect, is_refused: false, why })
+    }
+
+    /// A number below a limit, by chance.
+    pub fn teller_draw(&mut self, at: usize, below: u64) -> u64 {
+        let teller = &mut self.tellers.all[at];
+        teller.draws += 1;
+        self.noise.below(Stream::Client, (1 << 20) + at as u64, teller.draws, below)
+    }
+}

@@ -1,0 +1,80 @@
+//! The machine of a store while it is on. The world reaches the code under test through [`Machine::ask`] alone.
+
+use std::sync::Arc;
+
+use kv::engine::{Engine, Engines};
+use kv::raftstore::context::{Observer, Placement, Transport};
+use kv::raftstore::msg::Dropped;
+
+use super::deed::Deed;
+use super::process::{Disks, Running};
+use super::seam::{DiskSeam, Seam};
+use crate::check::observe::Db;
+use crate::disk::{Disk, SimEngine};
+use crate::files::FileGate;
+use crate::witness::{self, Evidence};
+
+/// Two open disks, and the process that uses them.
+pub struct Machine {
+    /// raftdb.
+    pub raft: Arc<SimEngine>,
+    /// kvdb.
+    pub kv: Arc<SimEngine>,
+    seam: Seam,
+    /// A judge has none.
+    running: Option<Box<Running>>,
+}
+
+impl Machine {
+    /// Opens the disks, and starts a process on them.
+    ///
+    /// # Errors
+    /// Why the store refuses to start.
+    pub fn start(
+        disks: Disks,
+        seam: Seam,
+        start: impl FnOnce(Engines) -> kv::raftstore::Result<Box<Running>>,
+    ) -> Result<Machine, String> {
+        let open =
+            |disk: Disk, db| Arc::new(SimEngine::open(disk, Arc::new(DiskSeam { seam: seam.clone(), db })));
+        let (raft, kv) = (open(disks.raft, Db::Raft), open(disks.kv, Db::Kv));
+        let engines = Engines { raft: raft.clone(), kv: kv.clone() };
+        let mut running = None;
+        let start = || start(engines).map(|started| running = Some(started)).map_err(|why| why.to_string());
+        witness::watch(start, &|deed| repeat(deed, &seam, [&raft, &kv]))?;
+        Ok(Machine { raft, kv, seam, running })
+    }
+
+    /// Has the process do something, and returns what it answers.
+    pub fn ask<T: Evidence>(&mut self, act: impl FnOnce(&mut Running) -> T) -> T {
+        let Machine { raft, kv, seam, running } = self;
+        let act = || act(running.as_mut().expect("a judge asks nobody"));
+        witness::watch(act, &|deed| repeat(deed, seam, [raft, kv]))
+    }
+
+    /// The process ends here: what the disks hold.
+    pub fn stop(self) -> Disks {
+        Disks { raft: self.raft.disk(), kv: self.kv.disk() }
+    }
+}
+
+/// Does what a store has done. What the store made of the outcome is in its next deeds.
+fn repeat(deed: Deed, seam: &Seam, engines: [&SimEngine; 2]) {
+    match deed {
+        Deed::Write(db, batch) => _ = engines[db as usize].write(batch),
+        Deed::Sync(db) => _ = engines[db as usize].sync(),
+        Deed::Grow(bytes) => _ = seam.has_room(bytes),
+        Deed::Change => _ = seam.before_change(),
+        Deed::File(file, event) => seam.on_file(file, event),
+        Deed::Send(message) => seam.send(message),
+        Deed::Tell(event) => seam.on_event(event),
+        Deed::Show(peer) => seam.on_peer(peer),
+        Deed::ComeBy(place) => seam.on_fail_point(place),
+        Deed::AskSplit(region, leader, keys) => seam.ask_split(region, leader, keys),
+        Deed::Validate(region, peer) => seam.validate_peer(region, peer),
+        Deed::Command(request) => _ = seam.on_command(request),
+        Deed::Result(id, result) => seam.on_result(id, result.as_ref().ok_or(Dropped)),
+        Deed::Answer(attempt, reply) => seam.answer(attempt, reply),
+        Deed::Serve(slot, answer) => seam.serve(slot, answer),
+    }
+}

@@ -1,0 +1,202 @@
+//! The process of a store: the real raftstore, storage layer and request handlers on a manual driver, with simulated disks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use harness::plan::TICK_US;
+use kv::batch::Address;
+use kv::clock::ManualClock;
+use kv::config::{RaftStoreConfig, ReadMode};
+use kv::engine::Engines;
+use kv::raftstore::Result;
+use kv::raftstore::bootstrap::{bootstrap_store, clear_prepare_bootstrap, prepare_bootstrap};
+use kv::raftstore::context::{Commands, NoPlacement, Placement};
+use kv::raftstore::msg::RaftCommand;
+use kv::raftstore::system::{Job, ManualStore, OpenRound, RaftRouter, StoreBuilder};
+use kv::service::KvService;
+use kv::snap::{SnapReceiver, SnapSender};
+use kv::storage::raft::RaftStorage;
+use proto::metapb::{Region, RegionEpoch};
+use verdict::Knobs;
+
+use super::event::Duty;
+use super::limits;
+use super::seam::Seam;
+use crate::config::course_config;
+use crate::disk::{Disk, Gate, OpenGate, SimEngine};
+use crate::files::{Directory, SimFiles};
+
+const CLUSTER: u64 = 42;
+
+/// The two disks of a store.
+#[derive(Default)]
+pub struct Disks {
+    /// Of raftdb.
+    pub raft: Disk,
+    /// Of kvdb.
+    pub kv: Disk,
+}
+
+/// A process that runs a store.
+pub struct Running {
+    /// The store itself.
+    pub store: ManualStore,
+    /// Its mailboxes.
+    pub router: RaftRouter,
+    /// Its request handlers.
+    pub service: KvService,
+    /// Its clock.
+    pub clock: Arc<ManualClock>,
+    /// Snapshots that it sends, by the number of their transfer.
+    pub sending: BTreeMap<usize, SnapSender>,
+    /// Those that it receives.
+    pub receiving: BTreeMap<usize, SnapReceiver>,
+}
+
+impl Disks {
+    /// The disks of a store that has joined the cluster, and has never run. It has the first region if it is a member.
+    pub fn new(store: u64, region: &Region) -> Disks {
+        let disks = if region.peers.iter().any(|peer| peer.store_id == store) {
+            Disks::default().bootstrap(store, region, Arc::new(OpenGate))
+        } else {
+            Disks::default().join(store)
+        };
+        disks.expect("the disks are empty and sound")
+    }
+
+    /// Has a store join the cluster, without any region.
+    fn join(self, store: u64) -> Result<Disks> {
+        let [raft, kv] = [self.raft, self.kv].map(|disk| Arc::new(SimEngine::open(disk, Arc::new(OpenGate))));
+        bootstrap_store(&Engines { raft: raft.clone(), kv: kv.clone() }, CLUSTER, store)?;
+        Ok(Disks { raft: raft.disk(), kv: kv.disk() })
+    }
+
+    /// Has a store join the cluster, or do so again.
+    ///
+    /// # Errors
+    /// The store's.
+    pub fn bootstrap(self, store: u64, region: &Region, gate: Arc<dyn Gate>) -> Result<Disks> {
+        let [raft, kv] = [self.raft, self.kv].map(|disk| Arc::new(SimEngine::open(disk, gate.clone())));
+        let engines = Engines { raft: raft.clone(), kv: kv.clone() };
+        bootstrap_store(&engines, CLUSTER, store)?;
+        prepare_bootstrap(&engines, region)?;
+        clear_prepare_bootstrap(&engines)?;
+        Ok(Disks { raft: raft.disk(), kv: kv.disk() })
+    }
+}
+
+/// How a store is run, in all of its lives.
+#[derive(Clone, Copy, Debug)]
+pub struct Mode {
+    /// Reads under a lease are served beside the peers.
+    pub reads_beside: bool,
+    /// There is a scheduler to ask.
+    pub has_scheduler: bool,
+}
+
+/// Commands pass the seam on their way from the storage layer to the raftstore.
+struct WatchedCommands {
+    seam: Seam,
+    commands: Box<dyn Commands>,
+}
+
+impl Commands for WatchedCommands {
+    fn send_command(&self, command: RaftCommand) {
+        self.commands.send_command(self.seam.watch(command));
+    }
+
+    fn writable_region(&self, region_id: u64, epoch: Option<RegionEpoch>) -> Result<Option<Arc<Region>>> {
+        self.commands.writable_region(region_id, epoch)
+    }
+}
+
+impl Running {
+    /// Starts a store from its disks.
+    ///
+    /// # Errors
+    /// The store's, with which it refuses to start.
+    pub fn start(
+        store: u64,
+        engines: Engines,
+        directory: &Directory,
+        seam: &Seam,
+        (config, mode): (RaftStoreConfig, Mode),
+        clock: Arc<ManualClock>,
+    ) -> Result<Box<Running>> {
+        let placement: Arc<dyn Placement> =
+            if mode.has_scheduler { Arc::new(seam.clone()) } else { Arc::new(NoPlacement) };
+        let store = StoreBuilder {
+            config,
+            store: proto::metapb::Store { id: store, ..proto::metapb::Store::default() },
+            engines,
+            snap_files: Arc::new(SimFiles::open(directory.clone(), Arc::new(seam.clone()))),
+            transport: Arc::new(seam.clone()),
+            placement,
+            clock: clock.clone(),
+            observer: Arc::new(seam.clone()),
+        };
+        let store = store.start_manual()?;
+        let router = store.router();
+        let commands: Box<dyn Commands> =
+            if mode.reads_beside { Box::new(store.local_reader()) } else { Box::new(router.clone()) };
+        let commands = WatchedCommands { seam: seam.clone(), commands };
+        let service = KvService::new(Arc::new(RaftStorage::new(Arc::new(commands))));
+        Ok(Box::new(Running {
+            store,
+            router,
+            service,
+            clock,
+            sending: BTreeMap::new(),
+            receiving: BTreeMap::new(),
+        }))
+    }
+
+    /// Does some of a duty, if there is anything to do; of a round, the first half. With many state machines ready, `choose` may leave some out.
+    pub fn begin(
+        &mut self,
+        duty: Duty,
+        choose: impl FnOnce(Vec<Address>) -> Vec<Address>,
+    ) -> Option<OpenRound> {
+        let (ready, job): (_, fn(_) -> _) = match duty {
+            Duty::Raft => (self.store.raft_ready(), Job::Raft),
+            Duty::Apply => (self.store.apply_ready(), Job::Apply),
+            Duty::Snapshot => return self.store.begin(&Job::Snapshot),
+            Duty::Region => return self.store.begin(&Job::Region),
+            Duty::RaftLogGc => return self.store.begin(&Job::RaftLogGc),
+        };
+        if ready.is_empty() { None } else { self.store.begin(&job(choose(ready))) }
+    }
+}
+
+/// The configuration of a store in one life.
+pub fn config(knobs: &Knobs, seed: u64) -> RaftStoreConfig {
+    let store = &knobs.store;
+    let compacts = store.log_gc_ticks > 0;
+    let pollers = store.beyond.pollers.max(1) as usize;
+    let mut config = RaftStoreConfig {
+        raft_base_tick_ms: TICK_US / 1_000,
+        raft_election_timeout_ticks: knobs.election_ticks,
+        raft_heartbeat_ticks: knobs.heartbeat_ticks,
+        raft_message_bytes_max: knobs.max_message_bytes,
+        raft_inflight_messages_max: knobs.max_inflight_messages as usize,
+        raft_log_gc_ticks: if compacts { store.log_gc_ticks } else { u32::MAX },
+        raft_log_gc_threshold: if compacts { knobs.compact_entries } else { u64::MAX },
+        raft_log_gc_count_limit: if compacts { store.log_gc_count_limit } else { u64::MAX },
+        entry_cache_bytes_max: store.entry_cache_bytes,
+        read_mode: match store.read_mode {
+            0 => ReadMode::Log,
+            1 => ReadMode::Index,
+            _ => ReadMode::Lease,
+        },
+        messages_per_round: store.messages_per_round.max(1) as usize,
+        batch_size_max: store.batch_size_max.max(1) as usize,
+        store_pool_size: pollers,
+        apply_pool_size: pollers,
+        seed,
+        ..course_config()
+    };
+    for (name, value) in &store.beyond.limits {
+        limits::set(&mut config, name, *value);
+    }
+    config
+}

@@ -1,0 +1,168 @@
+//! The scheduler in the simulated world: its real core, at the other end of a network that delays words and loses some.
+//!
+//! Leaders tell it of their regions; stores and clients ask it, and whoever gets no answer asks again. When it starts again, it
+//! knows only what it has saved.
+
+use harness::rng::Stream;
+use harness::slab::Slab;
+use kv::raftstore::command::{AdminCommand, ChangePeer};
+use proto::metapb::Region;
+use raft::Role;
+use scheduler::operator::Instruction;
+use scheduler::regions::RegionInfo;
+use verdict::RegionKnobs;
+
+use super::event::Event;
+use super::process::Running;
+use super::scheduler_core::Core;
+use super::stop::Stop;
+use super::word::{Process, Word};
+use crate::sim::World;
+use crate::witness::{Evidence, Tested, call};
+
+/// A client that gets no answer asks again so much later.
+const AGAIN_US: u64 = 30_000;
+/// Longest way of a word when all is well.
+const CALM_US: u64 = 2_000;
+
+/// The scheduler.
+pub struct Scheduler {
+    /// The code under test. Even its start enters a hole, so it is reachable only through recorded calls.
+    core: Tested<Core>,
+    /// Words on their way to it, and from it.
+    words: Slab<Word>,
+    /// Draws made so far.
+    draws: u64,
+}
+
+impl Scheduler {
+    /// Creates the scheduler of a new cluster with `stores` stores. The first few of them have the first region.
+    pub fn new(stores: u64, knobs: &RegionKnobs) -> Scheduler {
+        Scheduler { core: call(|| Tested::new(Core::new(stores, knobs))), words: Slab::default(), draws: 0 }
+    }
+
+    /// Runs `act` on the core as a recorded call. A process that verifies evidence reads the result instead.
+    pub fn call<T: Evidence>(&mut self, act: impl FnOnce(&mut Core) -> T) -> T {
+        self.core.call_mut(act)
+    }
+
+    /// Returns all regions that the scheduler knows, in key order.
+    pub fn regions(&self) -> Vec<RegionInfo> {
+        self.core.call(Core::regions)
+    }
+
+    /// Position of the store that a word is for, if it is for one.
+    pub fn receiver(&self, slot: usize) -> Option<usize> {
+        match self.words.get(slot) {
+            Word::SplitIds { to, .. } | Word::Gone { to, .. } | Word::Instruct { to, .. } => Some(to.store),
+            _ => None,
+        }
+    }
+}
+
+impl World<'_> {
+    /// Says a word to the scheduler, or has it say one. Nothing happens in a world without one.
+    pub fn say(&mut self, word: Word) {
+        let (knobs, noise) = (&self.plan.knobs.store.beyond.regions, self.noise);
+        let is_calm = self.acts.healed();
+        let Some(scheduler) = &mut self.scheduler else { return };
+        scheduler.draws += 1;
+        let draw = 2 * scheduler.draws;
+        let most = if is_calm { knobs.scheduler_us.min(CALM_US) } else { knobs.scheduler_us };
+        let after_us = 1 + noise.below(Stream::Scheduler, 0, draw, most + 1);
+        if !is_calm && noise.chance(Stream::Scheduler, 0, draw + 1, knobs.scheduler_loss_ppm) {
+            if let Word::Where { client, .. } | Word::There { client, .. } = word {
+                self.queue.push(self.now + after_us + AGAIN_US, Event::Ask { client });
+            }
+            return;
+        }
+        let slot = scheduler.words.hold(word);
+        self.queue.push(self.now + after_us, Event::Word { slot });
+    }
+
+    /// A word arrives.
+    pub fn on_word(&mut self, slot: usize) -> Result<(), Stop> {
+        let Some(scheduler) = &mut self.scheduler else { return Ok(()) };
+        match scheduler.words.take(slot) {
+            Word::SplitIds { to, region, leader, split } => {
+                self.at_process(to, "ids for a split", |running| {
+                    let refused = running.router.split_region(
+                        &region,
+                        leader,
+                        split,
+                        kv::raftstore::msg::Callback::none(),
+                    );
+                    refused.expect("the store has chosen its keys itself");
+                })
+            }
+            Word::Gone { to, region_id, peer_id, since } => {
+                self.at_process(to, "word that a peer is gone", |running| {
+                    running.router.report_gone(region_id, peer_id, since);
+                })
+            }
+            Word::There { client, info } => {
+                self.learn_place(client, info);
+                Ok(())
+            }
+            Word::Timestamp { teller, wish, ts } => self.on_timestamp(teller, wish, ts),
+            Word::Found { teller, wish, info } => self.find_region(teller, wish, info),
+            Word::Instruct { to, region, leader, instruction } => {
+                if self.stores[to.store].life != to.life || self.acts.is_closing() {
+                    return Ok(());
+                }
+                let admin = match instruction {
+                    Instruction::ChangePeer(change_type, peer) => {
+                        AdminCommand::ChangePeer(ChangePeer { change_type, peer })
+                    }
+                    Instruction::TransferLeader(to) => AdminCommand::TransferLeader { to },
+                };
+                self.ask_leader(&region, leader, admin)
+            }
+            question => {
+                let reply = scheduler.call(|core| core.handle(question, self.now / 1_000));
+                reply.into_iter().for_each(|reply| self.say(reply));
+                Ok(())
+            }
+        }
+    }
+
+    fn at_process(
+        &mut self,
+        to: Process,
+        call: &'static str,
+        act: impl FnOnce(&mut Running),
+    ) -> Result<(), Stop> {
+        if self.stores[to.store].life != to.life { Ok(()) } else { self.at(to.store, call, act) }
+    }
+
+    /// The leaders on a store tell of their regions, now and from time to time.
+    pub fn on_heartbeat(&mut self, i: usize) {
+        let heartbeat_ms = self.plan.knobs.store.beyond.regions.heartbeat_ms;
+        self.queue.push(self.now + heartbeat_ms * 1_000, Event::Heartbeat { store: i });
+        self.send_report(i);
+        if self.plan.knobs.store.beyond.regions.places && self.stores[i].is_up() && self.stores[i].paused == 0
+        {
+            self.say(Word::Alive { store_id: i as u64 + 1 });
+        }
+        self.tell_regions(i);
+    }
+
+    /// The leaders on a store tell of their regions.
+    pub fn tell_regions(&mut self, i: usize) {
+        if self.scheduler.is_none() || self.stores[i].paused > 0 {
+            return;
+        }
+        let from = Process { store: i, life: self.stores[i].life };
+        for peer in self.peers(i).into_iter().filter(|peer| peer.raft.role == Role::Leader) {
+            let info = RegionInfo {
+                region: Region::clone(&peer.region),
+                leader: Some(peer.peer),
+                term: peer.raft.term,
+                pending: peer.pending,
+                down: peer.down,
+                bytes: peer.approximate_bytes,
+            };
+            self.say(Word::Heartbeat { from, info });
+        }
+    }
+}

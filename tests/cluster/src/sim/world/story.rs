@@ -1,0 +1,392 @@
+//! Tells a run: every event in words.
+//!
+//! Nothing is written down while a run is merely judged. A run that is to be told is run again, with a
+//! [`Recorder`](harness::record::Recorder).
+
+use harness::links::{MOST_PEERS, Report};
+use harness::plan;
+use kv::raftstore::command::AdminCommand;
+use kv::raftstore::context::{PeerStatus, StoreEvent};
+use kv::raftstore::meta::states;
+use proto::eraftpb::MessageType;
+use proto::raft_serverpb::RaftMessage;
+use raft::{Role, Status};
+use raft_tests::check::role_name;
+use verdict::{Event, EventKind, Fault, RestoreFault, RestoredPart, StoreFault};
+
+use super::event::Duty;
+use super::machine::Machine;
+use super::store::{REGION, peer_of};
+use crate::check::history::Outcome;
+use crate::check::observe::Db;
+use crate::check::words;
+use crate::sim::World;
+
+/// Entries of a log that the picture shows.
+const LOG_SHOWN: u64 = 8;
+
+/// Something that happened, before it is put into words.
+#[derive(Clone, Copy, Debug)]
+pub enum What<'a> {
+    /// A store started.
+    Start,
+    /// A store died, and lost so many unsynced batches.
+    Crash { power: bool, raft: usize, kv: usize },
+    /// A message was sent.
+    Send { number: u64, message: &'a RaftMessage },
+    /// A message came in.
+    Receive { number: u64, message: &'a RaftMessage },
+    /// A message was lost.
+    Lose { number: u64, to: u64 },
+    /// The transport told of a message's fate.
+    Report { peer: u64, what: Report },
+    /// A database was synced.
+    Sync(Db),
+    /// A store told of something.
+    Event(&'a StoreEvent),
+    /// A fault began.
+    Fault(&'a Fault),
+    /// A fault ended.
+    Mended(&'a Fault),
+    /// A paused store goes on.
+    Resume,
+    /// All faults end.
+    Heal,
+    /// Leadership is asked to move.
+    Transfer { to: u64 },
+    /// A region is asked to change.
+    Change { region: u64, admin: &'a AdminCommand },
+}
+
+impl What<'_> {
+    /// The region that it concerns; 0 if that is no single one.
+    fn region(self) -> u64 {
+        match self {
+            What::Send { message, .. } | What::Receive { message, .. } => message.region_id,
+            What::Change { region, .. } => region,
+            What::Event(
+                StoreEvent::PeerStarted { region_id, .. }
+                | StoreEvent::RoleChanged { region_id, .. }
+                | StoreEvent::PeerDestroyed { region_id, .. }
+                | StoreEvent::ReplicaDiffers { region_id, .. }
+                | StoreEvent::Deserted { region_id }
+                | StoreEvent::SnapshotGenerated { region_id, .. }
+                | StoreEvent::SnapshotInstalled { region_id, .. }
+                | StoreEvent::LogCompacted { region_id, .. },
+            ) => *region_id,
+            _ => 0,
+        }
+    }
+}
+
+impl World<'_> {
+    /// States of all peers of a store before some work, if the run is written down.
+    pub fn before(&self, i: usize) -> Vec<PeerStatus> {
+        if self.recorder.is_some() { self.peers(i) } else { Vec::new() }
+    }
+
+    /// Writes an event down, if the run is written down. `usize::MAX` stands for the surroundings.
+    pub fn told(&mut self, i: usize, what: What<'_>) {
+        if self.recorder.is_none() {
+            return;
+        }
+        let (kind, text, weighty) = in_words(what);
+        self.write_down((i, what.region()), kind, text, weighty);
+    }
+
+    /// Writes down what a duty has changed.
+    pub fn told_work(&mut self, i: usize, duty: Duty, before: Vec<PeerStatus>) {
+        if before.is_empty() {
+            return;
+        }
+        for after in self.peers(i) {
+            let Some(before) = before.iter().find(|before| before.region.id == after.region.id) else {
+                continue;
+            };
+            let changes = changes(before, &after);
+            if changes.is_empty() {
+                continue;
+            }
+            let applied = before.apply_state.applied_index < after.apply_state.applied_index;
+            let kind = if applied || duty == Duty::Apply { EventKind::Apply } else { EventKind::Tick };
+            self.write_down(
+                (i, after.region.id),
+                kind,
+                format!("{}{changes}", of_region(after.region.id)),
+                true,
+            );
+        }
+    }
+
+    /// Writes down what a client asks for, or what it was told.
+    pub fn tell_client(&mut self, at: usize, asks: bool, outcome: Option<&Outcome>) {
+        if self.recorder.is_none() {
+            return;
+        }
+        let Some((name, call, store)) = self.clients.asking(at) else { return };
+        let text = match outcome {
+            _ if asks => format!("client {name} asks n{}: {call}", store + 1),
+            Some(Outcome::Ok(answer)) => format!("client {name} is told: {call} → {answer}"),
+            Some(Outcome::Unknown) => format!("client {name} does not know what became of: {call}"),
+            Some(Outcome::Failed) | None => format!("client {name} gives up: {call}"),
+        };
+        self.write_down((store, 0), EventKind::Client, text, true);
+    }
+
+    /// The call that broke a promise, or panicked, matters, whatever it looked like.
+    pub fn tell_last(&mut self) {
+        let Some(i) = (self.doing.node as usize).checked_sub(1) else { return };
+        let text = self.doing.call.clone();
+        if self.recorder.is_some() {
+            self.write_down((i, 0), EventKind::Tick, text, true);
+        }
+    }
+
+    /// `place` is the position of a store, and one of its regions or 0.
+    fn write_down(&mut self, place: (usize, u64), kind: EventKind, text: String, weighty: bool) {
+        let Some(mut recorder) = self.recorder.take() else { return };
+        recorder.push(self.event(place, kind, text), weighty);
+        self.recorder = Some(recorder);
+    }
+
+    fn event(&self, (i, region): (usize, u64), kind: EventKind, text: String) -> Event {
+        let store = self.stores.get(i);
+        let node = store.map_or(0, |store| store.id);
+        let shown = if region == 0 { self.region.id } else { region };
+        let status = store.and_then(|_| self.status_in(i, shown));
+        let status =
+            status.map(|peer| Status { vote: words::store_of(&peer.region, peer.raft.vote), ..peer.raft });
+        let role = status.map_or('-', |status| match status.role {
+            Role::Follower => 'F',
+            Role::PreCandidate => 'P',
+            Role::Candidate => 'C',
+            Role::Leader => 'L',
+        });
+        let status = status.unwrap_or_default();
+        let machine = store.and_then(|store| store.machine.as_ref());
+        let durable = machine.map_or(0, |machine| durable_index(machine, shown));
+        let log = machine.map_or(Vec::new(), |machine| last_entries(machine, shown, &status));
+        let Status { term, vote, commit, last, .. } = status;
+        Event {
+            at_us: self.now,
+            node,
+            region,
+            kind,
+            text,
+            role,
+            term,
+            vote,
+            commit,
+            durable,
+            last: last.index,
+            log,
+        }
+    }
+}
+
+/// Last entry of the log that a power loss would leave.
+fn durable_index(machine: &Machine, region: u64) -> u64 {
+    let state = states::load_raft_state(&machine.raft.safe_image(), region).ok().flatten();
+    state.map_or(0, |state| state.last_index)
+}
+
+/// Index and term of the last entries that a store has written.
+fn last_entries(machine: &Machine, region: u64, status: &Status) -> Vec<(u64, u64)> {
+    let image = machine.raft.image();
+    let last = states::load_raft_state(&image, region).ok().flatten().map_or(0, |state| state.last_index);
+    let first = status.first_index.max((last + 1).saturating_sub(LOG_SHOWN));
+    let term = |index| Some(states::load_entry(&image, region, index).ok()??.term);
+    (first..=last).filter_map(|index| Some((index, term(index)?))).collect()
+}
+
+fn in_words(what: What<'_>) -> (EventKind, String, bool) {
+    match what {
+        What::Start => (EventKind::Start, "starts".to_owned(), true),
+        What::Crash { power: false, .. } => (EventKind::Crash, "dies".to_owned(), true),
+        What::Crash { raft, kv, .. } => {
+            let text =
+                format!("loses its power: {raft} unsynced batches of raftdb and {kv} of kvdb are lost");
+            (EventKind::Crash, text, true)
+        }
+        What::Send { number, message } => {
+            let to = message.to_peer.as_ref().map_or(0, |peer| peer.store_id);
+            let kind = EventKind::Send { message: number, to, name: name(message) };
+            (kind, format!("sends to n{to} {}", described(message)), true)
+        }
+        What::Receive { number, message } => {
+            let from = message.from_peer.as_ref().map_or(0, |peer| peer.store_id);
+            let kind = EventKind::Receive { message: number, from, name: name(message) };
+            (kind, format!("gets from n{from} {}", described(message)), carries_weight(message))
+        }
+        What::Lose { number, to } => {
+            (EventKind::Lose { message: number, to }, format!("the message to n{to} is lost"), false)
+        }
+        What::Report { peer, what } => {
+            let what = match what {
+                Report::Unreachable => "cannot be reached",
+                Report::SnapshotArrived => "got the snapshot",
+                Report::SnapshotLost => "did not get the snapshot",
+            };
+            (EventKind::Tick, format!("hears that {} {what}", peer_name(peer)), what != "cannot be reached")
+        }
+        What::Sync(db) => (EventKind::Sync, format!("syncs {}", db.name()), false),
+        What::Event(event) => (EventKind::Tick, told_event(event), true),
+        What::Fault(fault) => (EventKind::Fault, fault_in_words(fault), true),
+        What::Mended(fault) => (EventKind::Fault, format!("over: {}", fault_in_words(fault)), true),
+        What::Resume => (EventKind::Fault, "goes on".to_owned(), true),
+        What::Transfer { to } => (EventKind::Client, format!("is asked to hand over to n{to}"), true),
+        What::Change { region, admin } => {
+            (EventKind::Client, format!("is asked to change region {region}: {admin:?}"), true)
+        }
+        What::Heal => (EventKind::Fault, "all faults end".to_owned(), true),
+    }
+}
+
+fn told_event(event: &StoreEvent) -> String {
+    match event {
+        StoreEvent::PeerStarted { region_id, .. } => format!("{}its peer starts", of_region(*region_id)),
+        StoreEvent::RoleChanged { region_id, term, role, leader_id, .. } => {
+            let (role, leader) = (role_name(*role), peer_name(*leader_id));
+            format!("{}is {role} in term {term}, led by {leader}", of_region(*region_id))
+        }
+        StoreEvent::PeerDestroyed { region_id, .. } => format!("{}has ended its peer", of_region(*region_id)),
+        StoreEvent::ReplicaDiffers { region_id, index, .. } => {
+            format!("{}differs from the majority at {index}", of_region(*region_id))
+        }
+        StoreEvent::Deserted { region_id } => {
+            format!("{}gives up what was proposed, as nobody leads", of_region(*region_id))
+        }
+        StoreEvent::RegionSplit { region_id, parts } => {
+            let parts: Vec<u64> = parts.iter().map(|part| part.id).collect();
+            format!("{}is split into {parts:?}", of_region(*region_id))
+        }
+        StoreEvent::SnapshotGenerated { region_id, index } => {
+            format!("{}has made a snapshot at {index}", of_region(*region_id))
+        }
+        StoreEvent::SnapshotInstalled { region_id, index } => {
+            format!("{}has installed a snapshot at {index}", of_region(*region_id))
+        }
+        StoreEvent::LogCompacted { region_id, index } => {
+            format!("{}has deleted its log up to {index}", of_region(*region_id))
+        }
+        StoreEvent::Fatal { reason } => format!("stops: {reason}"),
+        #[expect(unreachable_patterns, reason = "stores may come to tell more")]
+        other => format!("{other:?}"),
+    }
+}
+
+fn described(message: &RaftMessage) -> String {
+    format!("{}{}", of_region(message.region_id), words::message(message))
+}
+
+/// In front of what concerns a region, if there are several.
+pub fn of_region(region: u64) -> String {
+    if region == REGION { String::new() } else { format!("region {region}: ") }
+}
+
+fn name(message: &RaftMessage) -> String {
+    let kind = message.message.as_ref().map(|message| message.msg_type());
+    kind.map_or("?", |kind| kind.as_str_name()).to_owned()
+}
+
+/// Heartbeats and answers to them fill a story without telling anything.
+fn carries_weight(message: &RaftMessage) -> bool {
+    let kind = message.message.as_ref().map(|message| message.msg_type());
+    !matches!(kind, Some(MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse))
+}
+
+fn changes(before: &PeerStatus, after: &PeerStatus) -> String {
+    let (old, new) = (&before.raft, &after.raft);
+    let mut changes = Vec::new();
+    if old.term != new.term {
+        changes.push(format!("term {}", new.term));
+    }
+    if old.role != new.role || old.leader_id != new.leader_id {
+        changes.push(format!("{}, led by {}", role_name(new.role), peer_name(new.leader_id)));
+    }
+    if old.last != new.last {
+        changes.push(format!("log ends at {}@{}", new.last.index, new.last.term));
+    }
+    if old.commit != new.commit {
+        changes.push(format!("commit {}", new.commit));
+    }
+    let applied = |status: &PeerStatus| status.apply_state.applied_index;
+    if applied(before) != applied(after) {
+        changes.push(format!("applied {}", applied(after)));
+    }
+    let truncated =
+        |status: &PeerStatus| status.apply_state.truncated_state.as_ref().map_or(0, |state| state.index);
+    if truncated(before) != truncated(after) {
+        changes.push(format!("log starts behind {}", truncated(after)));
+    }
+    if before.applying_snapshot != after.applying_snapshot {
+        let what = if after.applying_snapshot { "begins to install" } else { "has installed" };
+        changes.push(format!("{what} a snapshot"));
+    }
+    changes.join(", ")
+}
+
+fn peer_name(id: u64) -> String {
+    match id.checked_sub(peer_of(0)) {
+        None => "nobody".to_owned(),
+        Some(store) if store <= MOST_PEERS as u64 => format!("n{store}"),
+        Some(_) => format!("peer {id}"),
+    }
+}
+
+fn fault_in_words(fault: &Fault) -> String {
+    let Fault::Store(fault) = fault else { return plan::fault_in_words(fault) };
+    match *fault {
+        StoreFault::PowerLoss { node, down_ms } => format!("n{node} is without power for {down_ms} ms"),
+        StoreFault::PowerLossAtWrite { node, calls, .. } => {
+            format!("n{node} will lose its power after {calls} more calls to its disks")
+        }
+        StoreFault::PowerLossAt { node, point, passes, .. } => {
+            format!("n{node} will lose its power at {} when it has been there {passes} times", point.name())
+        }
+        StoreFault::AllDown { power: true, down_ms } => format!("nobody has power for {down_ms} ms"),
+        StoreFault::AllDown { power: false, down_ms } => format!("all stores stop for {down_ms} ms"),
+        StoreFault::DiskFailure { node, calls, .. } => {
+            format!("a disk of n{node} will fail after {calls} more calls")
+        }
+        StoreFault::DeafLeader { for_ms } => format!("nothing reaches the leader for {for_ms} ms"),
+        StoreFault::Clog { node, for_ms } => format!("messages of n{node} are held back for {for_ms} ms"),
+        StoreFault::Rival { for_ms, .. } => {
+            format!("the leader and one other do not hear each other for {for_ms} ms")
+        }
+        StoreFault::SlowDisk { node, write_ms, for_ms } => {
+            format!("each write of n{node} takes {write_ms} ms, for {for_ms} ms")
+        }
+        StoreFault::SlowApply { node, wait_ms, for_ms } => {
+            format!("n{node} waits {wait_ms} ms before it applies, for {for_ms} ms")
+        }
+        StoreFault::Strays { ppm, for_ms } => {
+            format!("messages of the past come again for {for_ms} ms, {ppm} for a million")
+        }
+        StoreFault::FullDisk { node, room_bytes, for_ms } => {
+            format!("the disk of n{node} has {room_bytes} bytes left, for {for_ms} ms")
+        }
+        StoreFault::Lost { node } => format!("n{node} is gone for good"),
+        StoreFault::SchedulerRestart => "the scheduler starts again".to_owned(),
+        StoreFault::Restore(fault) => describe_restore(fault),
+    }
+}
+
+/// Describes a restore fault for the event log.
+fn describe_restore(fault: RestoreFault) -> String {
+    let name = |part| match part {
+        RestoredPart::Raftdb => "raftdb",
+        RestoredPart::Kvdb => "kvdb",
+        RestoredPart::Both => "directory",
+    };
+    match fault {
+        RestoreFault::CopyStore { node } => format!("n{node} is stopped, and its directory is copied"),
+        RestoreFault::RestoreStore { node, part } => {
+            format!("the {} of n{node} is restored from the copy", name(part))
+        }
+        RestoreFault::LoseStore { node, part } => format!("the {} of n{node} is deleted", name(part)),
+        RestoreFault::CopyScheduler => "the scheduler is stopped, and its state is copied".to_owned(),
+        RestoreFault::RestoreScheduler => "the scheduler restarts from the copy of its state".to_owned(),
+        RestoreFault::RebuildScheduler => "the scheduler's state is deleted, and it is rebuilt".to_owned(),
+    }
+}

@@ -1,0 +1,168 @@
+//! Snapshots on their way from store to store: the file travels in pieces, and the message is delivered when it is there.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use harness::links::Report;
+use harness::rng::Stream;
+use kv::snap::SnapKey;
+use proto::eraftpb::Snapshot;
+
+use super::event::Event;
+use super::net::Flying;
+use super::stop::Stop;
+use super::story::What;
+use crate::sim::World;
+
+/// Longest time between two pieces.
+const PIECE_US: u64 = 1_000;
+
+/// A snapshot on its way.
+pub struct Transfer {
+    flying: Flying,
+    pieces: VecDeque<Bytes>,
+    /// Life of the receiver.
+    life: u64,
+    sent: u64,
+}
+
+impl Transfer {
+    /// Position of the receiver.
+    pub fn to(&self) -> usize {
+        self.flying.to
+    }
+}
+
+impl World<'_> {
+    /// A snapshot message has arrived: its file follows.
+    pub fn begin_transfer(&mut self, flying: Flying) -> Result<(), Stop> {
+        let Flying { from, to, life, .. } = flying;
+        let snapshot = flying.message.message.as_ref().and_then(|message| message.snapshot.clone());
+        let alive = self.stores[from].life == life && self.stores[from].is_up();
+        let number = self.transfers.len();
+        let pieces = match snapshot.filter(|_| alive) {
+            Some(snapshot) => self.open_ends(number, (from, to), &snapshot)?,
+            None => None,
+        };
+        let Some(pieces) = pieces else {
+            self.fail_transfer(number, &flying);
+            return Ok(());
+        };
+        let transfer = Transfer { flying, pieces: pieces.into(), life: self.stores[to].life, sent: 0 };
+        self.transfers.push(Some(transfer));
+        self.stores[to].snapshots.push(self.now);
+        self.queue.push(self.now + 1, Event::Piece { transfer: number });
+        Ok(())
+    }
+
+    /// Returns the pieces of the file, if both stores go along.
+    fn open_ends(
+        &mut self,
+        number: usize,
+        (from, to): (usize, usize),
+        snapshot: &Snapshot,
+    ) -> Result<Option<Vec<Bytes>>, Stop> {
+        let Ok(key) = SnapKey::of(snapshot) else { return Ok(None) };
+        let chunk = self.plan.knobs.store.chunk_bytes.max(1) as usize;
+        let pieces = self.ask(from, "sending a snapshot", |running| {
+            let mut sender = running.store.snap_manager().open_for_sending(&key).ok()?;
+            let pieces: Vec<Bytes> = std::iter::from_fn(|| sender.next_chunk(chunk).ok()?).collect();
+            running.sending.insert(number, sender);
+            Some(pieces)
+        })?;
+        let Some(pieces) = pieces.flatten() else { return Ok(None) };
+        let is_taken = self.ask(to, "a snapshot", |running| {
+            let receiver = running.store.snap_manager().begin_receiving(snapshot);
+            receiver.map(|receiver| running.receiving.insert(number, receiver)).is_ok()
+        })?;
+        Ok((is_taken == Some(true)).then_some(pieces))
+    }
+
+    /// Both stores let go of what they still hold of a transfer.
+    fn close_ends(&mut self, number: usize, flying: &Flying) {
+        for i in [flying.from, flying.to] {
+            if let Some(machine) = &mut self.stores[i].machine {
+                machine.ask(|running| {
+                    drop((running.sending.remove(&number), running.receiving.remove(&number)))
+                });
+            }
+        }
+    }
+
+    /// The next piece of a snapshot arrives, or the message that it belongs to.
+    pub fn on_piece(&mut self, number: usize) -> Result<(), Stop> {
+        let Some(mut transfer) = self.transfers[number].take() else { return Ok(()) };
+        let (from, to) = (transfer.flying.from, transfer.flying.to);
+        if self.stores[from].clogs > 0 || self.stores[to].clogs > 0 {
+            self.transfers[number] = Some(transfer);
+            self.queue.push(self.now + 20_000, Event::Piece { transfer: number });
+            return Ok(());
+        }
+        transfer.sent += 1;
+        self.pieces += 1;
+        let (id, draw) = (transfer.flying.number, transfer.sent);
+        let loss = if self.acts.healed() { 0 } else { self.plan.knobs.store.snapshot_loss_ppm };
+        if self.stores[to].life != transfer.life
+            || !self.stores[to].is_up()
+            || self.net.links.is_cut(from as u64, to as u64)
+            || self.noise.chance(Stream::Fate, 1_000 + id, draw, loss)
+        {
+            return self.drop_transfer(number, &transfer.flying);
+        }
+        let Some(piece) = transfer.pieces.pop_front() else {
+            return self.end_transfer(number, transfer.flying);
+        };
+        let is_taken = self.ask(to, "a piece of a snapshot", |running| {
+            running.receiving.get_mut(&number).is_some_and(|receiver| receiver.append(&piece).is_ok())
+        })?;
+        if is_taken != Some(true) {
+            return self.drop_transfer(number, &transfer.flying);
+        }
+        let most = if self.plan.knobs.store.beyond.piece_us > 0 && !self.acts.healed() {
+            self.plan.knobs.store.beyond.piece_us
+        } else {
+            PIECE_US
+        };
+        let wait = 1 + self.noise.below(Stream::Delay, 1_000 + id, draw, most);
+        self.transfers[number] = Some(transfer);
+        self.queue.push(self.now + wait, Event::Piece { transfer: number });
+        Ok(())
+    }
+
+    fn end_transfer(&mut self, number: usize, flying: Flying) -> Result<(), Stop> {
+        let has_arrived = self.ask(flying.to, "the end of a snapshot", |running| {
+            running.receiving.remove(&number).is_some_and(|receiver| receiver.finish().is_ok())
+        })?;
+        if has_arrived != Some(true) {
+            self.fail_transfer(number, &flying);
+            return Ok(());
+        }
+        self.close_ends(number, &flying);
+        self.report(&flying, Report::SnapshotArrived);
+        self.deliver(flying)
+    }
+
+    /// A snapshot gets lost on its way: its receiver throws away what it has.
+    fn drop_transfer(&mut self, number: usize, flying: &Flying) -> Result<(), Stop> {
+        self.at(flying.to, "the loss of a snapshot", |running| drop(running.receiving.remove(&number)))?;
+        self.fail_transfer(number, flying);
+        Ok(())
+    }
+
+    fn fail_transfer(&mut self, number: usize, flying: &Flying) {
+        self.close_ends(number, flying);
+        let to = flying.to as u64 + 1;
+        self.told(flying.to, What::Lose { number: flying.number, to });
+        self.lost(flying);
+    }
+
+    /// The process of a store has ended: what was on its way to it is lost, and what it sent breaks off.
+    pub fn end_transfers(&mut self, i: usize) {
+        for number in 0..self.transfers.len() {
+            let ends = |transfer: &mut Transfer| transfer.flying.to == i || transfer.flying.from == i;
+            if let Some(transfer) = self.transfers[number].take_if(ends) {
+                self.fail_transfer(number, &transfer.flying);
+            }
+        }
+    }
+}

@@ -1,0 +1,465 @@
+//! A store at its seams: it starts, is given input, does its duties, and dies.
+
+use std::sync::Arc;
+
+use harness::links::Report;
+use harness::panics;
+use harness::plan::TICK_US;
+use harness::rng::{self, Stream};
+use harness::rule::Violation;
+use kv::batch::Address;
+use kv::clock::{ManualClock, Micros};
+use kv::raftstore::context::StoreEvent;
+use kv::raftstore::peer_message::PeerMessage;
+use kv::raftstore::system::OpenRound;
+use proto::raft_serverpb::RaftMessage;
+use raft::{Role, SnapshotStatus};
+
+use super::event::{Duty, End, Event};
+use super::laws;
+use super::machine::Machine;
+use super::net::{self, Flying};
+use super::process::{Mode, Running, config};
+use super::seam::Effect;
+use super::stop::Stop;
+use super::story::What;
+use crate::sim::World;
+use crate::witness::Evidence;
+
+/// Longest time that a slow state machine takes.
+const SLOW_MOST_US: u64 = 30_000;
+/// Longest time that a poller takes to come when all is well.
+const CALM_POLL_US: u64 = 100;
+/// Longest time that a worker takes then.
+const CALM_TASK_US: u64 = 5_000;
+/// How long after the event the transport tells of it.
+const REPORT_US: u64 = 3_000;
+
+impl World<'_> {
+    /// Starts a store from its disks, if it is down.
+    pub fn start(&mut self, i: usize) -> Result<(), Stop> {
+        if self.stores[i].is_up() || self.stores[i].is_lost || !self.admit(i) {
+            return Ok(());
+        }
+        let store = &mut self.stores[i];
+        let Some(disks) = store.disks.take() else { return Ok(()) };
+        store.life += 1;
+        store.due = [false; Duty::ALL.len()];
+        let (id, life, directory) = (store.id, store.life, store.directory.clone());
+        {
+            let mut shared = self.shared();
+            shared.begin_life(i, life);
+            shared.checker.on_time(self.now);
+            shared.checker.on_open(id, &disks.raft.image(), &disks.kv.image());
+        }
+        let seam = self.seam(i);
+        let config = config(&self.plan.knobs, self.noise.draw(Stream::Timeout, id, life));
+        let mode = Mode {
+            reads_beside: self.plan.knobs.store.read_mode == 3,
+            has_scheduler: self.scheduler.is_some(),
+        };
+        let clock = Arc::new(ManualClock::default());
+        clock.set(self.local_time(i));
+        self.doing.node = id;
+        "start".clone_into(&mut self.doing.call);
+        let started = Machine::start(disks, seam.clone(), |engines| {
+            let running = Running::start(id, engines, &directory, &seam, (config, mode), clock)?;
+            // It asks for that before it serves.
+            running.service.set_safe_point(self.tellers.safe_point.now);
+            Ok(running)
+        });
+        let refused =
+            |why| Violation { rule: &laws::STARTS, node: id, seen: format!("n{id} did not start: {why}") };
+        self.stores[i].machine = Some(started.map_err(refused)?);
+        self.told(i, What::Start);
+        self.after(i)?;
+        self.fold_event(i, 1, life);
+        Ok(())
+    }
+
+    /// Lets a store do something, and sees what it did to its surroundings.
+    pub fn at(&mut self, i: usize, call: &'static str, act: impl FnOnce(&mut Running)) -> Result<(), Stop> {
+        self.ask(i, call, act).map(drop)
+    }
+
+    /// The same where the store answers. `None` if it is down, or has gone down meanwhile.
+    pub fn ask<T: Evidence>(
+        &mut self,
+        i: usize,
+        call: &'static str,
+        act: impl FnOnce(&mut Running) -> T,
+    ) -> Result<Option<T>, Stop> {
+        let Some(mut machine) = self.stores[i].machine.take() else { return Ok(None) };
+        self.doing.node = self.stores[i].id;
+        call.clone_into(&mut self.doing.call);
+        let may_die = {
+            let mut shared = self.shared();
+            shared.checker.on_time(self.now);
+            shared.begin_event(i)
+        };
+        let now = self.local_time(i);
+        let ask = || {
+            machine.ask(|running| {
+                running.clock.set(now);
+                act(running)
+            })
+        };
+        let answer = if may_die { panics::catch(ask) } else { Ok(ask()) };
+        self.stores[i].machine = Some(machine);
+        let answer = match answer {
+            Err(panic) if !self.shared().stores[i].zombie => return Err(Stop::Panicked(Box::new(panic))),
+            answer => answer.ok(),
+        };
+        self.after(i)?;
+        Ok(answer.filter(|_| self.stores[i].is_up()))
+    }
+
+    /// Time on a store's own clock: it runs as fast as its ticks.
+    fn local_time(&self, i: usize) -> Micros {
+        Micros(self.now * TICK_US / self.stores[i].clock_us)
+    }
+
+    /// Sees what a store did in the event at hand.
+    fn after(&mut self, i: usize) -> Result<(), Stop> {
+        let (effects, stall_us, zombie, fatal, failed) = {
+            let mut shared = self.shared();
+            if let Some(violation) = shared.checker.violation().filter(|_| self.layers.invariants) {
+                return Err(violation.clone().into());
+            }
+            let effects = std::mem::take(&mut shared.effects);
+            let seam = &shared.stores[i];
+            (effects, seam.stall_us, seam.zombie, seam.fatal.clone(), seam.failed)
+        };
+        for (stall_us, effect) in effects {
+            self.on_effect(i, stall_us, effect)?;
+        }
+        if !zombie && self.layers.invariants {
+            check_failure(i, failed, fatal.as_deref())?;
+        }
+        if zombie || fatal.is_some() {
+            if fatal.is_some() {
+                self.stores[i].stopped_at = Some(self.now);
+            }
+            let down_ms = self.stores[i].down_ms;
+            self.die(i, zombie, down_ms);
+            return Ok(());
+        }
+        if stall_us > 0 {
+            self.stores[i].paused += 1;
+            self.queue.push(self.now + stall_us, Event::End(End::Pause { store: i }));
+        }
+        self.schedule(i);
+        Ok(())
+    }
+
+    fn on_effect(&mut self, i: usize, stall_us: u64, effect: Effect) -> Result<(), Stop> {
+        match effect {
+            Effect::Send(message) => self.send(i, stall_us, *message)?,
+            Effect::Answer { attempt, reply } => self.reply(attempt, stall_us, reply),
+            Effect::Served { slot, answer } => self.on_served(slot, stall_us, answer),
+            Effect::Told(event) => self.on_told(i, &event),
+            Effect::Ask(word) => self.say(*word),
+            Effect::Synced(db) => self.told(i, What::Sync(db)),
+        }
+        Ok(())
+    }
+
+    fn on_told(&mut self, i: usize, event: &StoreEvent) {
+        self.told(i, What::Event(event));
+        match event {
+            // Whoever asks the scheduler should not hear of the old region for long.
+            StoreEvent::RegionSplit { .. } | StoreEvent::RoleChanged { role: Role::Leader, .. } => {
+                self.tell_regions(i);
+            }
+            StoreEvent::PeerStarted { .. } | StoreEvent::PeerDestroyed { .. } => self.comings_and_goings += 1,
+            _ => {}
+        }
+    }
+
+    /// Puts what a store has to do into the queue.
+    fn schedule(&mut self, i: usize) {
+        let Some(machine) = &mut self.stores[i].machine else { return };
+        let waiting = machine.ask(|running| running.store.has_jobs());
+        for duty in Duty::ALL {
+            let due = &mut self.stores[i].due[duty as usize];
+            if !waiting[duty as usize] || std::mem::replace(due, true) {
+                continue;
+            }
+            let wait = self.wait_for(i, duty);
+            let life = self.stores[i].life;
+            self.queue.push(self.now + wait, Event::Work { store: i, life, duty });
+        }
+    }
+
+    /// How long a duty waits.
+    fn wait_for(&mut self, i: usize, duty: Duty) -> u64 {
+        let knobs = &self.plan.knobs;
+        // A store that handles a message every other millisecond never catches up; that is nobody's fault but ours.
+        let (usual, calm) = match duty {
+            Duty::Raft | Duty::Apply => (knobs.store.poll_us, CALM_POLL_US),
+            Duty::Snapshot | Duty::Region | Duty::RaftLogGc => (knobs.store.task_us, CALM_TASK_US),
+        };
+        let most = if self.slow_machines { usual } else { usual.min(calm) };
+        let slow = if duty == Duty::Apply && self.slow_machines { knobs.slow_apply_ppm } else { 0 };
+        if duty == Duty::Apply && self.stores[i].slow_apply_us > 0 {
+            return self.stores[i].slow_apply_us;
+        }
+        if most == 0 && slow == 0 {
+            return 0;
+        }
+        let store = &mut self.stores[i];
+        store.draws += 1;
+        let (entity, counter) = (store.id << 8 | duty as u64, store.draws);
+        if self.noise.chance(Stream::Apply, entity, 2 * counter, slow) {
+            return 1 + self.noise.below(Stream::Apply, entity, 2 * counter + 1, SLOW_MOST_US);
+        }
+        self.noise.below(Stream::Apply, entity, 2 * counter + 1, most + 1)
+    }
+
+    /// A store does some of what it has to do.
+    pub fn on_work(&mut self, i: usize, life: u64, duty: Duty) -> Result<(), Stop> {
+        if self.stores[i].life != life || !self.stores[i].is_up() {
+            return Ok(());
+        }
+        self.stores[i].due[duty as usize] = false;
+        let before = self.before(i);
+        let (noise, draw) = (self.noise, self.stores[i].draws);
+        let id = self.stores[i].id;
+        let call = match duty {
+            Duty::Raft => "a round of the raft poller",
+            Duty::Apply => "a round of the apply poller",
+            Duty::Snapshot => "a task of the snapshot worker",
+            Duty::Region => "a task of the region worker",
+            Duty::RaftLogGc => "tasks of the raftlog-gc worker",
+        };
+        let held_us = self.between_halves(i, duty);
+        let open = self.ask(i, call, |running| {
+            let round = running.begin(duty, |ready| some_of(ready, noise, id, draw))?;
+            if held_us > 0 {
+                return Some(round);
+            }
+            running.store.finish(round);
+            None
+        })?;
+        if let Some(round) = open.flatten() {
+            self.queue.push(self.now + held_us, Event::Finish { store: i, life, round });
+        }
+        self.told_work(i, duty, before);
+        self.fold_event(i, 2 + duty as u64, 0);
+        self.spend_round(i)
+    }
+
+    /// How long a round stays between its halves; 0 if it is taken as a whole.
+    fn between_halves(&mut self, i: usize, duty: Duty) -> u64 {
+        let beyond = &self.plan.knobs.store.beyond;
+        let slow_us = if duty == Duty::Raft { self.stores[i].slow_write_us } else { 0 };
+        if (beyond.split_ppm == 0 && slow_us == 0) || !self.slow_machines {
+            return 0;
+        }
+        if !matches!(duty, Duty::Raft | Duty::Apply) {
+            return 0;
+        }
+        let store = &mut self.stores[i];
+        store.draws += 1;
+        let (entity, counter) = (store.id << 8 | duty as u64, 2 * store.draws);
+        if slow_us > 0 {
+            return slow_us / 2 + 1 + self.noise.below(Stream::Split, entity, counter, slow_us);
+        }
+        if !self.noise.chance(Stream::Split, entity, counter, beyond.split_ppm) {
+            return 0;
+        }
+        1 + self.noise.below(Stream::Split, entity, counter + 1, beyond.split_us)
+    }
+
+    /// A round of a poller goes into its second half.
+    pub fn on_finish(&mut self, i: usize, life: u64, round: OpenRound) -> Result<(), Stop> {
+        if self.stores[i].life != life || !self.stores[i].is_up() {
+            return Ok(());
+        }
+        let (duty, call) = match round {
+            OpenRound::Raft(_) => (Duty::Raft, "the end of a round of a raft poller"),
+            OpenRound::Apply(_) => (Duty::Apply, "the end of a round of an apply poller"),
+        };
+        let before = self.before(i);
+        self.at(i, call, |running| running.store.finish(round))?;
+        self.told_work(i, duty, before);
+        self.fold_event(i, 9, duty as u64);
+        self.spend_round(i)
+    }
+
+    /// A store's clock ticks, if it runs; the next tick is due in any case.
+    pub fn on_tick(&mut self, i: usize) -> Result<(), Stop> {
+        self.queue.push(self.now + self.stores[i].tick_us, Event::Tick { store: i });
+        if !self.stores[i].is_up() || self.stores[i].paused > 0 {
+            return Ok(());
+        }
+        self.stores[i].busy_rounds = 0;
+        self.at(i, "tick", |running| running.router.tick())
+    }
+
+    fn send(&mut self, i: usize, stall_us: u64, message: RaftMessage) -> Result<(), Stop> {
+        self.net.count += 1;
+        self.cost.copies += message.message.as_ref().map_or(0, |message| message.entries.len() as u64);
+        self.spend_message(i, &message)?;
+        self.hash = rng::fold(self.hash, net::digest(&message));
+        let number = self.net.count;
+        let to = message.to_peer.as_ref().map_or(0, |peer| peer.store_id);
+        self.told(i, What::Send { number, message: &message });
+        let known = (1..=self.stores.len() as u64).contains(&to);
+        let position = if known { to as usize - 1 } else { 0 };
+        let life = self.stores[i].life;
+        let flying = Flying { message, from: i, life, to: position, number };
+        self.stray(&flying);
+        let lost =
+            if known { self.net.send(self.now + stall_us, flying, &mut self.queue) } else { Some(flying) };
+        if let Some(flying) = lost {
+            self.told(i, What::Lose { number, to });
+            self.lost(&flying);
+        }
+        Ok(())
+    }
+
+    /// A message arrives, or is lost at the receiver's end.
+    pub fn on_deliver(&mut self, slot: usize) -> Result<(), Stop> {
+        let (from, to) = self.net.ends(slot);
+        if self.stores[from].clogs > 0 || self.stores[to].clogs > 0 {
+            let holder = if self.stores[to].clogs > 0 { to } else { from };
+            self.stores[holder].clogged.push(slot);
+            return Ok(());
+        }
+        let flying = self.net.take(slot);
+        if !self.stores[to].is_up() || self.net.links.is_cut(from as u64, to as u64) {
+            self.told(to, What::Lose { number: flying.number, to: to as u64 + 1 });
+            self.lost(&flying);
+            return Ok(());
+        }
+        if flying.has_snapshot() {
+            return self.begin_transfer(flying);
+        }
+        self.deliver(flying)
+    }
+
+    /// A message reaches a running store.
+    pub fn deliver(&mut self, flying: Flying) -> Result<(), Stop> {
+        let Flying { message, to: i, number, .. } = flying;
+        self.stores[i].busy_rounds = 0;
+        if self.recorder.is_some() {
+            self.told(i, What::Receive { number, message: &message });
+        }
+        // What is for another store never gets in.
+        let Ok(message) = PeerMessage::parse(message, self.stores[i].id) else { return Ok(()) };
+        self.at(i, "a message", |running| running.router.send_raft_message(message))
+    }
+
+    /// The transport of the sender notices, sometimes, that a message did not arrive; always if it was a snapshot.
+    pub fn lost(&mut self, flying: &Flying) {
+        let snapshot = flying.has_snapshot();
+        let what = if snapshot { Report::SnapshotLost } else { Report::Unreachable };
+        let from = flying.from as u64;
+        if snapshot || self.noise.below(Stream::Report, from, flying.number, 4) == 0 {
+            self.report(flying, what);
+        }
+    }
+
+    /// The sender will hear how its message fared.
+    pub fn report(&mut self, flying: &Flying, what: Report) {
+        let Flying { ref message, from, life, number, .. } = *flying;
+        let delay = 1 + self.noise.below(Stream::Report, from as u64 + 100, number, REPORT_US);
+        let peer = message.to_peer.as_ref().map_or(0, |peer| peer.id);
+        let region = message.region_id;
+        self.queue.push(self.now + delay, Event::Report { store: from, life, region, peer, what });
+    }
+
+    /// The sender hears how its message fared.
+    pub fn on_report(
+        &mut self,
+        i: usize,
+        life: u64,
+        (region, peer): (u64, u64),
+        what: Report,
+    ) -> Result<(), Stop> {
+        if self.stores[i].life != life || !self.stores[i].is_up() {
+            return Ok(());
+        }
+        self.told(i, What::Report { peer, what });
+        self.at(i, "a report of the transport", |running| match what {
+            Report::Unreachable => running.router.report_unreachable(region, peer),
+            Report::SnapshotArrived => running.router.report_snapshot(region, peer, SnapshotStatus::Finish),
+            Report::SnapshotLost => running.router.report_snapshot(region, peer, SnapshotStatus::Failure),
+        })
+    }
+
+    /// The process of a store ends, with its power or without, and starts again `down_ms` later.
+    pub fn die(&mut self, i: usize, power: bool, down_ms: u64) {
+        let Some(machine) = self.stores[i].machine.take() else { return };
+        let (id, life) = (self.stores[i].id, self.stores[i].life);
+        {
+            let mut shared = self.shared();
+            let seam = &mut shared.stores[i];
+            seam.up = false;
+            shared.checker.on_time(self.now);
+            shared.checker.on_stop(id);
+        }
+        let failed = self.shared().stores[i].failed;
+        let mut disks = machine.stop();
+        let mut lost = [0, 0];
+        if power || failed {
+            let keep = |entity, unsynced: usize| {
+                self.noise.below(Stream::Keep, entity, life, unsynced as u64 + 1) as usize
+            };
+            for (at, disk) in [&mut disks.raft, &mut disks.kv].into_iter().enumerate() {
+                let unsynced = disk.unsynced();
+                let keep = keep(id << 1 | at as u64, unsynced);
+                disk.lose_power(keep);
+                lost[at] = unsynced - keep;
+            }
+            let (noise, mut draws) = (self.noise, 0);
+            self.stores[i].directory.lose_power(|below| {
+                draws += 1;
+                noise.below(Stream::Keep, 1_000 + id, life << 16 | draws, below)
+            });
+        }
+        self.stores[i].disks = Some(disks);
+        self.stores[i].paused = 0;
+        self.forget_backlog(i);
+        self.end_transfers(i);
+        self.break_connections(i, life);
+        self.told(i, What::Crash { power: power || failed, raft: lost[0], kv: lost[1] });
+        self.fold_event(i, 8, (lost[0] << 16 | lost[1]) as u64);
+        self.queue.push(self.now + down_ms.max(1) * 1_000, Event::End(End::Down { store: i, life }));
+    }
+
+    /// What waited at a stopped process is lost with it, and its sender hears of it as of any loss.
+    fn forget_backlog(&mut self, i: usize) {
+        for event in std::mem::take(&mut self.stores[i].backlog) {
+            match event {
+                Event::Deliver { slot } => {
+                    let flying = self.net.take(slot);
+                    self.lost(&flying);
+                }
+                Event::Arrive { .. } => self.queue.push(self.now, event),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// A store stops when its disk has failed, and never else.
+fn check_failure(i: usize, failed: bool, fatal: Option<&str>) -> Result<(), Stop> {
+    let node = i as u64 + 1;
+    let (rule, seen) = match fatal {
+        Some(reason) if !failed => (&laws::GOES_ON, format!("n{node} stopped: {reason}")),
+        None if failed => (&laws::STOPS, format!("n{node} was told that its disk had failed, and went on")),
+        _ => return Ok(()),
+    };
+    Err(Violation { rule, node, seen }.into())
+}
+
+/// Which of the state machines that are ready a poller takes in one round.
+fn some_of(ready: Vec<Address>, noise: rng::Noise, id: u64, draw: u64) -> Vec<Address> {
+    if ready.len() < 2 || noise.below(Stream::Busy, id, draw, 4) > 0 {
+        return ready;
+    }
+    let one = noise.below(Stream::Busy, id + 100, draw, ready.len() as u64) as usize;
+    vec![ready[one]]
+}
