@@ -25,6 +25,7 @@
 //! which it is applied: the first store to go wrong is named, and alone if need be.
 
 pub mod cycles;
+mod ensure;
 mod ghost;
 pub mod history;
 mod invariant;
@@ -53,11 +54,9 @@ pub use harness::rule::{Rule, Violation};
 use proto::raft_cmdpb::RaftCmdRequest;
 use proto::raft_serverpb::RaftMessage;
 
+use ensure::{Verdict, ensure};
 use observe::{CommandId, Db, FileEvent, Micros, SnapshotFile};
 use world::World;
-
-/// Whether all is well; if not, which rule is broken.
-pub(crate) type Verdict = Result<(), Violation>;
 
 /// All checks of one run, with all that they remember.
 #[derive(Default)]
@@ -187,14 +186,4 @@ impl Checker {
             self.violation = check(&mut self.world).err();
         }
     }
-}
-
-/// Accuses `store` of breaking `rule`, unless `holds`.
-pub(crate) fn ensure(
-    holds: bool,
-    rule: &'static Rule,
-    store: StoreId,
-    seen: impl FnOnce() -> String,
-) -> Verdict {
-    if holds { Ok(()) } else { Err(Violation { rule, node: store, seen: seen() }) }
 }

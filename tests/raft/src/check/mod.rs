@@ -5,6 +5,7 @@
 //! | [`rules`] | every rule in words, with its section in the paper |
 //! | `relation` | the executable specification: is *this* transition of *this* peer legal? Names the guilty call |
 //! | `invariant` | what must hold for the whole group and over time, one file each; remembers in `ghost` |
+//! | `judge` | decides whether a violated rule fails the run |
 //! | `observe` | keeps the memory up to date: what each peer has heard, promised and handed out |
 //!
 //! The specification is a *relation*, not a second implementation: batching, pipelining, hints or none, eager or lazy
@@ -18,6 +19,7 @@
 mod describe;
 mod ghost;
 mod invariant;
+mod judge;
 mod observe;
 mod peers;
 mod relation;
@@ -30,20 +32,17 @@ use std::hash::{Hash, Hasher};
 
 use proto::eraftpb::{Entry, Message};
 use raft::{Config, Error, Index, LogId, Ready};
-use verdict::{Layers, Strength};
+use verdict::Layers;
 
 use crate::core::{Core, Face, Input};
 use crate::disk::{Disk, Image};
-use crate::host::CallResult;
 use ghost::Ghost;
+use judge::{Judge, Verdict, advise};
 use view::View;
 
 pub use describe::{describe_contents, describe_entries, describe_message, describe_status, role_name};
 pub use harness::rule::{Rule, Violation};
 pub use peers::PEERS_MAX;
-
-/// Whether all is well; if not, which rule is broken. Boxed by nobody: it is made at most once in a run.
-pub(crate) type Verdict = Result<(), Violation>;
 
 /// What the checks must know of the group.
 #[derive(Clone, Debug)]
@@ -58,38 +57,6 @@ pub struct Setup {
     pub check_quorum: bool,
     /// Through which face the cores are driven.
     pub face: Face,
-}
-
-/// Decides which rules may accuse.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Judge {
-    layers: Layers,
-    election_ticks: u32,
-    heartbeat_ticks: u32,
-    check_quorum: bool,
-}
-
-impl Judge {
-    /// Accuses `node` of breaking `rule`, unless `holds`, or the layer of the rule is switched off.
-    pub(crate) fn ensure(
-        &self,
-        holds: bool,
-        rule: &'static Rule,
-        node: u64,
-        seen: impl FnOnce() -> String,
-    ) -> Result<(), Violation> {
-        if holds || !self.hears(rule) {
-            return Ok(());
-        }
-        Err(Violation { rule, node, seen: seen() })
-    }
-
-    fn hears(&self, rule: &Rule) -> bool {
-        match rule.layer {
-            "relation" => self.layers.relation,
-            _ => self.layers.invariants,
-        }
-    }
 }
 
 /// All checks, with all that they remember. Cheap to clone while logs are short.
@@ -196,7 +163,7 @@ impl Checker {
         &mut self,
         id: u64,
         input: Input<'_>,
-        result: &CallResult,
+        result: &raft::Result<()>,
         core: &Core,
     ) -> Verdict {
         let Checker { judge, ghost, nodes, findings, timeouts } = self;
@@ -227,6 +194,7 @@ impl Checker {
         relation::timer::judge(judge, &case)?;
         timeouts.note(&case);
         observe::update(view, input, &pre, &post, change, proved, core);
+        relation::timer::update(view, input, &pre, &post);
         invariant::after_call(judge, ghost, view, id, &pre)
     }
 
@@ -273,19 +241,6 @@ impl Checker {
         let Checker { judge, ghost, nodes, .. } = self;
         let at = LogId { term: entry.term, index: entry.index };
         invariant::committed::on_apply(judge, ghost, nodes, id, at, digest)
-    }
-}
-
-/// Remembers a broken `Should` rule, once for each peer.
-pub(crate) fn advise(
-    findings: &mut Vec<Violation>,
-    rule: &'static Rule,
-    node: u64,
-    seen: impl FnOnce() -> String,
-) {
-    assert_eq!(rule.strength, Strength::Should);
-    if !findings.iter().any(|finding| finding.rule.id == rule.id && finding.node == node) {
-        findings.push(Violation { rule, node, seen: seen() });
     }
 }
 

@@ -205,7 +205,6 @@ pub fn update(
     if matches!(input, Input::Advance) {
         view.handed.is_out = false;
     }
-    super::relation::timer::update(view, input, pre, post);
     view.now = *post;
 }
 

@@ -8,10 +8,12 @@
 
 pub mod act;
 pub mod bfs;
+mod failure;
 pub mod figures;
 mod hash;
 pub mod report;
 mod schedule;
+mod scope;
 pub mod stories;
 #[cfg(test)]
 mod tests;
@@ -31,9 +33,13 @@ use crate::disk::mix;
 use crate::sim::{Profile, SimTest, laws};
 use act::{Act, Step};
 use bfs::Found;
+use failure::Run;
 use stories::{ON_THE_WAY, Story};
 use walk::Walker;
 use world::{Tuning, World};
+
+pub use failure::Wrong;
+pub use scope::Scope;
 
 /// A graded test that searches.
 #[derive(Clone, Copy, Debug)]
@@ -50,41 +56,6 @@ pub struct SearchTest {
     pub stories: &'static [Story],
     /// In which failures are told again, step by step.
     pub told: SimTest,
-}
-
-/// What may happen in a search: no part meets what only a later part builds.
-#[derive(Clone, Copy, Debug)]
-pub struct Scope {
-    /// Peers of the group.
-    pub voters: u64,
-    /// Peers that may join.
-    pub spares: u64,
-    /// Clients propose commands.
-    pub proposals: bool,
-    /// Logs are compacted.
-    pub snapshots: bool,
-    /// Leadership is handed over.
-    pub transfers: bool,
-    /// Peers join and leave.
-    pub membership: bool,
-}
-
-impl Scope {
-    /// Part 2aa.
-    pub const ELECTION: Scope = Scope {
-        voters: 3,
-        spares: 0,
-        proposals: false,
-        snapshots: false,
-        transfers: false,
-        membership: false,
-    };
-    /// Parts 2ab and 2ac.
-    pub const REPLICATION: Scope = Scope { proposals: true, ..Scope::ELECTION };
-    /// The raft half of part 2c.
-    pub const SNAPSHOT: Scope = Scope { snapshots: true, ..Scope::REPLICATION };
-    /// Part 3a.
-    pub const MEMBERSHIP: Scope = Scope { spares: 1, transfers: true, membership: true, ..Scope::SNAPSHOT };
 }
 
 impl SearchTest {
@@ -127,57 +98,6 @@ impl SearchTest {
         let stories = &[stories::HAND_OVER, stories::CHANGE_RACE];
         SearchTest::new(name, Face::Raw, Scope::MEMBERSHIP, 10_000, stories)
     }
-}
-
-/// How a step went wrong.
-#[derive(Clone, Debug)]
-pub enum Wrong {
-    /// A rule is broken.
-    Broken(Violation),
-    /// A peer panicked.
-    Panicked {
-        /// The panic.
-        panic: Panic,
-        /// Where.
-        node: u64,
-        /// In which step.
-        step: Step,
-    },
-}
-
-impl Wrong {
-    /// What a step at peer `node` came to, if it went wrong.
-    pub fn of(taken: Result<Result<(), Violation>, Panic>, step: Step, node: u64) -> Option<Wrong> {
-        match taken {
-            Ok(Ok(())) => None,
-            Ok(Err(violation)) => Some(Wrong::Broken(violation)),
-            Err(panic) => Some(Wrong::Panicked { panic, node, step }),
-        }
-    }
-
-    /// Two runs that go wrong alike have the same name of what is wrong.
-    fn name(&self) -> String {
-        match self {
-            Wrong::Broken(violation) => violation.rule.id.to_owned(),
-            Wrong::Panicked { panic, .. } => panic.place.clone(),
-        }
-    }
-
-    fn not_implemented(&self) -> Option<&str> {
-        match self {
-            Wrong::Panicked { panic, .. } => panic.not_implemented(),
-            Wrong::Broken(_) => None,
-        }
-    }
-}
-
-/// A failing run: from a start, these steps.
-struct Run {
-    scope: Scope,
-    start: world::Start,
-    tuning: Tuning,
-    steps: Vec<Step>,
-    seed: Option<u64>,
 }
 
 /// Where answers are written down, no walk begins after so many, in bytes.
@@ -364,7 +284,7 @@ fn fail(test: &SearchTest, wrong: Wrong, mut run: Run, layers: Layers, cost: &Co
         findings,
         story: told.lines,
         seed: run.seed,
-        plan: schedule::plan(test, &run, &wrong, layers),
+        plan: schedule::plan(&test.told, &run, &wrong, layers),
         events: run.steps.len() as u64,
         passed_before: run.seed.unwrap_or(0),
     }))

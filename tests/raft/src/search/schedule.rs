@@ -8,11 +8,12 @@ use verdict::{Knobs, Layers, Plan, Step};
 
 use super::act::{Act, Fuse};
 use super::world::{ELECTION_TICKS, Start, World};
-use super::{Run, SearchTest, Wrong, act};
+use super::{Run, Wrong, act};
+use crate::sim::SimTest;
 use crate::sim::schedule::deliver;
 
 /// The plan that breaks the same rule. Steps that the simulation cannot take, or takes another way, may leave none.
-pub fn plan(test: &SearchTest, run: &Run, wrong: &Wrong, layers: Layers) -> Option<Plan> {
+pub fn plan(test: &SimTest, run: &Run, wrong: &Wrong, layers: Layers) -> Option<Plan> {
     let schedule = panics::catch(|| schedule(test, run, layers)).ok().flatten()?;
     let (start_term, start_logs) = match run.start {
         Start::Fresh => (0, Vec::new()),
@@ -36,7 +37,7 @@ pub fn plan(test: &SearchTest, run: &Run, wrong: &Wrong, layers: Layers) -> Opti
         operations: Vec::new(),
         schedule,
     };
-    let told = test.told.play(&plan, layers, false).result.err()?;
+    let told = test.play(&plan, layers, false).result.err()?;
     let same = match wrong {
         Wrong::Broken(violation) => told.rule() == violation.rule.id,
         Wrong::Panicked { panic, .. } => told.rule() == format!("panic at {}", panic.place),
@@ -45,7 +46,7 @@ pub fn plan(test: &SearchTest, run: &Run, wrong: &Wrong, layers: Layers) -> Opti
 }
 
 /// The steps of a run in the words of a plan. The run is taken once more, to know what each message was.
-fn schedule(test: &SearchTest, run: &Run, layers: Layers) -> Option<Vec<Step>> {
+fn schedule(test: &SimTest, run: &Run, layers: Layers) -> Option<Vec<Step>> {
     let mut world = World::new(test.face, &run.scope, run.start, run.tuning, layers).ok()?;
     let mut steps: Vec<Step> = (1..=run.scope.voters).map(|node| Step::Start { node }).collect();
     for &step in &run.steps {

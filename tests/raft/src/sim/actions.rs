@@ -8,11 +8,12 @@ use proto::eraftpb::{ConfChange, ConfChangeType, ConfState, MessageType};
 use raft::SnapshotStatus;
 use verdict::{Fault, Operation, Step};
 
+use super::World;
 use super::event::{End, Event};
 use super::net::Flying;
 use super::node::{self, Fuse};
+use super::stop::Stop;
 use super::story::What;
-use super::world::{Stop, World};
 use crate::core::{Face, Input};
 use crate::host::Host;
 

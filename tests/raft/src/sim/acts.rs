@@ -8,12 +8,13 @@ use harness::rule::{Rule, Violation};
 use raft::Status;
 use verdict::Knobs;
 
+use super::World;
 use super::calm::Calm;
 use super::event::Event;
 use super::laws;
 use super::node::Fuse;
+use super::stop::Stop;
 use super::story::What;
-use super::world::{Stop, World};
 use crate::check::role_name;
 
 /// A leader that everybody follows is watched for so many election timeouts.

@@ -5,8 +5,9 @@ use harness::rule::Violation;
 use proto::eraftpb::{Message, MessageType};
 use raft::Ready;
 
+use super::World;
 use super::laws;
-use super::world::{Stop, World};
+use super::stop::Stop;
 
 /// Rounds of ready and advance at one instant, without input and without an entry to apply.
 const READY_ROUNDS: u32 = 64;

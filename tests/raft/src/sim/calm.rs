@@ -7,8 +7,9 @@ use harness::plan::TICK_US;
 use harness::rule::{Rule, Violation};
 use verdict::Rate;
 
+use super::World;
 use super::laws;
-use super::world::{Stop, World};
+use super::stop::Stop;
 use crate::core::{Face, Input};
 
 /// A read is confirmed within so many election timeouts.

@@ -6,9 +6,10 @@ use proto::eraftpb::{EntryType, Message, MessageType};
 use raft::{Config, ReadMode, Ready};
 use verdict::Step;
 
+use super::World;
 use super::event::{End, Event};
 use super::net::{Flying, digest};
-use super::world::{Stop, World};
+use super::stop::Stop;
 use crate::core::{Face, Input};
 use crate::host::{CallResult, Host};
 

@@ -5,9 +5,10 @@ use harness::rule::Violation;
 use harness::simulation::{self, Calmer, Place, Played, Simulation, Wrong};
 use verdict::{Knobs, Layers, Operation, Plan};
 
+use super::World;
 use super::profile::SimTest;
+use super::stop::Doing;
 use super::swarm;
-use super::world::{Doing, World};
 use crate::check::describe_contents;
 
 impl Simulation for SimTest {

@@ -8,8 +8,9 @@ use harness::links::Report;
 use proto::eraftpb::{ConfChangeType, Message};
 use verdict::Step;
 
+use super::World;
 use super::node::Fuse;
-use super::world::{Stop, World};
+use super::stop::Stop;
 
 /// Virtual time from one step to the next.
 const STEP_US: u64 = 1_000;

@@ -8,7 +8,7 @@ use proto::eraftpb::{Entry, Message, MessageType};
 use raft::{Ready, Status, Storage as _};
 use verdict::{Event, EventKind, Fault};
 
-use super::world::World;
+use super::World;
 use crate::check::{describe_contents, role_name};
 
 /// Entries of a log that the picture shows.

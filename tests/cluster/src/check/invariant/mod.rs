@@ -21,6 +21,7 @@
 
 pub mod answer;
 pub mod apply;
+mod case;
 pub mod durable;
 pub mod election;
 pub mod fail_stop;
@@ -46,6 +47,7 @@ use super::observe::Db;
 use super::rules::OWN_KEYS;
 use super::world::World;
 use super::{Verdict, ensure};
+use case::Case;
 
 /// `store` has written a batch to raftdb.
 pub fn on_raft_write(world: &mut World, store: StoreId, batch: &WriteBatch) -> Verdict {
@@ -96,20 +98,6 @@ pub fn on_kv_write(world: &mut World, store: StoreId, batch: &WriteBatch) -> Ver
         apply::on_write(world, &case)?;
     }
     Ok(())
-}
-
-/// What a batch to kvdb means for one region.
-pub struct Case<'a> {
-    /// Who has written it.
-    pub store: StoreId,
-    /// Region.
-    pub region_id: u64,
-    /// States before.
-    pub old: &'a kv::States,
-    /// States after.
-    pub new: &'a kv::States,
-    /// Whether it changes data of the region.
-    pub writes_data: bool,
 }
 
 /// `store` sends a message.

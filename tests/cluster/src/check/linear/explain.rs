@@ -4,8 +4,7 @@ use bytes::Bytes;
 
 use super::super::history::{Answer, Call, DataKey, History, Operation, Outcome, milliseconds, value_text};
 use super::super::observe::Micros;
-use super::is_answered;
-use super::prepare::covers;
+use super::prepare::{covers, is_answered};
 
 /// So many operations of the longest order are told.
 const TOLD: usize = 4;

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::history::{Answer, Call, DataKey, History, Operation, Outcome, Range};
 use super::super::observe::Micros;
-use super::{Breakage, broken, is_answered};
+use super::{Breakage, broken};
 
 /// A value as a number: equal values of a task have equal numbers.
 pub(super) type Value = u32;
@@ -313,4 +313,9 @@ impl Effect {
             Effect::Read(_) | Effect::Impossible => None,
         }
     }
+}
+
+/// Whether an operation ended well, so that it must be explained.
+pub fn is_answered(operation: &Operation) -> bool {
+    matches!(operation.outcome, Outcome::Ok(_))
 }

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use harness::rng::Dice;
 
 use super::super::history::{Answer, Call, DataKey, History, Operation, Outcome, Range};
-use super::{BROKEN, BUDGET, Breakage, Verdict, brute, check, known_bad};
+use super::breakage::BROKEN;
+use super::{BUDGET, Breakage, Verdict, brute, check, known_bad};
 
 /// A random history: operations with random times, executed in some order within them, and some of them changed afterwards.
 pub fn random(seed: u64) -> History {

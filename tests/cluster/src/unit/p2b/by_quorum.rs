@@ -10,12 +10,17 @@ use proto::eraftpb::{Message, MessageType};
 use proto::raft_cmdpb::Request;
 use raft_tests::unit::msg;
 
-use super::whole::BY_INDEX;
 use crate::unit::fixture::ask::{Answer, Ask};
 use crate::unit::fixture::store::{Setup, Store, answer_of};
 use crate::unit::fixture::words::{INIT, ME, THREE, TWO, command, get, put, snap, split};
 use crate::unit::{Check, Promise, ensure};
 use crate::witness::call;
+
+pub(super) const BY_INDEX: Promise = Promise::new(
+    "2b-store.md#ready",
+    "the reads that a Ready confirms are served: with `ReadMode::Index`, as stores are run, no read is an entry of the log",
+    "a store that passes all of its tests answers no read when it is started for real",
+);
 
 /// Peer 102 answers these messages.
 fn two_answers(store: &Store, sent: &[Message]) {

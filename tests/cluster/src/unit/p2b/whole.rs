@@ -9,7 +9,7 @@ use kv::raftstore::system::Job;
 use raft::Role;
 use raft_tests::unit::msg;
 
-use super::by_quorum;
+use super::by_quorum::{self, BY_INDEX};
 use crate::unit::fixture::ask::{Answer, Ask};
 use crate::unit::fixture::power::{Db, Deed, Tail};
 use crate::unit::fixture::store::{Setup, Store};
@@ -18,12 +18,6 @@ use crate::unit::fixture::words::{
     region_beside, snap, text,
 };
 use crate::unit::{Check, Promise, ensure};
-
-pub(super) const BY_INDEX: Promise = Promise::new(
-    "2b-store.md#ready",
-    "the reads that a Ready confirms are served: with `ReadMode::Index`, as stores are run, no read is an entry of the log",
-    "a store that passes all of its tests answers no read when it is started for real",
-);
 
 /// Reads that a quorum's word makes safe; then the same at a leader that was deposed meanwhile.
 pub fn confirmed_reads_are_served() -> Check {

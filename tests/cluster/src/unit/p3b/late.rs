@@ -9,7 +9,7 @@ use raft_tests::unit::msg;
 use crate::unit::fixture::snap::made;
 use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{
-    INIT, ME, REGION, TWO, data, entry, pairs, region, region_on, split, text,
+    INIT, ME, REGION, TWO, data, entry, pairs, put_entry, region, region_on, split, text,
 };
 use crate::unit::{Check, Promise, ensure, story};
 
@@ -89,10 +89,18 @@ fn unreadable_past_stops_the_store() -> Check {
     Ok(())
 }
 
+/// A follower of region 7 that has applied a split.
+pub(super) fn split_follower() -> Check<Store> {
+    let mut store = Setup::new(3).follower()?;
+    store.is_sent(6, (5, 5), &[put_entry(6, 6, "p", "1"), entry(7, 6, &split(&[("m", NEW)], 3, false))], 7);
+    store.runs()?;
+    Ok(store)
+}
+
 /// After the split, a snapshot of the old region comes: with all keys, as before it, and with those that the region has kept.
 pub(super) fn snapshot_takes_no_keys_of_others(promise: &Promise) -> Check {
     for (end, expected) in [("", &[("p", "1")][..]), ("m", &[("a", "2"), ("p", "1")])] {
-        let mut store = super::split::split_follower()?;
+        let mut store = split_follower()?;
         let region_epoch = Some(RegionEpoch { conf_ver: 1, version: 2 });
         let of = Region { end_key: end.into(), region_epoch, ..region(3) };
         made(&of, 20, 6, &[(Cf::Default, "a", "2")]).arrives(&store, 6);

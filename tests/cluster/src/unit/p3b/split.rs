@@ -11,6 +11,7 @@ use proto::raft_cmdpb::{AdminCmdType, AdminResponse, RaftCmdRequest};
 use proto::raft_serverpb::{PeerState, RaftMessage, RegionLocalState};
 use raft_tests::unit::msg;
 
+use super::late::{snapshot_takes_no_keys_of_others, split_follower};
 use crate::disk::Image;
 use crate::unit::fixture::ask::Ask;
 use crate::unit::fixture::power::Tail;
@@ -225,14 +226,6 @@ const FREE: Promise = Promise::new(
     "a peer is created in the middle of another region, or never, since keys count as taken that nobody has",
 );
 
-/// A follower of region 7 that has applied a split.
-pub(super) fn split_follower() -> Check<Store> {
-    let mut store = Setup::new(3).follower()?;
-    store.is_sent(6, (5, 5), &[put_entry(6, 6, "p", "1"), entry(7, 6, &split(&[("m", NEW)], 3, false))], 7);
-    store.runs()?;
-    Ok(store)
-}
-
 /// What a leader on store 2 says to a peer of its region on store 1 that it knows nothing of.
 fn first_words(region_id: u64, start: &str, end: &str) -> RaftMessage {
     let (from, to) = (Peer::voter(region_id * 100 + 2, 2), Peer::voter(region_id * 100 + 1, 1));
@@ -285,7 +278,7 @@ pub fn each_region_holds_its_keys() -> Check {
         regions == [REGION, 9],
         "region {NEW} is gone, and 9 may have its keys; there are peers of {regions:?}"
     );
-    super::late::snapshot_takes_no_keys_of_others(&FREE)
+    snapshot_takes_no_keys_of_others(&FREE)
 }
 
 const STAYS_GONE: Promise = Promise::new(

@@ -1,0 +1,59 @@
+//! A failed step of a search, and the run that led to it.
+
+use harness::panics::Panic;
+
+use super::act::Step;
+use super::scope::Scope;
+use super::world::{Start, Tuning};
+use crate::check::Violation;
+
+/// How a step went wrong.
+#[derive(Clone, Debug)]
+pub enum Wrong {
+    /// A rule is broken.
+    Broken(Violation),
+    /// A peer panicked.
+    Panicked {
+        /// The panic.
+        panic: Panic,
+        /// Where.
+        node: u64,
+        /// In which step.
+        step: Step,
+    },
+}
+
+impl Wrong {
+    /// What a step at peer `node` came to, if it went wrong.
+    pub fn of(taken: Result<Result<(), Violation>, Panic>, step: Step, node: u64) -> Option<Wrong> {
+        match taken {
+            Ok(Ok(())) => None,
+            Ok(Err(violation)) => Some(Wrong::Broken(violation)),
+            Err(panic) => Some(Wrong::Panicked { panic, node, step }),
+        }
+    }
+
+    /// Two runs that go wrong alike have the same name of what is wrong.
+    pub(super) fn name(&self) -> String {
+        match self {
+            Wrong::Broken(violation) => violation.rule.id.to_owned(),
+            Wrong::Panicked { panic, .. } => panic.place.clone(),
+        }
+    }
+
+    pub(super) fn not_implemented(&self) -> Option<&str> {
+        match self {
+            Wrong::Panicked { panic, .. } => panic.not_implemented(),
+            Wrong::Broken(_) => None,
+        }
+    }
+}
+
+/// A failing run: from a start, these steps.
+pub(super) struct Run {
+    pub scope: Scope,
+    pub start: Start,
+    pub tuning: Tuning,
+    pub steps: Vec<Step>,
+    pub seed: Option<u64>,
+}
