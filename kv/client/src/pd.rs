@@ -1,10 +1,9 @@
 //! Talking to the scheduler: what a store, and `tinykv-ctl`, ask it. If there are several, the one that leads is asked.
 
+mod error;
 mod leader;
 mod recovery;
 mod timestamps;
-
-use std::time::Duration;
 
 use proto::metapb::{Peer, Region, Store};
 use proto::pdpb::*;
@@ -19,35 +18,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-use leader::Leader;
+pub use error::{Error, Result};
+use leader::{Leader, TIMEOUT};
 use timestamps::Timestamps;
 
-/// Longest wait for an answer of the scheduler.
-const TIMEOUT: Duration = Duration::from_secs(3);
 /// Heartbeats that may wait to be sent.
 const STREAM_BUFFER: usize = 64;
-
-/// Result of questions to the scheduler.
-pub type Result<T> = std::result::Result<T, Error>;
-
-/// Why the scheduler did not answer as hoped.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// It cannot be reached, or is too slow: ask again later.
-    #[error("the scheduler at {address} does not answer ({why}): is it running?")]
-    Unavailable {
-        /// Where it should be.
-        address: String,
-        /// What happened instead.
-        why: String,
-    },
-    /// Not yet: the cluster waits for more stores, or it is not decided whether this one may move. Ask again later.
-    #[error("{0}")]
-    NotYet(String),
-    /// It refuses: asking again does not help.
-    #[error("the scheduler refuses: {0}")]
-    Refused(String),
-}
 
 /// A connection to the scheduler, which comes back by itself after a break, and follows if another one leads. Cheap to clone.
 #[derive(Clone)]

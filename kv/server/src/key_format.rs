@@ -7,11 +7,14 @@
 //! |---|---|
 //! | `survey.rs` | finds out what data exists before the format is decided |
 //! | `boundaries.rs` | the keys at which a region may be split |
-//! | this one | which requests conflict, and a store's copy of the format |
+//! | `conflicts.rs` | which raw keys conflict with transactions |
+//! | this one | a store's copy of the format |
 
 mod boundaries;
+mod conflicts;
 mod survey;
 
+pub(crate) use conflicts::{conflicts_with_transactions, is_transactional_key};
 #[doc(hidden)]
 pub use tools::key_format::{Choice, show_or_set};
 
@@ -19,7 +22,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
-use kv::codec::{encoded_len, split_version};
 use kv::engine::Cf;
 use kv::storage::Storage;
 use proto::recoverypb::KeyFormat;
@@ -29,20 +31,6 @@ use client::pd::Pd;
 
 /// The longest wait for the scheduler before a request is rejected on the basis of the cached format.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Returns whether a transaction could store a record under `key` in `cf`.
-pub(crate) fn is_transactional_key(cf: Cf, key: &[u8]) -> bool {
-    match cf {
-        Cf::Lock => encoded_len(key) == Some(key.len()),
-        Cf::Default | Cf::Write => split_version(key).is_some(),
-        Cf::Raft => false,
-    }
-}
-
-/// Returns whether a raw write of `key` conflicts with transactions.
-pub(crate) fn conflicts_with_transactions(cf: Cf, key: &[u8]) -> bool {
-    cf != Cf::Default || is_transactional_key(cf, key)
-}
 
 /// Why a request is not admitted. The request has had no effect.
 #[derive(Debug, thiserror::Error)]

@@ -32,11 +32,9 @@ use indicatif::HumanBytes;
 use serde_json::json;
 
 use cluster::Cluster;
+pub use cluster::RESTORE_MARKER;
 use directory::Directory;
 use manifest::Manifest;
-
-/// The raw key, in `default`, that exists in a cluster while a restore into it is unfinished.
-pub const RESTORE_MARKER: &str = "tinykv-ctl/unfinished-restore";
 
 /// The subcommands of `tinykv-ctl` that work on backups.
 #[derive(Subcommand)]

@@ -1,9 +1,8 @@
 //! A bank: accounts between which money moves. Whatever happens to the cluster, its sum stays, and every reader sees it.
 
 use bytes::Bytes;
-use kv::client::{Result, Transaction};
-
 use client::Client;
+use kv::client::{Result, Transaction};
 
 /// Accounts with numbers from 0 on.
 #[derive(Clone, Copy, Debug)]

@@ -16,9 +16,8 @@ use proto::eraftpb::{ConfChange, Entry, EntryType};
 use proto::metapb::Region;
 use proto::raft_cmdpb::{AdminCmdType, CmdType, RaftCmdRequest, Request};
 use proto::raft_serverpb::RegionLocalState;
-use runtime::text::readable;
-
 use runtime::disk::{KV_DIR, RAFT_DIR, SNAP_DIR};
+use runtime::text::readable;
 
 /// What is said of a log that is not whole.
 const BROKEN: &str = "BROKEN";

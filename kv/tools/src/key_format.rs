@@ -3,10 +3,9 @@
 use std::io::Write;
 
 use anyhow::Result;
+use client::pd::Pd;
 use proto::recoverypb::KeyFormat;
 use serde_json::json;
-
-use client::pd::Pd;
 
 /// A key format that the administrator can set.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]

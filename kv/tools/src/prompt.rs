@@ -3,10 +3,9 @@
 use std::io::{BufRead, Write};
 
 use anyhow::Result;
+use client::Client;
 use kv::client::Transaction;
 use runtime::text::{parse, readable};
-
-use client::Client;
 
 /// Pairs that one scan prints.
 const PAIRS: usize = 100;

@@ -6,6 +6,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use client::pd::{self, Pd, RegionInfo};
 use proto::eraftpb::ConfChangeType;
 use proto::kvrpcpb::{Context, SplitRegionRequest};
 use proto::metapb::{Peer, Region, StoreState};
@@ -17,8 +18,6 @@ use rpc::controlpb::control_client::ControlClient;
 use rpc::tikvpb::tikv_client::TikvClient;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
-
-use client::pd::{self, Pd, RegionInfo};
 
 /// Wait between two attempts.
 const AGAIN: Duration = Duration::from_millis(100);

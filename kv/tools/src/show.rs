@@ -4,13 +4,12 @@
 use std::io::{Result, Write};
 use std::time::Duration;
 
+use client::pd::RegionInfo;
 use proto::metapb::{Region, Store, StoreState};
 use rpc::controlpb::{Operator, Setting};
 use runtime::page::age;
 use runtime::text::readable;
 use serde_json::{Value, json};
-
-use client::pd::RegionInfo;
 
 /// Prints things to `out`.
 pub struct Printer<W> {

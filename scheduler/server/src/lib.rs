@@ -5,8 +5,8 @@
 //! | [`leadership`] | the core while it may be asked: answers wait until what they rest on is safe |
 //! | [`durable`], [`disk`] | the core's state, and a fjall database that keeps it |
 //! | [`etcd`], [`election`] | the same state in etcd, and several schedulers, of which one leads |
-//! | [`service`] | the services `pdpb.PD` and `recoverypb.SchedulerRecovery`, one method for each request |
-//! | [`control`] | the service `controlpb.Placement`: stores that leave, what is being moved |
+//! | [`service`] | the services `pdpb.PD`, `controlpb.Placement` and `recoverypb.SchedulerRecovery`, one method for each request |
+//! | [`control`] | operators, instructions and stores as protocol messages |
 //! | [`rebuild`] | starting again after the state was lost |
 //! | [`status`] | a page for people, metrics and health, at the same address |
 //! | [`server`] | binding, serving, stopping; how many connections there may be |
@@ -16,6 +16,7 @@
 //!
 //! While no scheduler leads, stores and clients that know their regions go on; no store can join, and clients that look for a leader wait.
 
+mod clock;
 pub mod control;
 pub mod disk;
 pub mod durable;

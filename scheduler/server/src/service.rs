@@ -1,22 +1,22 @@
 //! What requests go through: the core if this scheduler leads, and otherwise a word about who does.
 
 mod pd;
+mod placement;
 mod recovery;
 mod streams;
 
 use std::fmt::{Arguments, Display};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use proto::pdpb::*;
 use runtime::connections::Seat;
-use scheduler::regions::RegionInfo;
-use scheduler::{Cluster, Error};
-use tonic::{Request, Response, Status};
+use scheduler::Cluster;
+use tonic::{Request, Status};
 
 pub use self::streams::take_seat;
-use crate::control;
+use crate::clock::now_ms;
 use crate::durable::Durable;
 use crate::etcd::{self, Members};
 use crate::leadership::{Decided, Leadership, Lease, RestsOn};
@@ -27,8 +27,6 @@ const WAIT_FOR_REPORTS: Duration = Duration::from_millis(2500);
 const CHECK_AGAIN: Duration = Duration::from_millis(10);
 /// A warning is logged when the system clock is this many milliseconds behind the timestamps.
 const CLOCK_LAG_WARNING_MS: u64 = 15_000;
-/// Reported sizes are cut to this many bytes, so that sums over all regions cannot overflow.
-const REGION_BYTES_MAX: u64 = 1 << 40;
 
 /// Serves one cluster. Cheap to clone.
 #[derive(Clone)]
@@ -215,89 +213,6 @@ impl Service {
     pub(crate) fn header(&self) -> Option<ResponseHeader> {
         Some(ResponseHeader { cluster_id: self.cluster_id(), error: None })
     }
-
-    /// The header that tells what went wrong.
-    fn refusal(&self, error: &Error) -> Option<ResponseHeader> {
-        let kind = match error {
-            Error::NotBootstrapped { .. } => ErrorType::NotBootstrapped,
-            Error::RegionNotFound(_) => ErrorType::RegionNotFound,
-            Error::StoreTombstone(_) => ErrorType::StoreTombstone,
-            Error::Gap(_) => ErrorType::RegionsNotContainAllKeyRange,
-            _ => ErrorType::Unknown,
-        };
-        let error = proto::pdpb::Error { r#type: kind.into(), message: error.to_string() };
-        Some(ResponseHeader { cluster_id: self.cluster_id(), error: Some(error) })
-    }
-
-    fn header_of<T>(&self, answer: &scheduler::Result<T>) -> Option<ResponseHeader> {
-        answer.as_ref().map_or_else(|error| self.refusal(error), |_| self.header())
-    }
-
-    async fn region(
-        &self,
-        question: impl FnOnce(&Cluster) -> scheduler::Result<&RegionInfo>,
-    ) -> Result<Response<GetRegionResponse>, Status> {
-        let answer = self.ask(|cluster| question(cluster).cloned()).await?;
-        let header = self.header_of(&answer);
-        let info = answer.ok();
-        let leader = info.as_ref().and_then(|info| info.leader);
-        Ok(Response::new(GetRegionResponse { header, region: info.map(|info| info.region), leader }))
-    }
-
-    fn answer_tso(&self, request: &TsoRequest) -> Result<Decided<Result<TsoResponse, Status>>, Status> {
-        self.check(request.header.as_ref())?;
-        let (count, header) = (request.count, self.header());
-        self.decide(RestsOn::Time, |cluster, now| {
-            cluster.check_informed(now).map_err(|why| Status::unavailable(why.to_string()))?;
-            let time_ms = self.time_ms(cluster, now);
-            let given = cluster.client_timestamp(count, time_ms);
-            let timestamp = given.map_err(|error| Status::invalid_argument(error.to_string()))?;
-            Ok(TsoResponse { header, count, timestamp: Some(timestamp) })
-        })
-    }
-
-    fn answer_heartbeat(
-        &self,
-        request: RegionHeartbeatRequest,
-    ) -> Result<Decided<Result<RegionHeartbeatResponse, Status>>, Status> {
-        self.check(request.header.as_ref())?;
-        let (region, leader) = (request.region.unwrap_or_default(), request.leader.unwrap_or_default());
-        let (region_id, region_epoch) = (region.id, region.region_epoch);
-        let info = RegionInfo {
-            region,
-            leader: Some(leader),
-            term: request.term,
-            pending: request.pending_peers.iter().map(|peer| peer.id).collect(),
-            down: request.down_peers.iter().filter_map(|down| down.peer).map(|peer| peer.id).collect(),
-            bytes: request.approximate_size.min(REGION_BYTES_MAX),
-        };
-        let answer = self.decide(RestsOn::Decisions, |cluster, now_ms| {
-            let is_informed = cluster.check_informed(now_ms).is_ok();
-            if is_informed {
-                let ids = info.region.peers.iter().map(|peer| peer.id);
-                let epoch = region_epoch.unwrap_or_default();
-                cluster.check_in_use(ids.fold(region_id, u64::max), epoch.version.max(epoch.conf_ver))?;
-            }
-            cluster.region_heartbeat(info)?;
-            Ok(if is_informed { cluster.instruct(region_id, now_ms) } else { None })
-        })?;
-        Ok(answer.map(|answer| {
-            if let Err(error) = &answer {
-                log::info!("{error}");
-            }
-            let mut response = RegionHeartbeatResponse {
-                header: self.header_of(&answer),
-                region_id,
-                region_epoch,
-                target_peer: Some(leader),
-                ..RegionHeartbeatResponse::default()
-            };
-            if let Some(instruction) = answer.ok().flatten() {
-                control::instruct(&mut response, instruction);
-            }
-            Ok(response)
-        }))
-    }
 }
 
 /// The answer to everything once a leadership has ended.
@@ -315,9 +230,4 @@ pub(crate) fn log_change<T>(request: &Request<T>, change: Arguments<'_>) {
     let from = request.extensions().get::<Arc<Seat>>().and_then(|seat| seat.ends.remote_addr);
     let from = from.map_or("an unknown address".to_owned(), |addr| addr.to_string());
     log::info!("administrative change from {from}: {change}");
-}
-
-/// The machine's clock, in milliseconds since 1970.
-pub(crate) fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

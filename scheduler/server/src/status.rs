@@ -8,7 +8,10 @@
 //!
 //! One that does not lead sends people to the page of the one that does, and is healthy as long as there is one.
 
+mod overview;
 mod page;
+
+pub use overview::{Overview, StoreView};
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -18,12 +21,9 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
-use proto::metapb::{Store, StoreState};
-use proto::pdpb::StoreStats;
-use rpc::controlpb::ListOperatorsResponse;
+use proto::metapb::Store;
 use runtime::numbers::write_process;
 use scheduler::Cluster;
-use scheduler::regions::RegionInfo;
 use tonic::Status;
 use tonic::service::Routes;
 
@@ -32,55 +32,6 @@ use crate::service::Service;
 
 /// Most regions that the page shows.
 const REGIONS_SHOWN: usize = 100;
-
-/// The cluster at one moment.
-pub struct Overview {
-    /// Tells this cluster from others.
-    pub cluster_id: u64,
-    /// Where the scheduler is found.
-    pub address: String,
-    /// Milliseconds since it was started.
-    pub up_ms: u64,
-    /// All stores but those that are buried.
-    pub stores: Vec<StoreView>,
-    /// The first regions.
-    pub regions: Vec<RegionInfo>,
-    /// How many regions there are.
-    pub region_count: usize,
-    /// Of how many the leader was heard.
-    pub led: usize,
-    /// What is being moved, and what was.
-    pub operators: ListOperatorsResponse,
-}
-
-/// A store, as the scheduler sees it.
-pub struct StoreView {
-    /// Who it is.
-    pub store: Store,
-    /// What it has told last.
-    pub stats: Option<StoreStats>,
-    /// Milliseconds since.
-    pub silent_ms: u64,
-    /// Whether that is too long.
-    pub is_silent: bool,
-    /// Peers there.
-    pub regions: usize,
-    /// Regions that are led from there.
-    pub leaders: usize,
-    /// What placement counts, in bytes.
-    pub weight: u64,
-}
-
-impl StoreView {
-    /// How it is, in a word.
-    pub fn state(&self) -> &'static str {
-        match self.store.state() {
-            StoreState::Offline => "leaving",
-            _ if self.is_silent => "silent",
-            _ => "up",
-        }
-    }
-}
 
 /// The pages.
 pub fn routes(service: Service) -> Routes {

@@ -9,8 +9,10 @@ use tokio::task::JoinSet;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-use super::{Error, Result, TIMEOUT};
+use super::error::{Error, Result};
 
+/// The longest wait for a response of the scheduler.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest wait for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A silent connection is asked for a sign of life so often, and given up if there is none within [`TIMEOUT`].

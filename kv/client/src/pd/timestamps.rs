@@ -9,7 +9,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::TIMEOUT;
+use super::leader::TIMEOUT;
 
 /// Bits of a timestamp behind its milliseconds.
 const LOGICAL_BITS: u32 = 18;

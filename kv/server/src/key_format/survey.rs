@@ -17,7 +17,7 @@ use proto::kvrpcpb::Context;
 use proto::recoverypb::KeyFormat;
 use tokio::sync::oneshot;
 
-use super::is_transactional_key;
+use super::conflicts::is_transactional_key;
 
 /// The families in which transactions store locks and write records.
 const FAMILIES: [Cf; 2] = [Cf::Lock, Cf::Write];

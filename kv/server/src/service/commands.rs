@@ -19,22 +19,12 @@ use tonic::{Request, Status, Streaming};
 
 use super::Service;
 use super::gate::{Counting, Open};
-use crate::stopping::Stopping;
 
 /// Answers leave together until they are so long, in bytes that are counted.
 const TOGETHER_BYTES: u64 = 1 << 20;
 
 /// One message may have as many requests, whatever the limit: official clients do not ask for it.
 const TOGETHER_MAX: usize = 128;
-
-/// What holds for all such streams.
-#[derive(Clone, Debug)]
-pub struct CommandStreams {
-    /// Requests in one message. While so many are under way, no other message is read.
-    pub requests_max: usize,
-    /// Streams end then, once all is answered that they have brought.
-    pub stopping: Stopping,
-}
 
 /// The answers to the requests of one stream, in the order in which they are ready.
 pub struct Commands {

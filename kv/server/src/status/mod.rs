@@ -9,14 +9,15 @@
 mod board;
 mod numbers;
 mod page;
+mod sources;
 
 pub use board::{Board, Event, Identity};
+pub use runtime::program::SERVING;
+pub use sources::{Disk, Status};
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
 
 use axum::Router;
 use axum::extract::{Request, State};
@@ -27,31 +28,6 @@ use axum::routing::get;
 use runtime::connections::{Connection, Seats};
 use runtime::hosts::AllowedHosts;
 use tokio::net::TcpListener;
-
-use crate::metrics::Metrics;
-
-pub use runtime::program::SERVING;
-
-/// What the pages show.
-#[derive(Clone)]
-pub struct Status {
-    /// State of the store.
-    pub board: Arc<Board>,
-    /// Numbers of the process.
-    pub metrics: Arc<Metrics>,
-    /// When the process started.
-    pub started: Instant,
-    /// Where its data is.
-    pub disk: Arc<Disk>,
-}
-
-/// The disk of a store.
-pub struct Disk {
-    /// Directory of the store.
-    pub path: PathBuf,
-    /// Writes are refused while there is less room than this.
-    pub reserve_bytes: u64,
-}
 
 /// A listener of the status page, whose connections have seats of their own.
 pub struct Seated {

@@ -10,8 +10,8 @@ use rpc::tikvpb::tikv_client::TikvClient;
 use tokio_stream::Stream;
 use tonic::transport::{Channel, Endpoint};
 
-use super::Shared;
 use super::queue::Receiver;
+use super::shared::Shared;
 
 /// Longest wait for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -14,69 +14,33 @@
 
 mod cluster;
 mod connection;
+mod inbox;
 mod queue;
 mod reach;
+mod shared;
 mod snapshot;
 
 pub use cluster::ClusterGate;
+pub use inbox::{RaftInbox, refusal};
 #[doc(hidden)]
 pub use rpc::streams::stream_of;
+pub use shared::TransportConfig;
 pub use snapshot::receive as receive_snapshot;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::{Duration, Instant};
 
 use kv::raftstore::context::Transport;
-use kv::raftstore::peer_message::{NoPeerMessage, PeerMessage};
 use kv::snap::SnapManager;
 use proto::eraftpb::MessageType;
 use proto::raft_serverpb::RaftMessage;
-use raft::SnapshotStatus;
 use tokio::runtime::{Builder, Handle, Runtime};
-use tonic::Status;
 
-use crate::config::ServerConfig;
 use crate::metrics::Metrics;
 use crate::resolver::Resolver;
 use reach::Reach;
-
-/// The raftstore as the network sees it.
-pub trait RaftInbox: Send + Sync {
-    /// Hands over a message from another store. Gives it back if there is no room for it now.
-    fn deliver(&self, message: Box<PeerMessage>) -> Result<(), Box<PeerMessage>>;
-    /// A message to this peer could not be delivered.
-    fn report_unreachable(&self, region_id: u64, to_peer_id: u64);
-    /// A store cannot be reached at all; told once for each attempt.
-    fn report_store_unreachable(&self, store_id: u64);
-    /// How sending a snapshot to this peer ended.
-    fn report_snapshot(&self, region_id: u64, to_peer_id: u64, status: SnapshotStatus);
-}
-
-/// Options of the transport.
-#[derive(Clone, Debug)]
-pub struct TransportConfig {
-    /// Entries that may wait for one store, in bytes.
-    pub queue_bytes_max: usize,
-    /// Longest wait between attempts to connect.
-    pub reconnect_max: Duration,
-    /// Length of a piece of a snapshot.
-    pub chunk_bytes: usize,
-    /// Longest message.
-    pub message_bytes_max: usize,
-}
-
-impl From<&ServerConfig> for TransportConfig {
-    fn from(config: &ServerConfig) -> TransportConfig {
-        TransportConfig {
-            queue_bytes_max: config.raft_queue_bytes_max,
-            reconnect_max: Duration::from_millis(config.reconnect_ms_max),
-            chunk_bytes: config.snapshot_chunk_bytes,
-            message_bytes_max: config.request_bytes_max,
-        }
-    }
-}
+use shared::{Attached, Lane, Shared, store_of};
 
 /// The way to all other stores.
 pub struct ServerTransport {
@@ -111,43 +75,8 @@ impl Drop for LaneThread {
     }
 }
 
-/// What is sent apart from each other.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Lane {
-    /// Entries.
-    Bulk,
-    /// Everything else: small, and sometimes in a hurry.
-    Urgent,
-}
-
 /// What may wait in the lane of small messages, in bytes.
 pub(crate) const URGENT_BYTES_MAX: usize = 4 << 20;
-
-impl Lane {
-    fn of(message: &RaftMessage) -> Lane {
-        match message.message.as_ref().map(|message| message.msg_type()) {
-            Some(MessageType::MsgAppend) => Lane::Bulk,
-            _ => Lane::Urgent,
-        }
-    }
-}
-
-/// What all connections use.
-struct Shared {
-    cluster_id: u64,
-    config: TransportConfig,
-    resolver: Resolver,
-    metrics: Arc<Metrics>,
-    reach: Reach,
-    store: OnceLock<Attached>,
-    runtime: Handle,
-}
-
-/// The store behind the transport.
-struct Attached {
-    inbox: Arc<dyn RaftInbox>,
-    snapshots: SnapManager,
-}
 
 impl ServerTransport {
     /// A transport of a store of this cluster. Snapshots are sent by the current runtime, everything else by a thread of its own.
@@ -205,44 +134,6 @@ impl Transport for ServerTransport {
     }
 }
 
-impl Shared {
-    /// A message will not arrive. Raft hears of lost entries, which it takes to be on their way; the rest it repeats anyway.
-    fn lose(&self, lost: &RaftMessage) {
-        self.metrics.raft_dropped.add(1);
-        let peer = (lost.region_id, peer_of(lost));
-        if Lane::of(lost) == Lane::Bulk
-            && self.reach.is_to_be_reported(peer, Instant::now())
-            && let Some(store) = self.store.get()
-        {
-            store.inbox.report_unreachable(peer.0, peer.1);
-        }
-    }
-
-    fn report_snapshot(&self, sent: &RaftMessage, status: SnapshotStatus) {
-        if let Some(store) = self.store.get() {
-            store.inbox.report_snapshot(sent.region_id, peer_of(sent), status);
-        }
-    }
-}
-
 fn is_snapshot(message: &RaftMessage) -> bool {
     message.message.as_ref().is_some_and(|message| message.msg_type() == MessageType::MsgSnapshot)
-}
-
-fn store_of(message: &RaftMessage) -> u64 {
-    message.to_peer.map_or(0, |peer| peer.store_id)
-}
-
-fn peer_of(message: &RaftMessage) -> u64 {
-    message.to_peer.map_or(0, |peer| peer.id)
-}
-
-/// What a sender is told whose message is none for this store: `FailedPrecondition` if another store is meant, `InvalidArgument`
-/// for what no store would send.
-pub fn refusal(refused: &NoPeerMessage) -> Status {
-    let why = refused.to_string();
-    match refused {
-        NoPeerMessage::OtherStore { .. } => Status::failed_precondition(why),
-        NoPeerMessage::Incomplete(_) => Status::invalid_argument(why),
-    }
 }

@@ -17,7 +17,9 @@ use tokio::sync::mpsc::error::SendTimeoutError;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{Shared, connection, peer_of, refusal, store_of};
+use super::connection;
+use super::inbox::refusal;
+use super::shared::{Shared, peer_of, store_of};
 use crate::metrics::Metrics;
 
 /// Pieces read from the disk before they are sent. Flow control of HTTP/2 reaches back to the file through this.

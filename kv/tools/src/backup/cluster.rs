@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use bytes::Bytes;
+use client::pd::{self, Pd};
+use client::{Client, Options};
 use kv::client::{Call, Link, Lost};
 use kv::engine::{Cf, KEY_BYTES_MAX};
 use proto::kvrpcpb::{KvPair, RawScanRequest};
 use tokio::time::Instant;
 
-use client::pd::{self, Pd};
-use client::{Client, Options};
+/// The raw key, in `default`, that exists in a cluster while a restore into it is unfinished.
+pub const RESTORE_MARKER: &str = "tinykv-ctl/unfinished-restore";
 
 /// The longest wait for one response. Requests and responses here have megabytes.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);

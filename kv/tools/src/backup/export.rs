@@ -24,9 +24,8 @@ use kv::engine::Cf;
 use proto::kvrpcpb::{BatchGetRequest, KeyError, KvPair};
 use proto::recoverypb::KeyFormat;
 
-use super::RESTORE_MARKER;
 use super::chunk::{Kind, Record};
-use super::cluster::{Cluster, PageSize, Rejected, Scan};
+use super::cluster::{Cluster, PageSize, RESTORE_MARKER, Rejected, Scan};
 use super::directory::Directory;
 use super::manifest::{Manifest, Pass, Position};
 use super::mvcc;

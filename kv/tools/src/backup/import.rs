@@ -16,9 +16,8 @@ use proto::kvrpcpb::{KvPair, RawBatchPutRequest};
 use proto::recoverypb::KeyFormat;
 use serde::{Deserialize, Serialize};
 
-use super::RESTORE_MARKER;
 use super::chunk::{Kind, Record};
-use super::cluster::{Backoff, Cluster, Rejected, Scan};
+use super::cluster::{Backoff, Cluster, RESTORE_MARKER, Rejected, Scan};
 use super::directory::Directory;
 use super::manifest::Manifest;
 use super::mvcc;

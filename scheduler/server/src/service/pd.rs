@@ -4,12 +4,13 @@ use prost::Message;
 use proto::metapb::{self, Peer};
 use proto::pdpb::*;
 use rpc::pdpb::pd_server::Pd;
-use scheduler::Error;
 use scheduler::regions::RegionInfo;
+use scheduler::{Cluster, Error};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::streams::Answers;
 use super::{Service, log_change};
+use crate::leadership::{Decided, RestsOn};
 use crate::{control, etcd};
 
 /// Most regions in one answer.
@@ -18,6 +19,8 @@ const SCAN_LIMIT: usize = 1024;
 const SCAN_BYTES: usize = 2 << 20;
 /// Reported disk sizes are cut to this many bytes, so that arithmetic on them cannot overflow.
 const DISK_BYTES_MAX: u64 = 1 << 54;
+/// Reported sizes are cut to this many bytes, so that sums over all regions cannot overflow.
+const REGION_BYTES_MAX: u64 = 1 << 40;
 
 /// The first of `found`, up to the one with which they have `bytes` bytes or more.
 fn up_to_bytes(found: Vec<&RegionInfo>, bytes: usize) -> impl Iterator<Item = &RegionInfo> {
@@ -48,6 +51,91 @@ fn member(member: etcd::Member) -> Member {
         peer_urls: url.clone(),
         client_urls: url,
         leader_priority: 0,
+    }
+}
+
+impl Service {
+    /// The header that tells what went wrong.
+    fn refusal(&self, error: &Error) -> Option<ResponseHeader> {
+        let kind = match error {
+            Error::NotBootstrapped { .. } => ErrorType::NotBootstrapped,
+            Error::RegionNotFound(_) => ErrorType::RegionNotFound,
+            Error::StoreTombstone(_) => ErrorType::StoreTombstone,
+            Error::Gap(_) => ErrorType::RegionsNotContainAllKeyRange,
+            _ => ErrorType::Unknown,
+        };
+        let error = proto::pdpb::Error { r#type: kind.into(), message: error.to_string() };
+        Some(ResponseHeader { cluster_id: self.cluster_id(), error: Some(error) })
+    }
+
+    fn header_of<T>(&self, answer: &scheduler::Result<T>) -> Option<ResponseHeader> {
+        answer.as_ref().map_or_else(|error| self.refusal(error), |_| self.header())
+    }
+
+    async fn region(
+        &self,
+        question: impl FnOnce(&Cluster) -> scheduler::Result<&RegionInfo>,
+    ) -> Result<Response<GetRegionResponse>, Status> {
+        let answer = self.ask(|cluster| question(cluster).cloned()).await?;
+        let header = self.header_of(&answer);
+        let info = answer.ok();
+        let leader = info.as_ref().and_then(|info| info.leader);
+        Ok(Response::new(GetRegionResponse { header, region: info.map(|info| info.region), leader }))
+    }
+
+    fn answer_tso(&self, request: &TsoRequest) -> Result<Decided<Result<TsoResponse, Status>>, Status> {
+        self.check(request.header.as_ref())?;
+        let (count, header) = (request.count, self.header());
+        self.decide(RestsOn::Time, |cluster, now| {
+            cluster.check_informed(now).map_err(|why| Status::unavailable(why.to_string()))?;
+            let time_ms = self.time_ms(cluster, now);
+            let given = cluster.client_timestamp(count, time_ms);
+            let timestamp = given.map_err(|error| Status::invalid_argument(error.to_string()))?;
+            Ok(TsoResponse { header, count, timestamp: Some(timestamp) })
+        })
+    }
+
+    fn answer_heartbeat(
+        &self,
+        request: RegionHeartbeatRequest,
+    ) -> Result<Decided<Result<RegionHeartbeatResponse, Status>>, Status> {
+        self.check(request.header.as_ref())?;
+        let (region, leader) = (request.region.unwrap_or_default(), request.leader.unwrap_or_default());
+        let (region_id, region_epoch) = (region.id, region.region_epoch);
+        let info = RegionInfo {
+            region,
+            leader: Some(leader),
+            term: request.term,
+            pending: request.pending_peers.iter().map(|peer| peer.id).collect(),
+            down: request.down_peers.iter().filter_map(|down| down.peer).map(|peer| peer.id).collect(),
+            bytes: request.approximate_size.min(REGION_BYTES_MAX),
+        };
+        let answer = self.decide(RestsOn::Decisions, |cluster, now_ms| {
+            let is_informed = cluster.check_informed(now_ms).is_ok();
+            if is_informed {
+                let ids = info.region.peers.iter().map(|peer| peer.id);
+                let epoch = region_epoch.unwrap_or_default();
+                cluster.check_in_use(ids.fold(region_id, u64::max), epoch.version.max(epoch.conf_ver))?;
+            }
+            cluster.region_heartbeat(info)?;
+            Ok(if is_informed { cluster.instruct(region_id, now_ms) } else { None })
+        })?;
+        Ok(answer.map(|answer| {
+            if let Err(error) = &answer {
+                log::info!("{error}");
+            }
+            let mut response = RegionHeartbeatResponse {
+                header: self.header_of(&answer),
+                region_id,
+                region_epoch,
+                target_peer: Some(leader),
+                ..RegionHeartbeatResponse::default()
+            };
+            if let Some(instruction) = answer.ok().flatten() {
+                control::instruct(&mut response, instruction);
+            }
+            Ok(response)
+        }))
     }
 }
 

@@ -1,0 +1,90 @@
+//! The service `controlpb.Placement`, behind `tinykv-ctl leave`, `stay`, `operators` and `config`.
+
+use proto::pdpb::{GetOperatorResponse, OperatorStatus};
+use rpc::controlpb::placement_server::Placement;
+use rpc::controlpb::{
+    ListOperatorsRequest, ListOperatorsResponse, ListOptionsRequest, ListOptionsResponse, SetLeavingRequest,
+    SetLeavingResponse, SetOptionRequest, SetOptionResponse, Setting,
+};
+use scheduler::Cluster;
+use scheduler::placement::Outcome;
+use tonic::{Request, Response, Status};
+
+use super::{Service, log_change, rejected};
+use crate::control::{tell, tell_all};
+
+#[tonic::async_trait]
+impl Placement for Service {
+    async fn set_leaving(
+        &self,
+        request: Request<SetLeavingRequest>,
+    ) -> Result<Response<SetLeavingResponse>, Status> {
+        let SetLeavingRequest { store_id, leaving } = *request.get_ref();
+        let change = if leaving { Cluster::leave } else { Cluster::stay };
+        self.ask_informed(|cluster, _| change(cluster, store_id)).await?.map_err(rejected)?;
+        log_change(&request, format_args!("store {store_id} {}", if leaving { "leaves" } else { "stays" }));
+        Ok(Response::new(SetLeavingResponse {}))
+    }
+
+    async fn list_operators(
+        &self,
+        _: Request<ListOperatorsRequest>,
+    ) -> Result<Response<ListOperatorsResponse>, Status> {
+        Ok(Response::new(self.ask(|cluster| tell_all(cluster)).await?))
+    }
+
+    async fn list_options(
+        &self,
+        _: Request<ListOptionsRequest>,
+    ) -> Result<Response<ListOptionsResponse>, Status> {
+        let settings = self.ask(|cluster| cluster.settings()).await?.into_iter().map(|setting| Setting {
+            name: setting.name.to_owned(),
+            value: setting.value,
+            what: setting.what.to_owned(),
+            is_set: setting.is_set,
+        });
+        Ok(Response::new(ListOptionsResponse { settings: settings.collect() }))
+    }
+
+    async fn set_option(
+        &self,
+        request: Request<SetOptionRequest>,
+    ) -> Result<Response<SetOptionResponse>, Status> {
+        let SetOptionRequest { name, value } = request.get_ref();
+        self.ask_informed(|cluster, _| cluster.tune(name, *value)).await?.map_err(rejected)?;
+        let value = value.map_or("back at its default".to_owned(), |value| value.to_string());
+        log_change(&request, format_args!("the option {name} is {value}"));
+        Ok(Response::new(SetOptionResponse {}))
+    }
+}
+
+impl Service {
+    /// What is being done to a region, in the words of `pdpb`.
+    pub(super) async fn operator_of(&self, region_id: u64) -> Result<GetOperatorResponse, Status> {
+        let found = self.ask(|cluster| {
+            let placement = cluster.placement();
+            let under_way = placement.operator(region_id).map(|operator| (operator, None));
+            let mut ended = placement.ended().filter(|(operator, _)| operator.region_id == region_id);
+            let found =
+                under_way.or_else(|| ended.next().map(|(operator, outcome)| (operator, Some(*outcome))));
+            found.map(|(operator, outcome)| (tell(operator, outcome), outcome))
+        });
+        let found = found.await?;
+        let (told, outcome) =
+            found.ok_or_else(|| Status::not_found(format!("nothing is done to region {region_id}")))?;
+        let status = match outcome {
+            None => OperatorStatus::Running,
+            Some(Outcome::Finished) => OperatorStatus::Success,
+            Some(Outcome::Overtaken) => OperatorStatus::Cancel,
+            Some(Outcome::TimedOut) => OperatorStatus::Timeout,
+            Some(Outcome::Replaced) => OperatorStatus::Replace,
+        };
+        Ok(GetOperatorResponse {
+            header: self.header(),
+            region_id,
+            desc: told.steps.into(),
+            status: status.into(),
+            kind: told.kind.into(),
+        })
+    }
+}
