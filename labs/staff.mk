@@ -1,6 +1,6 @@
 # Targets of the reference tree: making the course, and testing it.
 
-.PHONY: help-staff init-course publish gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits proof kill9 failover placement compat
+.PHONY: help-staff test-full grader-tests init-course publish gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits proof kill9 failover placement compat
 
 help-staff:
 	@echo ''
@@ -21,31 +21,17 @@ help-staff:
 	@echo '                            has anybody changed a result? Grades 5 % again'
 	@echo '  All of them: KEY=course.key BASE=n JOBS=n COURSE=dir'
 	@echo '  make grade:  FORMAT="gradescope=results.json junit=junit.xml"'
-	@echo '  make attacks              submissions that want more than they deserve;'
-	@echo '                            ATTACKS=name tries some; LEVELS="1 6" chooses'
-	@echo '                            the Landlock levels'
-	@echo '  make submissions          one solution, edited and packed in ordinary ways:'
-	@echo '                            same points at home and in the grader; ONLY=text'
-	@echo '  make class                200 submissions, right, wrong and hostile ones,'
-	@echo '                            graded at once and alone; CLASS=n ALONE=n PART=2aa'
-	@echo '  make why                  fifty planted bugs: is the function to blame found?'
-	@echo '  make guide                the guide for those who teach, followed on empty'
-	@echo '                            machines; needs bubblewrap and zip'
 	@echo ''
-	@echo 'The course itself:'
 	@echo '  make lab FROM=2aa OUT=dir a student tree: parts before FROM are solved;'
 	@echo '                            LEVEL=open leaves out our helpers and hints,'
-	@echo '                            SEALED=1 hides how the others are solved,'
+	@echo '                            SEALED=1 obfuscates the solved parts,'
 	@echo '                            GIT=1 makes it a repository with a first commit'
-	@echo '  make verify               format, lints, docs, tests; writes nothing'
-	@echo '  make selftest             each hole is needed, each checkpoint holds'
-	@echo '  make bugs                 which test catches which planted bug'
-	@echo '  make mutants              small mistakes in what students write that no test'
-	@echo '                            notices; PART=2ab ONLY=name SURVIVORS=1 SEEDS=n'
-	@echo '  make soak                 300,000 simulated runs of the Raft core; resumable'
-	@echo '  make soak-store           50,000 runs of whole clusters; resumable'
-	@echo '  Both:        RUNS=n TEST=transactions'
-	@echo '  make bench-edit PART=2b   what a student waits for, from an edit to the points'
+	@echo ''
+	@echo 'Maintaining (`cargo run -p staff -- help` lists the tools behind these):'
+	@echo '  make test-full            the slow checks that `make test` leaves out;'
+	@echo '                            resumable; SHARD=i/n ONLY=name FLAGS=--list'
+	@echo ''
+	@echo 'Benchmarks and long runs:'
 	@echo '  make bench-raft           our core against raft-rs'
 	@echo '  make bench-kv             our store against etcd; FLAGS=--help: its options'
 	@echo '  make bench-txn            transactions of ours against those of etcd'
@@ -60,8 +46,8 @@ help-staff:
 	@echo '  make placement            a hundred stores and 100,000 regions, simulated;'
 	@echo '                            STORES=n REGIONS=n'
 	@echo '  make compat               our cluster driven by the published TiKV clients'
-	@echo '  make proof                threads and locks of the store, model checked'
 
+STAFF := sh labs/run staff lab-staff
 GRADER := sh labs/run grader grader
 # KEY=course.key hides the seeds and signs the results. JOBS=n limits the processes. COURSE=dir grades by another tree.
 COURSE_FLAG = $(if $(COURSE),--course="$$COURSE")
@@ -94,6 +80,11 @@ publish:
 GRADINGS := $(RUN_CARGO) test --no-run -p grader --test grading
 GRADING := cargo test -q -p grader --test grading -- --nocapture
 
+# Each end-to-end test of the grader, at its smallest size. The next four targets run one of them in full.
+grader-tests:
+	$(GRADINGS)
+	$(GRADING)
+
 # Submissions that want more than they deserve. ATTACKS=name tries some.
 attacks:
 	$(GRADINGS)
@@ -120,7 +111,7 @@ guide:
 	cargo run -q -p grader --example guide
 
 lab:
-	@$(LAB) stamp --from $(call need,FROM,make lab needs FROM=part) $(if $(LEVEL),--level "$$LEVEL") $(if $(SEALED),--sealed) $(call need,OUT,make lab needs OUT=dir)
+	@$(STAFF) stamp --from $(call need,FROM,make lab needs FROM=part) $(if $(LEVEL),--level "$$LEVEL") $(if $(SEALED),--sealed) $(call need,OUT,make lab needs OUT=dir)
 	$(if $(GIT),@cd "$$OUT" && git init -q && git add -A && git commit -q -m 'as handed out')
 
 verify:
@@ -129,46 +120,46 @@ verify:
 	RUSTDOCFLAGS='-D warnings' $(RUN_CARGO) doc --workspace --no-deps
 	$(RUN_CARGO) test --workspace -- -q
 	$(PROOF)
-	$(LAB) check
+	$(STAFF) check
 	sh labs/run book book --phone
 
 # Each planted bug is caught by its part; `bugs` tells by which of its tests.
 bugs-caught:
-	@$(LAB) selftest bugs
+	@$(STAFF) selftest bugs
 
-# Every hole stubbed alone, and the trees that students get: each day others, of both levels. `selftest` has them all.
+# Each hole open alone, and one student tree of each level. SHARD=i/14 chooses the trees.
 checkpoints:
-	@$(LAB) selftest holes
-	@$(LAB) selftest judges
-	@$(LAB) selftest parts --shard today/14 --seeds 4 --sealed
-	@$(LAB) selftest open --shard today/14 --seeds 2
+	@$(STAFF) selftest holes
+	@$(STAFF) selftest judges
+	@$(STAFF) selftest parts --shard "$${SHARD:-1/14}" --seeds 4 --sealed
+	@$(STAFF) selftest open --shard "$${SHARD:-1/14}" --seeds 2
 
 selftest:
-	@$(LAB) selftest holes
-	@$(LAB) selftest judges
-	@$(LAB) selftest parts
-	@$(LAB) selftest open
-	@$(LAB) selftest variants
+	@$(STAFF) selftest holes
+	@$(STAFF) selftest judges
+	@$(STAFF) selftest parts
+	@$(STAFF) selftest open
+	@$(STAFF) selftest variants
 
 bugs:
-	@$(LAB) bugs
+	@$(STAFF) bugs
 
 # Goes on where it was stopped.
 mutants:
-	@$(LAB) mutants $(if $(PART),--part "$$PART") $(if $(ONLY),--only "$$ONLY") $(if $(SURVIVORS),--survivors) $(if $(SEEDS),--seeds "$$SEEDS")
+	@$(STAFF) mutants $(if $(PART),--part "$$PART") $(if $(ONLY),--only "$$ONLY") $(if $(SURVIVORS),--survivors) $(if $(SEEDS),--seeds "$$SEEDS")
 
-# Another shard every day.
+# A fourteenth of the mutants, or SHARD=i/n.
 mutants-shard:
-	@$(LAB) mutants --shard today/14
+	@$(STAFF) mutants --shard "$${SHARD:-1/14}"
 
 soak:
-	@$(LAB) soak raft --runs "$${RUNS:-300000}" $(if $(TEST),--test "$$TEST")
+	@$(STAFF) soak raft --runs "$${RUNS:-300000}" $(if $(TEST),--test "$$TEST")
 
 soak-store:
-	@$(LAB) soak cluster --runs "$${RUNS:-50000}" $(if $(TEST),--test "$$TEST")
+	@$(STAFF) soak cluster --runs "$${RUNS:-50000}" $(if $(TEST),--test "$$TEST")
 
 bench-edit:
-	@$(LAB) bench-edit "$${PART:-2b}"
+	@$(STAFF) bench-edit "$${PART:-2b}"
 
 # raft-proto's build script asks for protoc: it gets a stand-in, which is built first.
 BENCH := tests/bench-raft
@@ -234,9 +225,17 @@ compat:
 			KILLS=$$kills $(WITH_CLUSTER) $(COMPAT)/venv/bin/python -B tests/compat/$$program.py || exit; \
 		done; done; \
 	else \
-		echo 'The Python wheel tikv-client cannot be installed here: that half is left out.'; \
+		echo 'SKIPPED: the Python client, because its wheel tikv-client cannot be installed here.'; [ -z "$$CI" ]; \
 	fi
 
-# Everything is built once here, so that the compiler's notes for the next build would only fill the disk.
-test: export CARGO_INCREMENTAL := 0
-test: verify checkpoints bugs-caught mutants-shard
+# These targets run the same checks every time, so the variables that narrow a check do not reach their steps.
+CHECKS := env $(addprefix -u ,$(INPUTS) FLAGS MAKEFLAGS MAKELEVEL) $(STAFF)
+
+# Each crate is built only once here, so incremental compilation would cost time and disk space.
+test test-full: export CARGO_INCREMENTAL := 0
+
+test:
+	@$(CHECKS) test
+
+test-full:
+	@$(CHECKS) test-full $(if $(SHARD),--shard="$$SHARD") $(if $(ONLY),--only="$$ONLY") $(FLAGS)

@@ -13,7 +13,6 @@
 //! | [`report`] | the scorecard, failures in words, and JSON |
 //! | [`trace`] | one run as a picture: an HTML file that opens from disk |
 //! | [`watch`] | grades again whenever a file is saved, what was edited first |
-//! | [`staff`] | what only this tree has: planted bugs, legal variants, the kill matrix, checks of the course itself |
 //!
 //! This crate imports neither `raft` nor the suites: it reads source text, and talks to the suites' workers in the words
 //! of `verdict`. So it builds and reports even when a student's code does not compile.
@@ -42,9 +41,11 @@ pub mod holes;
 pub mod manifest;
 pub mod progress;
 pub mod report;
-pub mod staff;
+mod root;
 pub mod stamp;
 pub mod submission;
 pub mod syntax;
 pub mod trace;
 pub mod watch;
+
+pub use root::run_at_root;

@@ -1,11 +1,13 @@
 //! The `lab` command: what the Makefile's targets call.
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::io::Write;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
 
 use labs::config::CourseConfig;
@@ -14,10 +16,9 @@ use labs::grade::{self, Options};
 use labs::manifest::{Course, Part};
 use labs::report::text::{say, width};
 use labs::report::{costs, explain, json, notes, scorecard};
-use labs::staff::Staff;
 use labs::submission::{handin, home};
 
-/// Grades the course's parts, and (in the reference tree) makes and tests the course.
+/// Grades the course's parts. In the reference tree, `lab staff` lists further commands for maintainers.
 #[derive(Parser)]
 #[command(name = "lab", max_term_width = 108)]
 struct Lab {
@@ -49,8 +50,8 @@ enum Command {
     Progress,
     /// List the parts with their points and chapters.
     Parts,
-    #[command(flatten)]
-    Staff(Staff),
+    #[command(external_subcommand)]
+    Staff(Vec<OsString>),
 }
 
 #[derive(Args)]
@@ -86,28 +87,27 @@ struct Grade {
 
 fn main() -> ExitCode {
     let lab = Lab::parse();
-    let done = enter_root().and_then(|root| match lab.command {
-        Command::Grade(asked) => grade(&root, &asked),
-        Command::Watch(asked) => watch(&root, &asked),
-        Command::Fixcheck { plan, runs } => fixcheck(&root, &plan, runs),
-        Command::Handin { target } => handin::handin(&root, target.as_deref()),
-        Command::Progress => labs::progress::show(&root).map(|()| 0),
-        Command::Parts => parts(&root),
-        Command::Staff(command) => labs::staff::run(&root, command),
-    });
-    done.map(ExitCode::from).unwrap_or_else(|error| {
-        anstream::eprintln!("lab: {error:#}");
-        ExitCode::from(3)
+    labs::run_at_root(|root| match lab.command {
+        Command::Grade(asked) => grade(root, &asked),
+        Command::Watch(asked) => watch(root, &asked),
+        Command::Fixcheck { plan, runs } => fixcheck(root, &plan, runs),
+        Command::Handin { target } => handin::handin(root, target.as_deref()),
+        Command::Progress => labs::progress::show(root).map(|()| 0),
+        Command::Parts => parts(root),
+        Command::Staff(arguments) => staff(root, &arguments),
     })
 }
 
-/// Finds the tree that the command is run in, and goes to its root.
-fn enter_root() -> Result<PathBuf> {
-    let here = std::env::current_dir()?;
-    let root = here.ancestors().find(|folder| folder.join("labs/parts").is_dir());
-    let root = root.context("this is no TinyKV tree: no folder above has labs/parts")?.to_path_buf();
-    std::env::set_current_dir(&root)?;
-    Ok(root)
+/// Replaces this process by `lab-staff`, which only the reference tree has. The word `staff` is optional.
+fn staff(root: &Path, arguments: &[OsString]) -> Result<u8> {
+    let command = arguments[0].display();
+    ensure!(
+        root.join("labs/staff").is_dir(),
+        "there is no command `{command}`. `lab help` lists the commands"
+    );
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["labs/run", "staff", "lab-staff"]).args(&arguments[usize::from(arguments[0] == "staff")..]);
+    Err(shell.exec()).context("cannot start sh")
 }
 
 impl Grade {

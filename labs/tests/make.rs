@@ -146,8 +146,7 @@ fn help_fits_the_terminal() {
     let help = run("make", &[], &script(folder.path(), "cargo", "exit 1"));
     assert_eq!(wide(&words(&help), 80), None);
     for (columns, width) in [("80", 80), ("300", 108)] {
-        for command in [&["--help"][..], &["grade", "--help"], &["stamp", "--help"], &["selftest", "--help"]]
-        {
+        for command in [&["--help"][..], &["grade", "--help"]] {
             let help = Command::new(env!("CARGO_BIN_EXE_lab")).args(command).env("COLUMNS", columns).output();
             let help = words(&help.expect("lab starts"));
             assert!(help.contains("Usage"), "{help}");

@@ -76,7 +76,8 @@ fn build(is_thorough: bool) -> Result<()> {
         names.retain(|name| out.join(name).exists());
         match phone::check(&out, &names)? {
             Some(wide) => complaints.extend(wide),
-            None => println!("book: NOT looked at on a phone: there is no Chromium here"),
+            None if std::env::var_os("CI").is_some() => bail!("the phone check needs Chromium: install it"),
+            None => println!("SKIPPED: the check at phone width, because Chromium is not installed"),
         }
     }
     if !complaints.is_empty() {

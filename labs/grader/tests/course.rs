@@ -23,10 +23,11 @@ fn a_course_begins_with_all_that_its_platforms_need() {
         nothing_is_solved(&out.join(tree));
     }
     assert!(!out.join("students/labs/grader").exists() && out.join("grader/labs/grader/src").is_dir());
-    for (file, content) in labs::stamp::tree::files(&out.join("grader/labs/grader/src"), &[]).unwrap() {
-        let needs_staff = String::from_utf8_lossy(&content.bytes).contains("staff::");
-        assert!(!needs_staff, "{} does not compile where `labs::staff` is left out", file.display());
-    }
+    // The staff crate is left out, so the grader's manifest and the lock file must not name it.
+    let mut cargo = std::process::Command::new(env!("CARGO"));
+    let tree =
+        cargo.args(["tree", "--locked", "-p", "grader"]).current_dir(out.join("grader")).output().unwrap();
+    assert!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
     let workflow = fs::read_to_string(out.join("students/.github/workflows/grade.yml")).unwrap();
     assert!(workflow.contains("PART: ${{ vars.PART || '2aa' }}"), "{workflow}");
 

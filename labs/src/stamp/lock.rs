@@ -17,7 +17,7 @@ struct Locked<'a> {
     needs: Vec<&'a str>,
 }
 
-/// Takes out of `Cargo.lock` what no package of the tree needs any more.
+/// Removes the packages that the tree does not have, or no longer needs, from `Cargo.lock` and the manifests.
 pub fn prune(files: &mut Files) -> Result<()> {
     let members: BTreeSet<String> = files
         .iter()
@@ -25,11 +25,26 @@ pub fn prune(files: &mut Files) -> Result<()> {
         .filter_map(|(_, content)| std::str::from_utf8(&content.bytes).ok()?.parse::<toml::Table>().ok())
         .filter_map(|manifest| Some(manifest.get("package")?.get("name")?.as_str()?.to_owned()))
         .collect();
-    if let Some(lock) = files.get(Path::new("Cargo.lock")) {
-        let pruned = without(std::str::from_utf8(&lock.bytes)?, &members);
-        files.insert("Cargo.lock".into(), Content::new(pruned));
+    let Some(lock) = files.get(Path::new("Cargo.lock")) else { return Ok(()) };
+    let mut lock = std::str::from_utf8(&lock.bytes)?.to_owned();
+    let packages = lock.split("\n\n").filter(|block| block.starts_with("[[package]]")).map(read);
+    let left_out: Vec<String> =
+        packages.filter(|p| p.ours && !members.contains(p.name)).map(|p| p.name.to_owned()).collect();
+    // The tests of a package may use one that is left out. Cargo would reject the whole tree for that.
+    for name in left_out {
+        lock = lock.replace(&format!("\n \"{name}\","), "");
+        for (_, manifest) in files.iter_mut().filter(|(file, _)| file.ends_with("Cargo.toml")) {
+            let lines = std::str::from_utf8(&manifest.bytes)?.split_inclusive('\n');
+            manifest.bytes = lines.filter(|line| !is_about(line, &name)).collect::<String>().into_bytes();
+        }
     }
+    files.insert("Cargo.lock".into(), Content::new(without(&lock, &members)));
     Ok(())
+}
+
+/// Returns whether a line of a manifest is a dependency on the package `name`, or a profile setting for it.
+fn is_about(line: &str, name: &str) -> bool {
+    line.starts_with(&format!("{name} = {{")) || line.starts_with(&format!("{name}.workspace = "))
 }
 
 fn without(lock: &str, members: &BTreeSet<String>) -> String {

@@ -29,6 +29,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     // Reads source text and runs programs: shares the records with the workers, and nothing else.
     ("labs", &["verdict"]),
     ("labs/grader", &["labs"]),
+    ("labs/staff", &["labs", "verdict"]),
     // The table of a part's functions is the stamper's.
     ("docs/builder", &["labs"]),
 ];

@@ -4,10 +4,10 @@
 
 use std::fs;
 
-use labs::staff::planted::hand_written;
-use labs::staff::zoo::{self, Animal, Kind};
 use labs::stamp::Stamper;
 use labs::syntax::Crates;
+use staff::planted::hand_written;
+use staff::zoo::{self, Animal, Kind};
 
 use crate::{can_grade, grader, hand_in, number, root, solve, write};
 

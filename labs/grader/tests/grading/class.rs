@@ -13,11 +13,11 @@ use std::time::{Duration, Instant, SystemTime};
 use grader::audit;
 use grader::gradebook::{Gradebook, Standing};
 use labs::manifest::Part;
-use labs::staff::mutants::mutant;
-use labs::staff::planted::hand_written;
-use labs::staff::zoo::{self, Animal, Kind, Only};
 use labs::stamp::{Open, Stamper};
 use labs::syntax::Crates;
+use staff::mutants::mutant;
+use staff::planted::hand_written;
+use staff::zoo::{self, Animal, Kind, Only};
 use tempfile::TempDir;
 
 use crate::{attacks, can_grade, grader, hand_in, number, root, solve, write};

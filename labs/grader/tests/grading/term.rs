@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::symlink;
 
 use labs::manifest::Course;
-use labs::staff::planted::hand_written;
 use labs::stamp::tree;
 use labs::syntax::Crates;
+use staff::planted::hand_written;
 
 use crate::shell::Shell;
 use crate::{can_grade, root, write};

@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use labs::staff::mutants::legal::{self, List};
-use labs::staff::mutants::{mutant, owned};
 use labs::stamp::Stamper;
+use staff::mutants::legal::{self, List};
+use staff::mutants::{mutant, owned};
 
 fn tiny() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/in")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/in")
 }
 
 #[test]

@@ -7,12 +7,12 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use verdict::{TestInfo, TestKind};
 
-use crate::grade::build::{self, Build, Effort};
-use crate::grade::run::Runner;
-use crate::grade::worker::Program;
-use crate::grade::{self, Options, Status};
-use crate::manifest::Course;
-use crate::report::explain;
+use labs::grade::build::{self, Build, Effort};
+use labs::grade::run::Runner;
+use labs::grade::worker::Program;
+use labs::grade::{self, Options, Status};
+use labs::manifest::Course;
+use labs::report::explain;
 
 /// Part of a suite that no student is graded on: what lies beyond the course, with as many seeds as it takes to see all of it.
 const BEYOND: &str = "soak";

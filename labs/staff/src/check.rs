@@ -5,17 +5,18 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::{mutants, zoo};
-use crate::manifest::Part;
-use crate::stamp::{MARK, Open, Stamper, edit, tree};
-use crate::submission::handout;
-use crate::syntax::Crates;
+use super::{matrix, mutants, zoo};
+use labs::manifest::Part;
+use labs::stamp::{MARK, Open, Stamper, edit, tree};
+use labs::submission::handout;
+use labs::syntax::Crates;
 
 /// Checks holes, planted bugs, variants and listed mutants against the source, and stamps every checkpoint.
 pub fn check(root: &Path) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let mut complaints = zoo::complaints(root, &stamper)?;
     complaints.extend(mutants::complaints(root, &stamper)?);
+    complaints.extend(matrix::complaints(root, &stamper)?);
     complaints.extend(ownerless(root, &stamper)?);
     for part in &stamper.course().parts {
         complaints.extend(round_trip(root, &stamper, &Open::From(part.id.clone()))?);
@@ -68,8 +69,8 @@ pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<Str
     }
     let mut complaints = Vec::new();
     for (file, content) in &stamped {
-        let changed = [Path::new("Cargo.toml"), Path::new("Cargo.lock")].contains(&file.as_path())
-            || [MARK, handout::FILE].map(Path::new).contains(&file.as_path())
+        let changed = file.ends_with("Cargo.toml")
+            || ["Cargo.lock", MARK, handout::FILE].map(Path::new).contains(&file.as_path())
             || file.extension().is_some_and(|e| e == "md")
             || root.join("labs/overlay").join(file).exists();
         if changed {

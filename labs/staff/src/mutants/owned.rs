@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use proc_macro2::{Ident, TokenStream, TokenTree};
 use syn::visit::Visit;
 
-use crate::stamp::{Stamper, edit, tree};
+use labs::stamp::{Stamper, edit, tree};
 
 /// A function of the source, and the names that its body mentions.
 struct Function {

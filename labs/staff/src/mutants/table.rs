@@ -8,9 +8,11 @@ use anyhow::{Context, Result};
 use verdict::TestKind;
 
 use super::fate::Fates;
-use super::legal::FOLDER;
 use super::mutant::Mutant;
-use crate::stamp::Stamper;
+use labs::stamp::Stamper;
+
+/// The file that holds the table. The book includes it.
+pub const FILE: &str = "labs/mutants/table.md";
 
 /// The mutants of one part.
 #[derive(Debug, Default)]
@@ -93,6 +95,6 @@ pub fn render(rows: &[Row]) -> String {
 
 /// Writes the table to where the book finds it.
 pub fn write(root: &Path, rows: &[Row]) -> Result<()> {
-    let file = root.join(FOLDER).join("table.md");
+    let file = root.join(FILE);
     std::fs::write(&file, render(rows)).with_context(|| format!("cannot write {}", file.display()))
 }

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::manifest::{Hole, Part};
-use crate::stamp::{Open, Stamper};
-use crate::syntax::Crates;
+use labs::manifest::{Hole, Part};
+use labs::stamp::{Open, Stamper};
+use labs::syntax::Crates;
 
 /// The usual edit: a statement more, which moves all lines below it.
 const STATEMENT: &str = "assert!(std::hint::black_box(true));";

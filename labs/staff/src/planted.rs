@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
-use crate::grade::build;
-use crate::grade::worker::Program;
-use crate::stamp::edit::{self, Edit};
-use crate::stamp::{Stamper, tree};
-use crate::syntax::Crates;
+use labs::grade::build;
+use labs::grade::worker::Program;
+use labs::stamp::edit::{self, Edit};
+use labs::stamp::{Stamper, tree};
+use labs::syntax::Crates;
 
 /// The module that copies have and the reference has not.
 const PLANTED: &str = r#"//! Which planted body is alive in this process, and which places were entered.

@@ -30,19 +30,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 
 use super::planted;
-use super::selftest::shard;
-use crate::grade::build::{Build, build as build_reference};
-use crate::grade::program;
-use crate::manifest::Part;
-use crate::stamp::Stamper;
+use super::shard::Shard;
 use coverage::{Entered, Watched};
 use fate::{Fates, Judge};
+use labs::grade::build::{Build, build as build_reference};
+use labs::grade::program;
+use labs::manifest::Part;
+use labs::stamp::Stamper;
 use legal::List;
 use mutant::Mutant;
 use table::Row;
-
-/// The only shard of one.
-const ALL: &str = "0/1";
 
 /// Which mutants are tried, and how hard.
 #[derive(clap::Args)]
@@ -53,9 +50,9 @@ pub struct Wanted {
     /// Only those in functions whose paths hold this.
     #[arg(long, default_value = "")]
     only: String,
-    /// Only some, such as `2/14` or `today/14`.
-    #[arg(long, default_value = ALL)]
-    shard: String,
+    /// Run only shard `i` of `n`, such as `2/14`.
+    #[arg(long, default_value = "0/1")]
+    shard: Shard,
     /// Only those that nothing has failed so far.
     #[arg(long)]
     survivors: bool,
@@ -77,7 +74,7 @@ impl Wanted {
 
     /// Nothing is left out that the table tells?
     fn is_all(&self) -> bool {
-        self.is_whole() && self.part.is_none() && self.shard == ALL
+        self.is_whole() && self.part.is_none() && self.shard.is_all()
     }
 
     /// Are parts tried as a whole?
@@ -92,13 +89,13 @@ pub fn run(root: &Path, wanted: &Wanted) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let all = mutant::all(root, &stamper)?;
     let (legal, mut complaints) = listed(root, &stamper, &all)?;
-    let (chosen, parts) = (shard(&wanted.shard)?, wanted.parts(&stamper)?);
+    let parts = wanted.parts(&stamper)?;
     let mut rows = Vec::new();
     for suite in stamper.course().suites() {
         let (mut fates, refused) = (Fates::load(root, suite), build::refused(root, suite));
         let survived = |mutant: &Mutant| fates.get(mutant).is_none_or(|fate| fate.killed.is_none());
         let is_wanted = |(n, mutant): &(usize, &Mutant)| {
-            chosen(*n)
+            wanted.shard.contains(*n)
                 && parts.iter().any(|part| mutant.part == part.id && part.suite == suite)
                 && mutant.path.contains(&wanted.only)
                 && !refused.contains(&mutant.key())
@@ -175,9 +172,8 @@ impl<'a> Trial<'a> {
             true => String::new(),
             false => digest(root, suite)?,
         };
-        let chosen = shard(&wanted.shard)?;
         let parts = wanted.parts(stamper)?.into_iter().enumerate();
-        let parts = parts.filter(|(n, part)| part.suite == suite && chosen(*n));
+        let parts = parts.filter(|(n, part)| part.suite == suite && wanted.shard.contains(*n));
         let asked = wanted.coverage || wanted.is_whole();
         let entered = parts.filter(|_| asked).map(|(_, part)| Entered::new(root, part, &build)).collect();
         Ok(Trial { root, stamper, suite, legal, entered, build, wanted })
@@ -222,10 +218,9 @@ impl<'a> Trial<'a> {
     }
 
     fn judge(&self, mutant: &Mutant) -> Result<Judge<'_>> {
-        // What is listed as legal is to pass all tests, which takes long: every day a few exact ones must do.
+        // A legal mutant passes every test, which takes long. In a shard, only the unit tests check it.
         let is_listed = self.legal.contains_key(&mutant.key());
-        let daily = self.wanted.shard != ALL && is_listed;
-        let exact = self.wanted.seeds == Some(0) || daily;
+        let exact = self.wanted.seeds == Some(0) || (is_listed && !self.wanted.shard.is_all());
         Ok(Judge {
             stamper: self.stamper,
             part: self.stamper.course().part(&mutant.part)?,

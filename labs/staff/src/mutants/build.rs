@@ -8,9 +8,9 @@ use anyhow::{Context, Result, bail};
 
 use super::coverage::Watched;
 use super::mutant::Mutant;
-use crate::grade::build::{Build, CompileErrors, build_copy};
-use crate::staff::planted;
-use crate::stamp::Stamper;
+use crate::planted;
+use labs::grade::build::{Build, CompileErrors, build_copy};
+use labs::stamp::Stamper;
 
 /// Where it is kept which mutants of a suite the compiler refuses, so that the next build does not ask again.
 fn list(root: &Path, suite: &str) -> PathBuf {

@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 use verdict::TestKind;
 
 use super::mutant::Mutant;
-use crate::grade::worker::Program;
-use crate::grade::{Options, TestResult};
-use crate::manifest::Part;
-use crate::report::scorecard::short;
-use crate::staff::selftest::{cause, judge, patience};
-use crate::stamp::Stamper;
+use crate::selftest::{cause, judge, patience};
+use labs::grade::worker::Program;
+use labs::grade::{Options, TestResult};
+use labs::manifest::Part;
+use labs::report::scorecard::short;
+use labs::stamp::Stamper;
 
 /// The cheapest first.
 const KINDS: [TestKind; 3] = [TestKind::Unit, TestKind::Search, TestKind::Simulation];

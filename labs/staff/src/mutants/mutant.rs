@@ -7,9 +7,9 @@ use anyhow::{Context, Result};
 use super::legal::{Later, List};
 use super::operators::{self, Change};
 use super::owned;
-use crate::staff::planted;
-use crate::staff::zoo::replace;
-use crate::stamp::Stamper;
+use crate::planted;
+use crate::zoo::replace;
+use labs::stamp::Stamper;
 
 /// A function with one change.
 #[derive(Clone, Debug)]

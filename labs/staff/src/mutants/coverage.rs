@@ -13,12 +13,12 @@ use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
 use super::legal::Unreached;
-use crate::grade::worker::Program;
-use crate::grade::{Options, Silent, Status, run_part};
-use crate::manifest::Part;
-use crate::staff::planted;
-use crate::stamp::Stamper;
-use crate::stamp::edit::{self, Edit};
+use crate::planted;
+use labs::grade::worker::Program;
+use labs::grade::{Options, Silent, Status, run_part};
+use labs::manifest::Part;
+use labs::stamp::Stamper;
+use labs::stamp::edit::{self, Edit};
 
 /// Code that a run may enter.
 #[derive(Clone, Debug)]

@@ -5,8 +5,8 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-use super::selftest::{Checkpoints, Examined, examine, shard};
-use crate::stamp::{Open, Stamper, tree};
+use super::selftest::{Checkpoints, Examined, examine};
+use labs::stamp::{Open, Stamper, tree};
 
 /// Other solutions of the open level: a folder for each, with files that are laid over a stamped tree.
 const CORES: &str = "labs/cores";
@@ -25,7 +25,6 @@ struct Core {
 /// files put back it has full points, and so have other cores in theirs.
 pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
     let (guided, stamper) = (Stamper::new(root)?, Stamper::new(root)?.open_level()?.in_one_place("stamped"));
-    let chosen = shard(wanted.shard)?;
     let parts: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
     let cores = cores(root)?;
     let names: Vec<&String> = parts.iter().chain(&cores).collect();
@@ -35,7 +34,7 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
     let names = names
         .iter()
         .enumerate()
-        .filter(|(n, name)| chosen(*n) && wanted.only.is_none_or(|only| only == **name));
+        .filter(|(n, name)| wanted.shard.contains(*n) && wanted.only.is_none_or(|only| only == **name));
     let (of_parts, of_cores): (Vec<_>, Vec<_>) = names.partition(|(n, _)| *n < parts.len());
     let out = root.join("target/stamped/tree");
     let tree = Examined { root, stamper: &stamper, out: &out, name: "with our files", seeds: wanted.seeds };
@@ -60,8 +59,8 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
     Ok(u8::from(bad > 0))
 }
 
-/// Names of the other cores.
-fn cores(root: &Path) -> Result<Vec<String>> {
+/// Returns the names of the other cores.
+pub fn cores(root: &Path) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in std::fs::read_dir(root.join(CORES)).with_context(|| format!("cannot read {CORES}"))? {
         let entry = entry?;

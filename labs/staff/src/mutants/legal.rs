@@ -24,9 +24,9 @@ use anyhow::{Context, Result};
 use serde::Deserialize;
 
 use super::mutant::Mutant;
-use crate::staff::planted;
-use crate::staff::zoo::replace;
-use crate::stamp::Stamper;
+use crate::planted;
+use crate::zoo::replace;
+use labs::stamp::Stamper;
 
 /// Where the lists are.
 pub const FOLDER: &str = "labs/mutants";

@@ -1,6 +1,6 @@
 //! The kill matrix: for each planted bug, what catches it, how soon, and what each layer of checks would catch alone.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 use verdict::{Layers, TestKind};
 
 use super::selftest::{cause, judge, patience};
-use super::zoo::{Animal, Kind, Zoo};
-use crate::grade::{Options, Silent, TestResult, run_part};
-use crate::report::scorecard::short;
-use crate::stamp::Stamper;
+use super::zoo::{self, Animal, Kind, Zoo};
+use labs::grade::{Options, Silent, TestResult, run_part};
+use labs::report::scorecard::short;
+use labs::stamp::Stamper;
 
 /// Where the table is kept; the book shows it.
 pub const FILE: &str = "labs/bugs/matrix.md";
@@ -109,6 +109,17 @@ pub fn run(root: &Path, only: Option<&str>, sure: bool) -> Result<u8> {
     let good = rows.iter().filter(|row| row.sure()).count();
     println!("\nbugs: {good}/{} caught", rows.len());
     Ok(u8::from(good < rows.len()))
+}
+
+/// Reports planted bugs without a row in [`FILE`], and rows without a planted bug.
+pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
+    let table = std::fs::read_to_string(root.join(FILE)).with_context(|| format!("cannot read {FILE}"))?;
+    let listed: BTreeSet<&str> =
+        table.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
+    let all = zoo::animals(root, stamper)?;
+    let planted = all.iter().filter(|bug| bug.kind == Kind::Bug).map(|bug| bug.id.as_str()).collect();
+    let complain = |id| format!("{FILE} is out of date for the bug `{id}`: run `make bugs`");
+    Ok(listed.symmetric_difference(&planted).map(complain).collect())
 }
 
 /// The rows of all `bugs`, in their order: those of an earlier, stopped call, and the others now, two at a time.

@@ -30,11 +30,11 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 
 use super::planted;
-use crate::grade::build::{self, Build};
-use crate::grade::program;
-use crate::grade::worker::Program;
-use crate::manifest::Part;
-use crate::stamp::{Stamper, hole_body};
+use labs::grade::build::{self, Build};
+use labs::grade::program;
+use labs::grade::worker::Program;
+use labs::manifest::Part;
+use labs::stamp::{Stamper, hole_body};
 
 /// The number of [`Zoo::judges`], which no animal has.
 const JUDGE: u16 = u16::MAX;

@@ -1,11 +1,24 @@
-//! Commands of the reference tree: making the course, and testing it. Student trees have none of them.
+//! Tools for the course's maintainers. Student trees do not have this crate.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | [`checks`], [`shard`] | `make test` and `make test-full` |
+//! | [`check`] | checks that the manifests, planted bugs and variants match the source |
+//! | [`zoo`], [`planted`] | one build in which any planted bug, legal variant or open hole can be switched on |
+//! | [`selftest`], [`levels`] | tests that bugs are caught, that variants pass, and that student trees work |
+//! | [`matrix`] | the kill matrix: which check catches which planted bug |
+//! | [`mutants`] | mutation testing of the functions that students write |
+//! | [`soak`] | long simulations of the reference solution |
+//! | [`wait`] | a benchmark of the time from a student's edit to the scorecard |
 
 pub mod check;
+pub mod checks;
 pub mod levels;
 pub mod matrix;
 pub mod mutants;
 pub mod planted;
 pub mod selftest;
+pub mod shard;
 pub mod soak;
 pub mod wait;
 pub mod zoo;
@@ -15,8 +28,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use clap::Subcommand;
 
-use crate::stamp::{Level, Open, Stamper};
+use labs::stamp::{Level, Open, Stamper};
 use selftest::Checkpoints;
+use shard::Shard;
 
 /// What the makers of the course do.
 #[derive(Subcommand)]
@@ -43,6 +57,10 @@ pub enum Staff {
     },
     /// Check that manifest, planted bugs and variants fit the source, and that stamping changes nothing but holes.
     Check,
+    /// Run the checks of `make test`.
+    Test,
+    /// Run the checks of `make test-full` that have not yet passed on this tree.
+    TestFull(checks::FullOptions),
     /// Test the course itself.
     Selftest {
         /// What of it.
@@ -87,9 +105,9 @@ pub enum Staff {
 pub enum Selftest {
     /// Each bug is caught by its part.
     Bugs {
-        /// Only some, such as `2/14` or `today/14`.
+        /// Run only shard `i` of `n`, such as `2/14`.
         #[arg(long, default_value = "0/1")]
-        shard: String,
+        shard: Shard,
     },
     /// Exact tests are judged without any code that students write.
     Judges,
@@ -114,9 +132,9 @@ pub enum Selftest {
     Parts {
         /// Only this checkpoint.
         part: Option<String>,
-        /// Only some, such as `2/3` or `today/3`.
+        /// Run only shard `i` of `n`, such as `2/3`.
         #[arg(long, default_value = "0/1")]
-        shard: String,
+        shard: Shard,
         /// In trees whose solved parts are sealed.
         #[arg(long)]
         sealed: bool,
@@ -128,9 +146,9 @@ pub enum Selftest {
     Open {
         /// Only the tree from this part on, or this core.
         name: Option<String>,
-        /// Only some, such as `2/9` or `today/9`.
+        /// Run only shard `i` of `n`, such as `2/9`.
         #[arg(long, default_value = "0/1")]
-        shard: String,
+        shard: Shard,
         /// Seeds of each simulation.
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
         seeds: Option<u64>,
@@ -152,19 +170,21 @@ pub fn run(root: &Path, command: Staff) -> Result<u8> {
             println!("{}: {holes} functions are yours to write", out.display());
             Ok(0)
         }
+        Staff::Test => checks::test(root),
+        Staff::TestFull(options) => checks::test_full(root, &options),
         Staff::Check => check::check(root),
         Staff::Selftest { what } => match what {
-            Selftest::Bugs { shard } => selftest::bugs(root, &shard),
+            Selftest::Bugs { shard } => selftest::bugs(root, shard),
             Selftest::Judges => selftest::judges(root),
             Selftest::Holes { part } => selftest::holes(root, part.as_deref()),
             Selftest::Variants { only, part, seeds } => {
                 selftest::variants(root, &only, part.as_deref(), seeds)
             }
             Selftest::Parts { part, shard, sealed, seeds } => {
-                selftest::parts(root, &Checkpoints { only: part.as_deref(), shard: &shard, seeds }, sealed)
+                selftest::parts(root, &Checkpoints { only: part.as_deref(), shard, seeds }, sealed)
             }
             Selftest::Open { name, shard, seeds } => {
-                levels::open(root, &Checkpoints { only: name.as_deref(), shard: &shard, seeds })
+                levels::open(root, &Checkpoints { only: name.as_deref(), shard, seeds })
             }
         },
         Staff::Bugs { only, quick } => matrix::run(root, only.as_deref(), !quick),

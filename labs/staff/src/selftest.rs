@@ -8,14 +8,15 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use verdict::TestKind;
 
+use super::shard::Shard;
 use super::zoo::{self, Animal, Kind, Only, Zoo};
-use crate::grade::build::{self, Build};
-use crate::grade::untouched::Untouched;
-use crate::grade::worker::Program;
-use crate::grade::{self, Options, Silent, Status, TestResult, run_part};
-use crate::manifest::{Course, Part};
-use crate::report::scorecard::short;
-use crate::stamp::{Open, Stamper};
+use labs::grade::build::{self, Build};
+use labs::grade::untouched::Untouched;
+use labs::grade::worker::Program;
+use labs::grade::{self, Options, Silent, Status, TestResult, run_part};
+use labs::manifest::{Course, Part};
+use labs::report::scorecard::short;
+use labs::stamp::{Open, Stamper};
 
 /// What a part says to a program: points, and the first test that did not pass.
 pub struct Verdict {
@@ -52,27 +53,12 @@ pub fn patience(kind: TestKind) -> Duration {
     Duration::from_secs(if kind == TestKind::Unit { 1 } else { 30 })
 }
 
-/// Which of `n` things belong to a shard such as `2/14`, or `today/14`.
-pub fn shard(spec: &str) -> Result<impl Fn(usize) -> bool> {
-    let (index, of) = spec.split_once('/').context("a shard is written 2/14, or today/14")?;
-    let of: usize = of.parse()?;
-    ensure!(of > 0, "there are no {of} shards");
-    let index = match index {
-        "today" => {
-            let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?;
-            (now.as_secs() / 86_400) as usize % of
-        }
-        number => number.parse::<usize>()? % of,
-    };
-    Ok(move |n: usize| n % of == index)
-}
-
 /// Each bug is caught by the part that claims it, at default seeds.
-pub fn bugs(root: &Path, wanted: &str) -> Result<u8> {
+pub fn bugs(root: &Path, shard: Shard) -> Result<u8> {
     let stamper = Stamper::new(root)?;
-    let chosen = shard(wanted)?;
     let zoo = Zoo::open(root, &stamper)?;
-    let bugs = zoo.of(Kind::Bug).enumerate().filter(|(n, _)| chosen(*n)).map(|(_, bug)| bug).collect();
+    let bugs =
+        zoo.of(Kind::Bug).enumerate().filter(|(n, _)| shard.contains(*n)).map(|(_, bug)| bug).collect();
     let tell = |bug: &Animal, by: Option<&TestResult>| match by {
         Some(by) => {
             say('✔', &bug.id, &format!("{}  {} ({})", bug.part, short(&by.info.name), cause(by)));
@@ -195,7 +181,7 @@ pub struct Checkpoints<'a> {
     /// Only the one from this part.
     pub only: Option<&'a str>,
     /// Only some, as for [`bugs`].
-    pub shard: &'a str,
+    pub shard: Shard,
     /// Seeds of each simulation.
     pub seeds: Option<u64>,
 }
@@ -204,18 +190,20 @@ pub struct Checkpoints<'a> {
 pub fn parts(root: &Path, wanted: &Checkpoints<'_>, is_sealed: bool) -> Result<u8> {
     let stamper = Stamper::new(root)?.in_one_place("stamped");
     let stamper = if is_sealed { stamper.sealed() } else { stamper };
-    let chosen = shard(wanted.shard)?;
     let mut bad = 0;
     let ids: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
+    if let Some(only) = wanted.only {
+        ensure!(ids.iter().any(|id| id == only), "there is no part `{only}`. `lab parts` lists the parts");
+    }
     let checkpoint = |name: &str, open: &Open, solved: &[String]| {
         checkpoint(root, &stamper, (name, wanted.seeds), open, |part| solved.contains(&part.id))
     };
     for (n, id) in ids.iter().enumerate() {
-        if chosen(n) && wanted.only.is_none_or(|only| only == id) {
+        if wanted.shard.contains(n) && wanted.only.is_none_or(|only| only == id) {
             bad += checkpoint(id, &Open::From(id.clone()), &ids[..n])?;
         }
     }
-    if chosen(ids.len()) && wanted.only.is_none() {
+    if wanted.shard.contains(ids.len()) && wanted.only.is_none() {
         bad += checkpoint("all solved", &Open::AllBut(ids.clone()), &ids)?;
     }
     println!(

@@ -12,7 +12,7 @@ use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 use syn::{BinOp, Expr, Stmt};
 
-use crate::stamp::edit::Edit;
+use labs::stamp::edit::Edit;
 
 /// One change of a body.
 #[derive(Clone, Debug, PartialEq, Eq)]

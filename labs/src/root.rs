@@ -1,0 +1,23 @@
+//! The start and the exit status of the programs `lab` and `lab-staff`.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::{Context, Result};
+
+/// Changes to the root of the tree that contains the working directory, and runs `command` there. Returns the
+/// command's exit status, or prints its error and returns 3.
+pub fn run_at_root(command: impl FnOnce(&Path) -> Result<u8>) -> ExitCode {
+    enter_root().and_then(|root| command(&root)).map(ExitCode::from).unwrap_or_else(|error| {
+        anstream::eprintln!("lab: {error:#}");
+        ExitCode::from(3)
+    })
+}
+
+fn enter_root() -> Result<PathBuf> {
+    let here = std::env::current_dir()?;
+    let root = here.ancestors().find(|folder| folder.join("labs/parts").is_dir());
+    let root = root.context("run this command inside a TinyKV tree: no parent folder has labs/parts")?;
+    std::env::set_current_dir(root)?;
+    Ok(root.into())
+}

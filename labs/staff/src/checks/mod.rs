@@ -1,0 +1,99 @@
+//! `make test` and `make test-full`.
+//!
+//! A *step* is a named shell command. [`steps`] lists the steps of both targets, [`runner`] runs them, and
+//! [`passed`] records which steps of `make test-full` have passed, so that an interrupted run can resume.
+
+pub mod passed;
+pub mod runner;
+pub mod steps;
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+
+use crate::shard::Shard;
+use passed::Passed;
+use runner::{Outcome, Runner, Step};
+
+/// Options of `make test-full`.
+#[derive(clap::Args)]
+pub struct FullOptions {
+    /// Run only shard `i` of `n`, such as `2/4`. The shards 1 to `n` together run every step once.
+    #[arg(long, value_name = "I/N", default_value = "1/1")]
+    shard: Shard,
+    /// Run only the steps whose names contain this text.
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    only: String,
+    /// List the steps and say which have passed, without running any.
+    #[arg(long)]
+    list: bool,
+}
+
+/// Runs `make test`, and returns the exit status.
+pub fn test(root: &Path) -> Result<u8> {
+    let runner = Runner::new(root, "test")?;
+    let mut outcomes = Vec::new();
+    for step in steps::builds() {
+        let outcome = runner.run(&step)?;
+        let passed = outcome.passed;
+        outcomes.push(outcome);
+        if !passed {
+            return Ok(runner.summarize(&outcomes));
+        }
+    }
+    // The workspace's tests mostly wait for processes, and the course's checks mostly compute.
+    let run_all = |steps: Vec<Step>| steps.iter().map(|step| runner.run(step)).collect::<Result<Vec<_>>>();
+    let (tests, course) = std::thread::scope(|scope| {
+        let tests = scope.spawn(|| run_all(steps::workspace_tests()));
+        let course = run_all(steps::course_checks());
+        (tests.join().expect("running a step does not panic"), course)
+    });
+    outcomes.extend(tests?.into_iter().chain(course?));
+    Ok(runner.summarize(&outcomes))
+}
+
+/// Runs the steps of `make test-full` that have not yet passed on this tree, and returns the exit status.
+pub fn test_full(root: &Path, options: &FullOptions) -> Result<u8> {
+    let chosen = choose(steps::full(root)?, options)?;
+    let passed = Passed::open(root)?;
+    if options.list {
+        for step in &chosen {
+            let state = if passed.contains(step) { "passed" } else { "to do" };
+            println!("{:20} {state:7} {}", step.name, step.command);
+        }
+        return Ok(0);
+    }
+    let runner = Runner::new(root, "test-full")?;
+    let outcomes = resume(&runner, &passed, &chosen)?;
+    Ok(runner.summarize(&outcomes))
+}
+
+/// Returns the steps that `options` select. Fails if there are none, so that a typo cannot pass.
+fn choose(all: Vec<Step>, options: &FullOptions) -> Result<Vec<Step>> {
+    let count = all.len();
+    let in_shard = all.into_iter().enumerate().filter(|(index, _)| options.shard.contains(*index));
+    let chosen: Vec<Step> =
+        in_shard.map(|(_, step)| step).filter(|step| step.name.contains(&options.only)).collect();
+    ensure!(
+        !chosen.is_empty(),
+        "SHARD and ONLY select none of the {count} steps. `make test-full FLAGS=--list` lists them"
+    );
+    Ok(chosen)
+}
+
+/// Runs each step that has not passed yet. A failed step does not stop the others.
+fn resume(runner: &Runner, passed: &Passed, steps: &[Step]) -> Result<Vec<Outcome>> {
+    let (done, left): (Vec<&Step>, Vec<&Step>) = steps.iter().partition(|step| passed.contains(step));
+    println!("{} of {} steps have already passed on this tree", done.len(), steps.len());
+    let run = |step: &Step| {
+        let outcome = runner.run(step)?;
+        if outcome.passed {
+            passed.insert(step)?;
+        }
+        Ok(outcome)
+    };
+    left.into_iter().map(run).collect()
+}
+
+#[cfg(test)]
+mod tests;

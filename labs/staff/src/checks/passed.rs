@@ -1,0 +1,57 @@
+//! Records which steps of `make test-full` have passed on the current contents of the tree.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use labs::stamp::tree;
+
+use super::runner::Step;
+use crate::{matrix, mutants};
+
+/// The passed steps: one file for each, which holds a digest of the tree and the step's command.
+pub struct Passed {
+    root: PathBuf,
+    digest: String,
+}
+
+impl Passed {
+    /// Opens the records of the tree at `root`. Records of a tree with other contents do not count.
+    pub fn open(root: &Path) -> Result<Passed> {
+        Ok(Passed { root: root.into(), digest: digest(root)? })
+    }
+
+    /// Returns whether the step has passed on this tree.
+    pub fn contains(&self, step: &Step) -> bool {
+        fs::read_to_string(self.file(step)).is_ok_and(|text| text == self.record(step))
+    }
+
+    /// Records that the step has passed, unless the tree was edited since [`Passed::open`]. After an edit it
+    /// is unknown which version the step tested.
+    pub fn insert(&self, step: &Step) -> Result<()> {
+        if digest(&self.root)? != self.digest {
+            println!("    The tree has changed during this run, so the next run repeats {}.", step.name);
+            return Ok(());
+        }
+        let file = self.file(step);
+        fs::write(&file, self.record(step)).with_context(|| format!("cannot write {}", file.display()))
+    }
+
+    fn file(&self, step: &Step) -> PathBuf {
+        self.root.join(format!("target/test-full/{}.passed", step.name))
+    }
+
+    fn record(&self, step: &Step) -> String {
+        format!("{}\n{}\n", self.digest, step.command)
+    }
+}
+
+/// Hashes the names and contents of the course's files, except the two tables that steps write.
+fn digest(root: &Path) -> Result<String> {
+    let mut hasher = blake3::Hasher::new();
+    for (name, content) in tree::of_course(root, &[matrix::FILE.into(), mutants::table::FILE.into()])? {
+        hasher.update(format!("{}\0{}\0", name.display(), content.bytes.len()).as_bytes());
+        hasher.update(&content.bytes);
+    }
+    Ok(hasher.finalize().to_hex().to_string())
+}

@@ -1,0 +1,115 @@
+//! Runs steps, keeps their output in log files, and reports their progress and results.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+
+/// The interval at which a running step prints its latest line of output.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
+/// The number of lines at the end of a failed step's log that the summary repeats.
+const LINES_SHOWN: usize = 60;
+
+/// A named shell command. It passes if it exits with status 0.
+#[derive(Clone, Debug)]
+pub struct Step {
+    /// The name in reports, which is also the name of the log file.
+    pub name: String,
+    /// The command, which runs in the root of the tree.
+    pub command: String,
+}
+
+impl Step {
+    /// Creates a step.
+    pub fn new(name: impl Into<String>, command: impl Into<String>) -> Step {
+        Step { name: name.into(), command: command.into() }
+    }
+}
+
+/// The result of running a step.
+pub struct Outcome {
+    /// The step.
+    pub step: Step,
+    /// Whether it exited with status 0.
+    pub passed: bool,
+}
+
+/// Runs the steps of one make target.
+pub struct Runner {
+    root: PathBuf,
+    target: &'static str,
+    began: Instant,
+}
+
+impl Runner {
+    /// Creates a runner whose logs go to `target/<target>/` below `root`.
+    pub fn new(root: &Path, target: &'static str) -> Result<Runner> {
+        let runner = Runner { root: root.into(), target, began: Instant::now() };
+        let logs = root.join("target").join(target);
+        fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
+        println!("make {target}: the output of each step is in target/{target}/");
+        Ok(runner)
+    }
+
+    /// Runs a step to its end. Returns an error only if the step cannot be started.
+    pub fn run(&self, step: &Step) -> Result<Outcome> {
+        let path = self.root.join(self.log(step));
+        let log = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &step.command]).current_dir(&self.root);
+        shell.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let mut child = shell.spawn().with_context(|| format!("cannot start the step {}", step.name))?;
+        println!("  … {}: {}", step.name, step.command);
+        let (began, mut next_report) = (Instant::now(), PROGRESS_INTERVAL);
+        let status = loop {
+            if let Some(status) = child.try_wait()? {
+                break status;
+            }
+            if began.elapsed() >= next_report {
+                next_report += PROGRESS_INTERVAL;
+                let line: String = self.last_lines(step, 1).trim().chars().take(70).collect();
+                println!("    {}, {}: {line}", step.name, minutes(began.elapsed()));
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        };
+        let mark = if status.success() { '✔' } else { '✘' };
+        println!("  {mark} {}, {}", step.name, minutes(began.elapsed()));
+        Ok(Outcome { step: step.clone(), passed: status.success() })
+    }
+
+    /// Prints the end of each failed step's log and the overall result. Returns the exit status.
+    pub fn summarize(&self, outcomes: &[Outcome]) -> u8 {
+        let failed: Vec<&Step> = outcomes.iter().filter(|o| !o.passed).map(|o| &o.step).collect();
+        for step in &failed {
+            println!("\nThe step {} failed. To repeat it, run: {}", step.name, step.command);
+            println!("The end of {}:\n{}", self.log(step).display(), self.last_lines(step, LINES_SHOWN));
+        }
+        let time = minutes(self.began.elapsed());
+        if failed.is_empty() {
+            println!("make {}: passed in {time}", self.target);
+        } else {
+            let names: Vec<&str> = failed.iter().map(|step| step.name.as_str()).collect();
+            println!("\nmake {}: FAILED after {time}: {}", self.target, names.join(", "));
+        }
+        u8::from(!failed.is_empty())
+    }
+
+    /// Returns the path of a step's log, relative to the root.
+    fn log(&self, step: &Step) -> PathBuf {
+        format!("target/{}/{}.log", self.target, step.name).into()
+    }
+
+    /// Returns the last `count` lines of a step's log that are not empty.
+    fn last_lines(&self, step: &Step, count: usize) -> String {
+        let bytes = fs::read(self.root.join(self.log(step))).unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes);
+        let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
+        lines[lines.len().saturating_sub(count)..].join("\n")
+    }
+}
+
+fn minutes(time: Duration) -> String {
+    format!("{} min {:02} s", time.as_secs() / 60, time.as_secs() % 60)
+}

@@ -1,0 +1,68 @@
+//! The steps of `make test` and `make test-full`. None of them depends on the date.
+
+use std::path::Path;
+
+use anyhow::Result;
+use labs::manifest::Course;
+
+use super::runner::Step;
+use crate::levels;
+
+/// Builds and runs this crate's program.
+const STAFF: &str = "sh labs/run staff lab-staff";
+
+/// Returns the first steps of `make test`. They run in order, and the first failure ends the run.
+pub fn builds() -> Vec<Step> {
+    vec![
+        Step::new("format", "cargo fmt --all --check"),
+        Step::new("clippy", "sh labs/cargo clippy --workspace --all-targets -- -D warnings"),
+        Step::new("doc", "RUSTDOCFLAGS='-D warnings' sh labs/cargo doc --workspace --no-deps"),
+        Step::new("build", "sh labs/cargo build --profile test --workspace --bins --tests --examples"),
+    ]
+}
+
+/// Returns the step of `make test` that runs the unit, integration and compatibility tests.
+pub fn workspace_tests() -> Vec<Step> {
+    vec![Step::new("tests", "cargo test -q --workspace --no-fail-fast")]
+}
+
+/// Returns the steps of `make test` that run beside the workspace's tests. They have a low priority, because
+/// some of those tests have deadlines.
+pub fn course_checks() -> Vec<Step> {
+    // `labs/run` would build these programs again, because a single package has fewer features enabled.
+    let step =
+        |name, command| Step::new(name, format!("nice \"${{CARGO_TARGET_DIR:-target}}\"/debug/{command}"));
+    vec![
+        step("manifests", "lab-staff check"),
+        step("book", "book --phone"),
+        step("course", "lab grade course"),
+        // This tree has solved, obfuscated and open parts in both suites.
+        step("student-tree", "lab-staff selftest parts 3a --sealed --seeds 2"),
+    ]
+}
+
+/// Returns the steps of `make test-full`, with the quicker kinds first.
+pub fn full(root: &Path) -> Result<Vec<Step>> {
+    let parts: Vec<String> = Course::load(root)?.parts.into_iter().map(|part| part.id).collect();
+    let make = |target: &str| Step::new(target, format!("make -s {target}"));
+    let selftest = |name: String, arguments: &str| Step::new(name, format!("{STAFF} selftest {arguments}"));
+    let mut steps = Vec::from(["holes", "judges", "bugs"].map(|name| selftest(name.into(), name)));
+    steps.extend(["proof", "api", "upgrades", "grader-tests", "install-check", "compat"].map(make));
+    for part in &parts {
+        steps.push(selftest(format!("variants-{part}"), &format!("variants --part {part}")));
+    }
+    // The last shard is the tree in which every part is solved.
+    let checkpoints = parts.len() + 1;
+    for (index, name) in parts.iter().map(String::as_str).chain(["solved"]).enumerate() {
+        let arguments = format!("parts --shard {index}/{checkpoints}");
+        steps.push(selftest(format!("guided-{name}"), &arguments));
+        steps.push(selftest(format!("sealed-{name}"), &format!("{arguments} --sealed --seeds 4")));
+    }
+    for name in parts.iter().chain(&levels::cores(root)?) {
+        steps.push(selftest(format!("open-{name}"), &format!("open {name}")));
+    }
+    steps.extend(["guide", "submissions", "why", "attacks", "class"].map(make));
+    steps.push(Step::new("kill-matrix", format!("{STAFF} bugs")));
+    steps.push(Step::new("mutants", format!("{STAFF} mutants")));
+    Ok(steps)
+}

@@ -1,0 +1,60 @@
+//! Tests of resuming and sharding, with small steps in a temporary tree.
+
+use std::fs;
+
+use super::*;
+
+fn options(shard: &str, only: &str) -> FullOptions {
+    FullOptions { shard: shard.parse().unwrap(), only: only.into(), list: false }
+}
+
+fn tree() -> tempfile::TempDir {
+    let root = tempfile::tempdir().unwrap();
+    fs::write(root.path().join("Cargo.toml"), "[workspace]\nmembers = []\n").unwrap();
+    fs::write(root.path().join("README.md"), "first").unwrap();
+    root
+}
+
+/// Runs the steps, and returns the exit status and the names of the steps that ran.
+fn run(root: &Path, steps: &[Step]) -> (u8, Vec<String>) {
+    let runner = Runner::new(root, "test-full").unwrap();
+    let outcomes = resume(&runner, &Passed::open(root).unwrap(), steps).unwrap();
+    (runner.summarize(&outcomes), outcomes.into_iter().map(|outcome| outcome.step.name).collect())
+}
+
+#[test]
+fn a_second_run_repeats_only_the_failed_steps_until_the_tree_changes() {
+    let root = tree();
+    let steps = [Step::new("a", "test -e target/fixed"), Step::new("b", "true")];
+    assert_eq!(run(root.path(), &steps), (1, vec!["a".into(), "b".into()]));
+    fs::write(root.path().join("target/fixed"), "").unwrap();
+    assert_eq!(run(root.path(), &steps), (0, vec!["a".into()]));
+    assert_eq!(run(root.path(), &steps), (0, vec![]));
+    fs::write(root.path().join("README.md"), "second").unwrap();
+    assert_eq!(run(root.path(), &steps), (0, vec!["a".into(), "b".into()]));
+}
+
+#[test]
+fn a_step_is_not_recorded_if_the_tree_changes_while_it_runs() {
+    let root = tree();
+    let steps = [Step::new("edit", "echo second > README.md")];
+    run(root.path(), &steps);
+    fs::write(root.path().join("README.md"), "first").unwrap();
+    assert_eq!(run(root.path(), &steps).1, ["edit"]);
+}
+
+#[test]
+fn the_shards_together_have_every_step_once() {
+    let all = steps::full(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))).unwrap();
+    let mut names: Vec<String> = all.iter().map(|step| step.name.clone()).collect();
+    names.sort();
+    names.dedup();
+    assert_eq!(names.len(), all.len(), "two steps would share a log and a record");
+    for count in [1, 2, 7] {
+        let shard = |index| choose(all.clone(), &options(&format!("{index}/{count}"), "")).unwrap();
+        let mut found: Vec<String> = (1..=count).flat_map(shard).map(|step| step.name).collect();
+        found.sort();
+        assert_eq!(found, names);
+    }
+    assert!(choose(all, &options("1/1", "no such step")).is_err());
+}

@@ -1,0 +1,19 @@
+//! The `lab-staff` program. In the reference tree, `lab` passes it every command that `lab` does not know.
+
+use std::process::ExitCode;
+
+use clap::Parser;
+use staff::Staff;
+
+/// Stamps student trees and tests the course.
+#[derive(Parser)]
+#[command(name = "lab-staff", max_term_width = 108)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Staff,
+}
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    labs::run_at_root(|root| staff::run(root, arguments.command))
+}
