@@ -1,16 +1,17 @@
-//! Membership changes: a peer comes, goes, or gets to vote; one at a time.
+//! Membership changes: adding, promoting or removing one peer at a time.
 //!
 //! # Propose
-//! An entry of its own kind, which Raft knows as a membership change and lets through one at a time
-//! ([`Peer::propose_change_peer`]). The command is inside it.
+//! The leader wraps the command in a conf change entry ([`Peer::propose_change_peer`]). Raft allows only one
+//! such entry to be pending.
 //!
 //! # Apply
-//! The region gets its new members and the next `conf_ver` ([`Apply::exec_change_peer`]). A peer that finds itself removed applies
-//! nothing behind that entry.
+//! The region gets its new members and the next `conf_ver` ([`Apply::exec_change_peer`]). A peer that applies
+//! its own removal applies no later entries.
 //!
 //! # After apply
-//! Now Raft counts the new members ([`Peer::on_ready_change_peer`]). A peer that was added does not exist yet: the leader's heartbeats
-//! make its store create it ([`super::create`]), and a snapshot follows. One that was removed ends ([`super::destroy`]).
+//! Raft switches to the new members ([`Peer::on_ready_change_peer`]). An added peer does not exist yet: its
+//! store creates it when the leader's first heartbeat arrives ([`super::create`]), and a snapshot follows. A
+//! removed peer destroys itself ([`super::destroy`]).
 
 use std::sync::Arc;
 
@@ -27,11 +28,14 @@ use crate::raftstore::meta::region::{find_peer, find_peer_by_id};
 use crate::raftstore::msg::{Callback, ExecResult, Proposal};
 use crate::raftstore::peer::Peer;
 
-/// `region` after `change`: with its new members, and the next `conf_ver`. Whether a peer votes is told by the kind of the change, and not
-/// by the role that it comes with. All replicas have the members in the same order, as a split gives out ids by it.
+/// Returns the region that results from applying `change` to `region`.
+///
+/// The result has the new members and the next `conf_ver`, and is otherwise unchanged. The type of the change
+/// determines whether the peer is a voter or a learner; the role in `change.peer` is ignored. The order of
+/// the peers must be the same on all replicas, because a split assigns the new peer ids by position.
 ///
 /// # Errors
-/// As [`check_change`].
+/// The errors of [`check_change`].
 pub fn changed_region(region: &Region, change: ChangePeer) -> Result<Region> {
     check_change(region, change)?;
     let ChangePeer { change_type, mut peer } = change;
@@ -42,7 +46,7 @@ pub fn changed_region(region: &Region, change: ChangePeer) -> Result<Region> {
         Some(place) if change_type == ConfChangeType::RemoveNode => {
             changed.peers.remove(place);
         }
-        // A learner gets to vote.
+        // A learner is promoted.
         Some(place) => changed.peers[place] = peer,
         None => changed.peers.push(peer),
     }
@@ -50,12 +54,16 @@ pub fn changed_region(region: &Region, change: ChangePeer) -> Result<Region> {
     Ok(changed)
 }
 
-/// Checks that `change` is one that `region` can make. An id belongs to one peer on one store for ever, and a store has at most one peer
-/// of a region.
+/// Checks that `change` is a valid membership change for `region`.
+///
+/// A valid change alters the membership, and preserves these rules:
+/// - A peer id always refers to the same store.
+/// - A store has at most one peer of the region.
+/// - A voter is never demoted to a learner.
+/// - The region has at least one voter.
 ///
 /// # Errors
-/// `Invalid` for what is so already, or cannot be: a member that is to be added as what it is, a voter that is to become a learner, a
-/// second peer on a store, an id that a member on another store has; a stranger, or the last voter, that is to go.
+/// `Invalid` if the change would have no effect or would break one of the rules.
 pub fn check_change(region: &Region, change: ChangePeer) -> Result<()> {
     use ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
     let ChangePeer { change_type, peer } = change;
@@ -77,12 +85,14 @@ pub fn check_change(region: &Region, change: ChangePeer) -> Result<()> {
 }
 
 impl Peer {
-    /// Proposes a membership change. Its callback is called exactly once: now, if the region cannot change like that
-    /// ([`check_change`]), would not go on afterwards (`check_goes_on`), or if Raft refuses (`proposal_refused`); otherwise when the
-    /// entry's fate is known.
+    /// Proposes a membership change to Raft, or rejects it.
     ///
-    /// Raft has to know the change by its entry: that is a `ConfChange`, with the kind of the change and the Raft id of the peer, and
-    /// with the encoded command in its `context`.
+    /// The entry must be a `ConfChange`, so that Raft recognizes it as a membership change. It carries the
+    /// type of the change, the peer's id, and the encoded `command` as its `context`.
+    ///
+    /// `callback` is called exactly once. If the change is invalid, would make the region unavailable at the
+    /// moment, or is rejected by Raft, the callback gets the error immediately and nothing is appended to the
+    /// log. Otherwise it is called when the outcome of the entry is known.
     pub fn propose_change_peer(&mut self, command: &Command, change: ChangePeer, callback: Callback) {
         if let Err(refusal) = self.check_goes_on(change) {
             return self.refuse(callback, &refusal);
@@ -100,12 +110,16 @@ impl Peer {
         self.apply_proposals.push(Proposal { index, term, callback });
     }
 
-    /// Checks that the region can change like that, and goes on working afterwards.
+    /// Checks that `change` is valid, and that the region would stay available after it. May start a leader
+    /// transfer.
     ///
     /// # Errors
-    /// As [`changed_region`]. `ServerIsBusy` if a learner is to vote that is far behind; if no majority of the new members
-    /// would have what the log does not hold any more; and if this peer is to leave one other voter alone, as it hands over to that
-    /// one first: the other could not know that the change is committed, and nobody would be left to tell it.
+    /// The errors of [`changed_region`], and `ServerIsBusy` in these cases:
+    /// - The change removes this leader and leaves a single voter. That voter might never learn that the
+    ///   change was committed, so this function starts a leader transfer to it instead.
+    /// - The change promotes a learner that lags far behind.
+    /// - No majority of the new voters could catch up from the log, without a snapshot. A region with a
+    ///   single voter is exempt.
     fn check_goes_on(&mut self, change: ChangePeer) -> Result<()> {
         let after = changed_region(self.region(), change)?;
         let voters: Vec<u64> =
@@ -141,9 +155,14 @@ impl Peer {
         )))
     }
 
-    /// The members have changed, on disk, by the entry at `index`: Raft counts the new ones from now on, and everybody on this store
-    /// knows the new `region` (`set_region`). The `peer_cache` does not know any more where a removed peer was. If that was this very
-    /// peer, its end begins (`begin_to_leave`).
+    /// Updates the state in memory after the apply FSM has persisted a membership change. `index` is the
+    /// index of its entry, and `region` is the result of the change.
+    ///
+    /// Afterwards:
+    /// - Raft uses the new members for elections and commits.
+    /// - This peer and the rest of the store see `region`.
+    /// - This peer no longer redirects clients to a removed peer.
+    /// - If this peer was removed, it will destroy itself once it has sent its remaining messages.
     pub fn on_ready_change_peer(
         &mut self,
         ctx: &StoreContext,
@@ -158,7 +177,8 @@ impl Peer {
         log::info!("{} now has the members {:?}", self.tag(), region.peers);
         self.set_region(ctx, region);
         if change_type == ConfChangeType::RemoveNode {
-            // Members are found in the region. Nobody is to be sent to this one any more.
+            // Current members are looked up in the region. Only the cache could still redirect a client to
+            // the removed peer.
             self.peer_cache.remove(peer.id);
             if peer.id == self.peer_id() {
                 self.begin_to_leave();
@@ -168,15 +188,19 @@ impl Peer {
 }
 
 impl Apply {
-    /// Changes the members of the region (`set_region`), and has the peer follow that up, with the index of the entry at hand. The
-    /// answer tells the region as it is now.
+    /// Applies a committed membership change to the region.
+    ///
+    /// The new region becomes durable together with the applied index. The peer FSM then receives the change,
+    /// the new region and the index of this entry. Returns a `ChangePeer` response that contains the new
+    /// region.
     ///
     /// # Errors
-    /// As [`changed_region`], and then nothing changes: on no replica, as all have the same region here.
+    /// The errors of [`changed_region`]. Nothing changes in that case. All replicas have the same region at
+    /// this index, so they all reject the entry.
     pub fn exec_change_peer(&mut self, ctx: &mut ApplyContext, change: ChangePeer) -> Result<AdminResponse> {
         let region = Arc::new(changed_region(self.region(), change)?);
         self.set_region(ctx, Arc::clone(&region));
-        // The entry at hand is the next one.
+        // The applied index does not include the current entry yet.
         let index = self.applied_index() + 1;
         let response = ChangePeerResponse { region: Some(Region::clone(&region)) };
         self.follow_up(ExecResult::ChangePeer { index, change, region });

@@ -1,21 +1,24 @@
-//! Splitting a region.
+//! Splitting a region into several regions with adjacent key ranges.
 //!
 //! # Propose
-//! An entry of the old region, with ids for everything new, which come from the scheduler ([`Peer::propose_split`]). It is
-//! entered by the leader; every replica does the same with it.
+//! The leader appends the split to the log of the original region ([`Peer::propose_split`]). The entry
+//! contains the ids of the new regions and peers, which the scheduler has allocated, so every replica
+//! computes the same result.
 //!
 //! # Apply
-//! In one batch, which is synced before anybody hears of it: the old region shrinks, and each new one gets its range, its members and
-//! the state of an empty log ([`Apply::exec_split`]). No data is touched: it lies where it was.
+//! The original region shrinks, and each new region gets its range, its members and an empty log
+//! ([`Apply::exec_split`]). All of this is one write batch, which is synced before the peer FSM or the client
+//! is notified. No user data is moved.
 //!
 //! # After apply
-//! The store learns who holds which keys now, in one step, and brings the new peers to life ([`Peer::on_ready_split`], and then
-//! [`super::create`]). They are a Raft group of their own, with a leader of its own.
+//! The store map changes atomically, and the store creates the new peers ([`Peer::on_ready_split`], then
+//! [`super::create`]). Each new region is a separate Raft group and elects its own leader.
 //!
-//! # Why a lease of the old region does no harm
-//! The new region may get a leader on another store, while the old one's leader has not applied the split yet and still serves reads
-//! of all keys under its lease. So that lease is not renewed from the proposal on until it is applied. A new group needs an election
-//! timeout for its first leader, except on the store that leads the old region, and by then the lease is over.
+//! # Why lease reads stay safe
+//! A new region may elect a leader on another store while the original leader has not applied the split, and
+//! still serves reads for the whole range under its lease. To prevent stale reads, the leader does not renew
+//! its lease between proposing the split and applying it. On the other stores, a new peer waits for an
+//! election timeout before it campaigns, and the lease has expired by then.
 
 use std::iter;
 use std::sync::Arc;
@@ -38,18 +41,24 @@ use crate::raftstore::peer::Peer;
 use crate::raftstore::peer_storage::write_initial_apply_state;
 use crate::raftstore::task::RegionTask;
 
-/// The parts of `region` after `split`, in the order of their keys. One keeps the id and the peers of `region`; each of the others is the
-/// region of its cut, with a peer beside each of the old ones, of the same role. The version of all rises by the number of new regions.
+/// Returns the regions that result from applying `split` to `region`, in key order.
+///
+/// Together they cover exactly the range of `region`. One of them keeps the id and the peers of `region` (see
+/// [`Split`]). Each of the others takes its ids from a [`Cut`], and has its peers on the same stores and in
+/// the same roles as `region`.
+///
+/// All resulting regions have the same epoch: `conf_ver` is unchanged, and `version` increases by the number
+/// of new regions.
 ///
 /// # Errors
-/// As [`check_split`].
+/// The errors of [`check_split`].
 pub fn split_region(region: &Region, split: &Split) -> Result<Vec<Region>> {
     check_split(region, split)?;
     let mut epoch = region.region_epoch.unwrap_or_default();
     epoch.version += split.cuts.len() as u64;
     let keys = split.cuts.iter().map(|cut| &cut.key);
     let bounds = iter::once(&region.start_key).chain(keys.clone()).zip(keys.chain([&region.end_key]));
-    // Whose part is whose: `None` is the old region's.
+    // The owner of each range, in key order. `None` is the original region.
     let mut owners: Vec<Option<&Cut>> = split.cuts.iter().map(Some).collect();
     owners.insert(if split.right_derive { owners.len() } else { 0 }, None);
     let beside = |(peer, id): (&metapb::Peer, &u64)| metapb::Peer { id: *id, ..*peer };
@@ -66,11 +75,11 @@ pub fn split_region(region: &Region, split: &Split) -> Result<Vec<Region>> {
     Ok(parts.collect())
 }
 
-/// Checks that `split` is one that `region` can make.
+/// Checks that `split` is valid for `region`.
 ///
 /// # Errors
-/// `KeyNotInRegion` for a key outside, or at the start, as nothing would be left before it; `Invalid` if a new region would have more
-/// or fewer peers than the old one.
+/// - `KeyNotInRegion` if a split key is outside the region or would produce an empty range.
+/// - `Invalid` if a new region would not have the same number of peers as `region`.
 pub fn check_split(region: &Region, split: &Split) -> Result<()> {
     for cut in &split.cuts {
         check_key_in_region_exclusive(&cut.key, region)?;
@@ -84,8 +93,11 @@ pub fn check_split(region: &Region, split: &Split) -> Result<()> {
 }
 
 impl Peer {
-    /// Proposes to split the region, as an entry like any other (`propose_normal`). Its callback is called exactly once: now, if the
-    /// region cannot be split like that, and then nothing enters the log; otherwise when the entry's fate is known.
+    /// Proposes a split as a normal log entry, or rejects it.
+    ///
+    /// `callback` is called exactly once. If the split is invalid or cannot be proposed, the callback gets
+    /// the error immediately and nothing is appended to the log. Otherwise it is called when the outcome of
+    /// the entry is known.
     pub fn propose_split(
         &mut self,
         config: &RaftStoreConfig,
@@ -99,15 +111,23 @@ impl Peer {
         }
     }
 
-    /// Whether this peer, as leader, has proposed a split that may be committed and is not applied here.
+    /// Returns whether this peer has proposed a split that it has not applied yet. The split may already be
+    /// committed.
     pub fn is_splitting(&self) -> bool {
         self.size.is_splitting(self.get_store().applied_index())
     }
 
-    /// The region is split into `parts`, on disk; those that were `born` have a new peer here. From now on, in one step, everybody on
-    /// this store knows who holds which keys: the old region and those that were born (`StoreMeta::split_region`). Then this peer has
-    /// the region that it has now (`set_region`), and does not know how large that is; and the new peers are brought to life
-    /// (`bring_to_life`). What the other parts have left here is cleared away (`clear_ranges`).
+    /// Updates the state in memory after the apply FSM has persisted a split. `parts` are all resulting
+    /// regions, and `born` holds the ids of the new regions for which the split creates a peer on this store.
+    ///
+    /// Afterwards:
+    /// - The store map assigns each key to the right region: this peer's region, a region in `born`, or none.
+    ///   The map changes atomically, so other threads never see a part of the split.
+    /// - This peer has its smaller region, and treats the size of that region as unknown until it is measured
+    ///   again.
+    /// - The store starts a peer for each region in `born`.
+    /// - The data in the ranges of the other new regions is deleted. The deletion must be scheduled before
+    ///   the store map releases those ranges, or it could erase a snapshot that another peer installs there.
     pub fn on_ready_split(&mut self, ctx: &StoreContext, parts: &[Arc<Region>], born: &[u64]) {
         let own_id = self.region_id();
         let is_here = |part: &Arc<Region>| part.id == own_id || born.contains(&part.id);
@@ -120,8 +140,8 @@ impl Peer {
         self.bring_to_life(ctx, new);
     }
 
-    /// Has the data of these regions deleted. Their keys hold data of the old region, which a snapshot will not expect. The worker does
-    /// one after the other.
+    /// Schedules the deletion of the data that the original region has left in the ranges of `regions`. The
+    /// region worker runs its tasks in order, so a snapshot that is scheduled later finds the range empty.
     fn clear_ranges(&self, regions: &[Arc<Region>]) {
         for region in regions {
             let (start_key, end_key) = (region.start_key.clone(), region.end_key.clone());
@@ -129,7 +149,8 @@ impl Peer {
         }
     }
 
-    /// Has the store start the peers of these regions, which were just born. Where this peer leads, they should lead, too.
+    /// Asks the store FSM to start the peers of the newly created `regions`. If this peer is the leader, they
+    /// campaign immediately.
     fn bring_to_life(&self, ctx: &StoreContext, regions: Vec<Arc<Region>>) {
         let campaigns = self.is_leader();
         let births = regions.into_iter().map(|region| Birth { region, campaigns }).collect();
@@ -140,20 +161,27 @@ impl Peer {
 }
 
 impl Apply {
-    /// Splits the region: what is left of it is its region from now on (`set_region`); each new one gets a region state, *Normal*, and the
-    /// apply state of an empty log (`write_initial_apply_state`). The peer follows that up. The answer tells all parts.
+    /// Applies a committed split to the region.
     ///
-    /// A new region may have a later peer on this store already, which was added after the split and came here faster; or had one that
-    /// is gone again. Then it is not born here (`may_be_born`), and its states stay as they are: a peer that was told to end must not
-    /// come back.
+    /// Afterwards this apply FSM has the resulting region that keeps the original id. Each new region that
+    /// gets a peer on this store has a region state (`Normal`) and the apply state of an empty log. The peer
+    /// FSM then receives all resulting regions, and the ids of the new ones that get a peer here. Returns a
+    /// `BatchSplit` response that lists all resulting regions.
+    ///
+    /// If this store applies the split late, a new region may already have a newer peer or a tombstone here.
+    /// The split must not create a peer for such a region or change its stored states, because a removed peer
+    /// must never come back.
     ///
     /// # Crash
-    /// All of it is in one batch with the applied index. It is synced before the peer hears of it: the new peers vote, and acknowledge
-    /// entries, which must not end up as a log without a region. The log of the old region would tell of the split again, but a
-    /// snapshot may take its place before it does.
+    /// All states are written in one atomic batch with the applied index. The batch is synced before the peer
+    /// FSM is notified, because the new peers then vote and acknowledge entries, and a crash must not leave
+    /// their Raft state without a region. Replaying the original region's log would not be enough: a snapshot
+    /// may replace that log first.
     ///
     /// # Errors
-    /// As [`split_region`], and then nothing changes: on no replica, as all have the same region here. The engine's.
+    /// - The errors of [`split_region`]. Nothing changes in that case. All replicas have the same region at
+    ///   this index, so they all reject the entry.
+    /// - Errors of the storage engine.
     pub fn exec_split(&mut self, ctx: &mut ApplyContext, split: &Split) -> Result<AdminResponse> {
         let parts = split_region(self.region(), split)?;
         let mut born = Vec::new();
@@ -178,11 +206,14 @@ impl Apply {
         Ok(AdminResponse { splits, ..cmd_resp::empty_admin(AdminCmdType::BatchSplit) })
     }
 
-    /// Whether the peer that `region` has on this store by a split may come into being.
+    /// Returns whether the split may create the peer of the new `region` on this store, and reserves the peer
+    /// if so. It may not if the store has a different peer of that region, or a stored state such as a
+    /// tombstone.
     fn may_be_born(&self, ctx: &ApplyContext, region: &Region) -> Result<bool> {
         let store = &ctx.store;
         let Some(own) = find_peer(region, store.store_id) else { return Ok(false) };
-        // In this order: a peer that ends leaves its tombstone before it is forgotten.
+        // The order of these two checks matters: a peer that is being destroyed writes its tombstone before
+        // it is removed from `newcomers`.
         let may = store.lock_meta().newcomers.begin_birth(region.id, own.id);
         let stored = states::load_region_state(&*store.engines.kv, region.id)?;
         if let Some(other) = stored.as_ref().and_then(|stored| stored.region.as_ref()) {
@@ -192,11 +223,12 @@ impl Apply {
     }
 }
 
-/// Checks that `stored`, which has the id of a new `part`, is a later state of that part. Otherwise the id was
-/// allocated twice, and every store would take the part for one that lives elsewhere and delete its data.
+/// Checks that `stored`, which has the same id as the new region `part`, is a later state of that region.
+/// Otherwise the id was allocated twice. Every store would then assume that `part` has its peers elsewhere,
+/// and would delete its data.
 ///
 /// # Errors
-/// An error of the engine, because those stop the store before the entry counts as applied.
+/// An engine error, because engine errors stop the store before the entry counts as applied.
 fn check_same_region(part: &Region, stored: &Region) -> Result<()> {
     if ranges_overlap(part, stored) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Messages of other peers: which of them Raft gets to see.
+//! Incoming messages from other peers: filtering them, and passing them to Raft.
 
 use proto::eraftpb::MessageType;
 use proto::metapb::RegionEpoch;
@@ -10,9 +10,12 @@ use crate::raftstore::peer::Peer;
 use crate::raftstore::peer_message::{PeerContent, PeerMessage};
 
 impl Peer {
-    /// Whether `message` is an answer that changes nothing now: its sender follows, while no read waits for that, and holds all of a log
-    /// that is committed to its end. A leader hears two answers to each of its questions, and goes on with the first. The other is
-    /// noted when there is something else to do, at the next tick at the latest.
+    /// Returns whether `message` is a response that the leader need not process right away. That is the case
+    /// if it is a successful response from a follower that has the whole log, the log is fully committed, and
+    /// no read or leader transfer is waiting for it.
+    ///
+    /// With three replicas, the first of two responses already completes the quorum. The second one is
+    /// processed with the peer's next work, at the next tick at the latest.
     pub fn expects_nothing_of(&self, message: &PeerMessage) -> bool {
         let PeerContent::Raft(answer) = &message.content else { return false };
         let (raft, last) = (&self.raft_group, self.raft_group.last_index());
@@ -27,9 +30,11 @@ impl Peer {
         !is_awaited && !answer.reject && answer.term == raft.term() && is_settled && holds_all
     }
 
-    /// Handles a message of another peer: drops it if it is not for this peer, if its snapshot cannot be installed here, or if
-    /// there is no room for its entries, and hands it to Raft otherwise. Some messages tell this peer, or its sender, that it is a
-    /// member no more ([`super::create`] has the cases).
+    /// Handles a message from another peer, and passes it to Raft unless it must be dropped.
+    ///
+    /// A message is dropped if it is not meant for this peer, if its sender has been removed, if its snapshot
+    /// cannot be installed here, or if there is no disk space for its entries. A message can also reveal that
+    /// this peer or the sender has been removed; [`super::create`] lists the cases.
     pub fn on_raft_message(&mut self, ctx: &StoreContext, message: PeerMessage) {
         if !self.life.hears_of_its_end() || !self.concerns_me(ctx, &message) || !self.is_alive() {
             return;
@@ -68,13 +73,17 @@ impl Peer {
         }
     }
 
-    /// Whether Raft may see a message: it is for this very peer, and its sender is a member of the region, or may have become one that
-    /// this peer has not heard of. `epoch` is the region's as the sender knows it.
+    /// Returns whether this peer should process `message`, and acts on any removal that the message reveals.
     ///
-    /// Whoever is a member no more learns it:
-    /// - this peer, if the message is for a later peer of its region on this store (ids rise): its end begins (`begin_destroy`);
-    /// - this peer, if the message says *tombstone*, and may be right (`may_be_gone`): its end begins;
-    /// - a sender who was a member once ([`is_stranger`]), if it asks for a vote ([`tell_gone`]). What else it says is a late echo.
+    /// A message is processed only if it is addressed to exactly this peer. A Raft message must also come
+    /// from a current member, or from a peer that may have been added without this peer knowing yet. The
+    /// sender of a hibernation or wake-up message is not checked. A tombstone message is never processed
+    /// further. `message.epoch` is the region epoch as the sender knows it.
+    ///
+    /// Removed peers must not linger:
+    /// - This peer starts to destroy itself if the message proves that it has been removed or replaced. A
+    ///   message that may be outdated must not have that effect.
+    /// - A removed sender that asks for a vote is told of its removal. Its other messages get no reply.
     fn concerns_me(&mut self, ctx: &StoreContext, message: &PeerMessage) -> bool {
         let PeerMessage { to, epoch, content, .. } = message;
         let own_epoch = self.region().region_epoch.unwrap_or_default();
@@ -106,14 +115,16 @@ impl Peer {
         }
     }
 
-    /// Whether somebody may be right who says that this peer is no member as of `since`: whoever knows older members than it does, or than
-    /// those do who have spoken to it as to a member, says nothing about now.
+    /// Returns whether a removal notice with the epoch `since` is current. Its `conf_ver` must be higher than
+    /// this peer's own, and higher than any at which another peer addressed this one while it was
+    /// uninitialized.
     fn may_be_gone(&self, since: RegionEpoch) -> bool {
         let own_epoch = self.region().region_epoch.unwrap_or_default();
         since.conf_ver > own_epoch.conf_ver.max(self.contact.counted_at())
     }
 
-    /// The scheduler does not know this peer.
+    /// Handles the scheduler's report that `peer_id` is not a member of the region at the epoch `since`.
+    /// Destroys this peer if the report is about it and is current.
     pub fn on_gone(&mut self, ctx: &StoreContext, peer_id: u64, since: RegionEpoch) {
         if peer_id == self.peer_id() && self.may_be_gone(since) {
             self.begin_destroy(ctx);

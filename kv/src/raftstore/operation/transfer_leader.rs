@@ -1,7 +1,8 @@
-//! Handing leadership to another peer.
+//! Leader transfer: moving the leadership of a region to another peer.
 //!
 //! # Propose
-//! Not an entry: the leader tells Raft, and answers at once. Whether leadership moves is for Raft to see; it may fail silently.
+//! A transfer is not a log entry. The leader passes the request to Raft and responds immediately. The
+//! transfer may still fail after that, and the caller is not notified.
 
 use proto::metapb;
 use proto::raft_cmdpb::AdminCmdType;
@@ -13,9 +14,11 @@ use crate::raftstore::msg::Callback;
 use crate::raftstore::peer::Peer;
 
 impl Peer {
-    /// Asks Raft to hand over to `target`, and answers at once, with an empty answer to the command, that it was asked. Nothing of it
-    /// enters the log. Who is no voter of the region cannot lead it: then the command is refused with `Invalid`, and Raft hears
-    /// nothing.
+    /// Starts a leader transfer to `target`, without writing a log entry.
+    ///
+    /// `callback` is called before this function returns. If `target` is a voter of the current region, it
+    /// gets an empty `TransferLeader` response with the current term, which means only that the transfer has
+    /// started. Otherwise it gets `Invalid`, and no transfer starts.
     pub fn propose_transfer_leader(&mut self, target: metapb::Peer, callback: Callback) {
         if find_peer_by_id(self.region(), target.id).is_none_or(|known| known.is_learner()) {
             let stranger =

@@ -20,10 +20,10 @@ const RECOVER: Story = Story::Random(Kinds::RESTARTS_AND_PARTITIONS);
 /// The tests, in order.
 #[rustfmt::skip]
 pub static SIMULATED: &[Test] = &[
-    simulated(PART, "members", 8, HANDOUT, "members come, go and hand over while clients work", &StoreTest::new("3b::members", MEMBERS), SEEDS),
-    simulated(PART, "members_recover", 10, HANDOUT, "so they do while stores restart, and the network loses messages and falls apart", &StoreTest::new("3b::members_recover", MEMBERS.story(RECOVER).unreliable()), MANY_SEEDS),
-    simulated(PART, "splits", 8, HANDOUT, "regions split while clients work, and clients find their way", &StoreTest::new("3b::splits", SPLITS), SEEDS),
-    simulated(PART, "splits_recover", 10, HANDOUT, "so they do while stores restart, and the network loses messages and falls apart", &StoreTest::new("3b::splits_recover", SPLITS.story(RECOVER).unreliable()), MANY_SEEDS),
-    simulated(PART, "power_loss", 8, HANDOUT, "a store that loses its power in the middle of a split, a change of members, or any other write, starts again", &StoreTest::new("3b::power_loss", Profile::CALM.stores(&[4]).clients(&[3]).snapshots().regions(Regions::All).story(Story::RegionSweep)), MANY_SEEDS),
-    simulated(PART, "chaos", 16, HANDOUT, "whatever goes wrong, every key is in one region, and every answer can be explained", &StoreTest::new("3b::chaos", Profile { stores: &[3, 4, 5, 5], ..Profile::SNAPSHOT_CHAOS }.regions(Regions::All)), CHAOS_SEEDS),
+    simulated(PART, "members", 8, HANDOUT, "clients are served correctly during membership changes and leader transfers", &StoreTest::new("3b::members", MEMBERS), SEEDS),
+    simulated(PART, "members_recover", 10, HANDOUT, "membership changes survive restarts, partitions and lost messages", &StoreTest::new("3b::members_recover", MEMBERS.story(RECOVER).unreliable()), MANY_SEEDS),
+    simulated(PART, "splits", 8, HANDOUT, "clients find the right region while regions split", &StoreTest::new("3b::splits", SPLITS), SEEDS),
+    simulated(PART, "splits_recover", 10, HANDOUT, "splits survive restarts, partitions and lost messages", &StoreTest::new("3b::splits_recover", SPLITS.story(RECOVER).unreliable()), MANY_SEEDS),
+    simulated(PART, "power_loss", 8, HANDOUT, "a store recovers from a power loss during a split, a membership change or any other write", &StoreTest::new("3b::power_loss", Profile::CALM.stores(&[4]).clients(&[3]).snapshots().regions(Regions::All).story(Story::RegionSweep)), MANY_SEEDS),
+    simulated(PART, "chaos", 16, HANDOUT, "under all faults combined, every key stays in one region and the history is linearizable", &StoreTest::new("3b::chaos", Profile { stores: &[3, 4, 5, 5], ..Profile::SNAPSHOT_CHAOS }.regions(Regions::All)), CHAOS_SEEDS),
 ];
