@@ -1,7 +1,8 @@
-//! Data and leaders spread evenly over the stores.
+//! The balancer, which spreads data and leaders evenly over the stores.
 //!
-//! A region moves from a store that bears much to one that bears little, and only if the new one bears no more than the old one even
-//! afterwards. So no move is ever taken back for its own sake, and where the stores are as even as regions of their size allow, nothing moves.
+//! A region moves from a heavily loaded store to a lightly loaded one, and only if the target's load does not
+//! exceed the source's afterwards. So a move never causes a move back, and rebalancing stops once the stores
+//! are as even as the sizes of the regions allow.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -14,20 +15,22 @@ use crate::placement::{Placement, View};
 use crate::plans::Plans;
 use crate::regions::RegionInfo;
 
-/// Regions of a store that one look at the balance sees.
+/// The maximum number of a store's regions that one call of the balancer examines.
 const LOOKS_MAX: usize = 50;
 
-/// A move that makes the stores more even; `None` if there is none, or none now.
+/// Returns an operator that moves one replica to a less loaded store, or `None` if no move is worthwhile now.
 ///
-/// It begins at the store that bears most. The region goes to the store that bears least of those that may take regions
-/// ([`View::takes_regions`]) and have no peer of it; but only if that one bears no more than the first even afterwards: otherwise the region
-/// would come back. If no region of the first store can go anywhere, those of the next one are tried, and so on.
+/// A store's load is the total [`weight`] of its regions once all operators in progress have finished
+/// ([`Plans::weight`]). The most loaded source that has a movable region is preferred, and for that region
+/// the least loaded target.
 ///
-/// What stores bear is what they will bear once all is done that is under way ([`Plans::weight`]), and what a region weighs is told by
-/// [`weight`]: an empty one weighs something, too. No store takes part in more than `moves_max` moves at a time ([`Plans::moves`]). Regions
-/// that are well, and that nobody moves, come from `free`.
-///
-/// The new peer comes first, and the old one goes last ([`replace`]).
+/// Every move meets these conditions:
+/// - The region is healthy and has no operator.
+/// - The source is alive. The target can take regions ([`View::takes_regions`]) and has no peer of this
+///   region.
+/// - After the move, the target's load does not exceed the source's.
+/// - Neither store takes part in more than `moves_max` moves at a time, including this one.
+/// - The new peer has an id from `new_id`, and receives its data before the old peer is removed.
 pub fn region(view: View<'_>, placement: &Placement, new_id: &mut dyn FnMut() -> u64) -> Option<Operator> {
     let plans = placement.plans(view);
     let alive: Vec<u64> = view.stores.keys().copied().filter(|id| view.is_alive(*id)).collect();
@@ -38,9 +41,10 @@ pub fn region(view: View<'_>, placement: &Placement, new_id: &mut dyn FnMut() ->
     let targets: Vec<u64> = sources.iter().copied().rev().filter(|id| view.takes_regions(*id)).collect();
     let heavy = sources.partition_point(|id| plans.weight(*id) > mean);
     let light = targets.partition_point(|id| plans.weight(*id) < mean);
-    // What moves across the mean never has to move again on its way to it.
+    // Prefer moves from above the mean load to below it: such a region never has to move a second time.
     let best = first_move(view, placement, &plans, (&sources[..heavy], &targets[..light]));
-    // Others move only if there is nothing of that kind, and the stores are not nearly even.
+    // Consider other moves only if there is no such move, none is in progress, and the loads are still
+    // uneven.
     let peers: usize = alive.iter().map(|id| view.load(*id).regions.len()).sum();
     let region = mean * alive.len() as i64 / peers.max(1) as i64;
     let spread = |full: &u64, empty: &u64| plans.weight(*full) - plans.weight(*empty);
@@ -53,8 +57,9 @@ pub fn region(view: View<'_>, placement: &Placement, new_id: &mut dyn FnMut() ->
     Some(Operator::new(info, Kind::BalanceRegion, steps, view.now_ms))
 }
 
-/// The first region of the first of `sources` that can go to one of `targets`: to the first that has no peer of it, if that one would bear no
-/// more than the source afterwards. With the peer that goes, and the store that gets one.
+/// Finds the first region on `sources` that can move to the first of `targets` that has no peer of it,
+/// without making that target more loaded than the source. Returns the region, the peer to remove, and the id
+/// of the target store.
 fn first_move<'a>(
     view: View<'a>,
     placement: &'a Placement,
@@ -74,7 +79,8 @@ fn first_move<'a>(
     None
 }
 
-/// Has a store with few leaders lead a region of one with many.
+/// Returns an operator that transfers one leadership from a store with many leaders to a store with few, or
+/// `None` if no transfer is worthwhile now.
 pub fn leader(view: View<'_>, placement: &Placement) -> Option<Operator> {
     let plans = placement.plans(view);
     if plans.transfers() >= view.options.transfers_max {
@@ -101,7 +107,8 @@ pub fn leader(view: View<'_>, placement: &Placement) -> Option<Operator> {
     None
 }
 
-/// Some of the healthy regions among `ids` that nobody is moving: others with each look, so that all have their turn.
+/// Returns healthy regions among `ids` that have no operator. It examines at most `LOOKS_MAX` ids, from a
+/// starting point that varies with the time, so that every region is eventually considered.
 fn free<'a>(
     view: View<'a>,
     placement: &'a Placement,
@@ -114,7 +121,8 @@ fn free<'a>(
     free.filter_map(move |id| view.regions.get(*id)).filter(move |info| info.is_well(view.replicas))
 }
 
-/// Spreads numbers that follow each other over all that there are: multiplies by 2⁶⁴ divided by the golden ratio.
+/// Hashes `number`, so that consecutive numbers end up far apart. The factor is 2⁶⁴ divided by the golden
+/// ratio (Fibonacci hashing).
 fn scatter(number: u64) -> u64 {
     number.wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }

@@ -1,4 +1,4 @@
-//! Regions by key range: together they cover the key space once, and newer news replace older ones.
+//! The region map: all known regions by key range. Newer heartbeats replace older information.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -9,64 +9,69 @@ use proto::metapb::{Peer, Region, RegionEpoch};
 use crate::error::{Error, Result};
 use crate::loads::{self, Loads};
 
-/// What is known of a region.
+/// The state of a region, as reported by a heartbeat of its leader.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RegionInfo {
-    /// Range, epoch, peers. On disk.
+    /// The key range, epoch and peers. This is the only field that is persisted.
     pub region: Region,
-    /// Its leader, as of the last heartbeat. Volatile.
+    /// The leader that sent the last heartbeat.
     pub leader: Option<Peer>,
-    /// Raft term of that leader. Volatile; 0 before the first heartbeat.
+    /// The leader's Raft term, or 0 before the first heartbeat.
     pub term: u64,
-    /// Raft ids of peers that still wait for their data. Volatile.
+    /// The ids of the peers that are still waiting for their data.
     pub pending: Vec<u64>,
-    /// Raft ids of peers that the leader has not heard for long, whether or not their stores are heard here. Volatile.
+    /// The ids of the peers that have not responded to the leader for a long time. Their stores may still be
+    /// sending heartbeats to the scheduler.
     pub down: Vec<u64>,
-    /// About how many bytes it holds. Volatile; 0 if nobody knows.
+    /// The approximate size of the region in bytes, or 0 if it is unknown.
     pub bytes: u64,
 }
 
 impl RegionInfo {
-    /// Whether a peer is of use to a majority: it has its data, and the leader hears it.
+    /// Returns whether `peer` has its data and responds to the leader, so that it could help to form a
+    /// quorum.
     pub fn is_fit(&self, peer: &Peer) -> bool {
         !self.pending.contains(&peer.id) && !self.down.contains(&peer.id)
     }
 
-    /// Whether it has a leader and so many peers, all of them fit.
+    /// Returns whether the region is healthy: it has a leader and exactly `replicas` peers, none of which is
+    /// pending or down.
     pub fn is_well(&self, replicas: usize) -> bool {
         let peers = &self.region.peers;
         self.leader.is_some() && peers.len() == replicas && peers.iter().all(|peer| self.is_fit(peer))
     }
 
-    /// Whether a store has a peer of it.
+    /// Returns whether the region has a peer on the store `store_id`.
     pub fn has_peer_on(&self, store_id: u64) -> bool {
         self.region.peers.iter().any(|peer| peer.store_id == store_id)
     }
 }
 
-/// All regions, ordered by start key.
+/// All known regions, ordered by start key.
 ///
-/// Invariant: no two overlap. There may be a gap for the moment between the heartbeats of the two halves of a split.
+/// Invariant: no two regions overlap. After a split, the map has a gap until all resulting regions have
+/// reported.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Regions {
     by_start: BTreeMap<Bytes, RegionInfo>,
     start_of: BTreeMap<u64, Bytes>,
-    /// What was known last of keys that nobody holds now, by start key: one half of a split has told of itself, and the other has not.
-    /// Whoever asks meanwhile is sent to the old region, whose peers know better.
+    /// The previous owners of the gaps in the map, by start key. A lookup in a gap returns the previous
+    /// owner, whose peers can redirect the client.
     former: BTreeMap<Bytes, Former>,
     loads: Loads,
 }
 
-/// A region that was, while nobody has told of all of its keys yet.
+/// A replaced region whose range is not yet fully covered by newer regions.
 #[derive(Clone, Debug, PartialEq)]
 struct Former {
     info: RegionInfo,
-    /// Up to here somebody has. Kept, so that a region that has become thousands is not gone through with each of them.
+    /// The key up to which newer regions cover the range. Remembering it avoids a scan of the whole range for
+    /// each heartbeat when a region has split into thousands.
     covered: Bytes,
 }
 
 impl Regions {
-    /// The region that holds `key`; for a moment after a split perhaps the one that has held it before.
+    /// Returns the region that holds `key`. Right after a split, this may be the region that held it before.
     pub fn at(&self, key: &[u8]) -> Option<&RegionInfo> {
         let up_to = (Bound::Unbounded, Bound::Included(key));
         let holds = |info: &&RegionInfo| ends_after(&info.region, key);
@@ -74,7 +79,7 @@ impl Regions {
         now.or_else(|| self.former.range::<[u8], _>(up_to).rev().map(|(_, old)| &old.info).find(holds))
     }
 
-    /// The region before the one that holds `key`.
+    /// Returns the region that precedes the one that holds `key`.
     pub fn before(&self, key: &[u8]) -> Option<&RegionInfo> {
         let start = &self.at(key)?.region.start_key;
         self.by_start
@@ -83,19 +88,20 @@ impl Regions {
             .map(|(_, info)| info)
     }
 
-    /// The region with this id.
+    /// Returns the region with this id.
     pub fn get(&self, id: u64) -> Option<&RegionInfo> {
         self.by_start.get(self.start_of.get(&id)?)
     }
 
-    /// Regions with any key of `start..end` (to the last, if `end` is empty), in order, at most `limit`.
+    /// Returns at most `limit` regions that overlap `start..end`, in key order. An empty `end` means no upper
+    /// bound.
     pub fn scan<'a, 'k>(
         &'a self,
         start: &'k [u8],
         end: &'k [u8],
         limit: usize,
     ) -> impl Iterator<Item = &'a RegionInfo> + use<'a, 'k> {
-        // The last one that starts at `start` or before it may reach into the range; none in front of that one does.
+        // Of the regions that start at or before `start`, only the last one can reach into the range.
         let first = self.by_start.range::<[u8], _>((Bound::Unbounded, Bound::Included(start))).next_back();
         let from = first.map_or(start, |(first, _)| first.as_ref());
         self.by_start
@@ -106,30 +112,30 @@ impl Regions {
             .take(limit)
     }
 
-    /// What the stores bear.
+    /// Returns the current load of each store.
     pub fn loads(&self) -> &Loads {
         &self.loads
     }
 
-    /// How many there are.
+    /// Returns the number of known regions.
     pub fn len(&self) -> usize {
         self.by_start.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether no region is known.
     pub fn is_empty(&self) -> bool {
         self.by_start.is_empty()
     }
 
-    /// Whether `info` is the newest that anybody has told of its region, and of all keys of its range.
+    /// Checks that the heartbeat `info` is not stale.
     ///
-    /// | what is known | `info` is old news if |
-    /// |---|---|
-    /// | the same region | its `version`, its `conf_ver` or its term is lower; a term of 0 is none |
-    /// | another region with some of its keys | its `version` is not higher |
+    /// A heartbeat is stale if accepting it would replace newer information, either about the same region or
+    /// about any key in its range. It may come from before a split or a membership change, or from a deposed
+    /// leader. A repeated heartbeat is not stale. A term of 0 means that the term is unknown, and never makes
+    /// a heartbeat stale.
     ///
     /// # Errors
-    /// [`Error::Stale`] if it is old news.
+    /// [`Error::Stale`], with the id of the heartbeat's region, if the heartbeat is stale.
     pub fn check_newest(&self, info: &RegionInfo) -> Result<()> {
         let region = &info.region;
         let stale = |what: String| Err(Error::Stale { region_id: region.id, what });
@@ -152,7 +158,7 @@ impl Regions {
             }
         }
         for other in self.scan(&region.start_key, &region.end_key, usize::MAX) {
-            // Whoever shares keys with another region has split or merged more often than it, or is out of date.
+            // Of two regions that claim the same key, the current owner has the higher version.
             if other.region.id != region.id && epoch(&other.region).version >= epoch(region).version {
                 return stale(format!("region {} holds part of its range by now", other.region.id));
             }
@@ -160,10 +166,11 @@ impl Regions {
         Ok(())
     }
 
-    /// Replaces what is known of the range of `info` by `info`. Returns the ids of the regions that are gone by that.
+    /// Stores `info`, replacing the previous state of its region and all regions that it overlaps. Returns
+    /// the ids of the other regions that were removed.
     ///
     /// # Errors
-    /// Those of [`Regions::check_newest`]: then nothing changes.
+    /// The errors of [`Regions::check_newest`]. Nothing changes in that case.
     pub fn update(&mut self, info: RegionInfo) -> Result<Vec<u64>> {
         self.check_newest(&info)?;
         let region = &info.region;
@@ -197,7 +204,7 @@ impl Regions {
         Ok(gone)
     }
 
-    /// Replaces what is known of a region whose range is as before: that concerns no other.
+    /// Updates a region whose range is unchanged, so that no other region is affected.
     fn replace(&mut self, info: RegionInfo) {
         let Some(known) = self.by_start.get_mut(&info.region.start_key) else { return };
         if !loads::are_same(known, &info) {
@@ -207,7 +214,7 @@ impl Regions {
         *known = info;
     }
 
-    /// The first key of `region` from `from` on that nobody holds.
+    /// Returns the first key of `region`, at or after `from`, that no known region covers.
     fn gap(&self, from: &Bytes, region: &Region) -> Option<Bytes> {
         let mut covered = from.clone();
         for info in self.scan(from, &region.end_key, usize::MAX) {
@@ -223,7 +230,7 @@ impl Regions {
     }
 }
 
-/// Whether any key from `key` on lies in `region`, or in front of it.
+/// Returns whether `key` is before the end of `region`.
 fn ends_after(region: &Region, key: &[u8]) -> bool {
     region.end_key.is_empty() || region.end_key.as_ref() > key
 }
