@@ -1,10 +1,10 @@
-//! Compiles the few messages of etcd's protocol that are used.
+//! Compiles etcd's protocol with `Bytes` fields, unlike `tinykv-rpc`, so that neither client copies values.
 
 use std::error::Error;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-changed=proto");
-    let descriptors = protox::compile(["etcd.proto"], ["proto"])?;
+    println!("cargo:rerun-if-changed=../../proto/proto/etcd.proto");
+    let descriptors = protox::compile(["etcd.proto"], ["../../proto/proto"])?;
     tonic_prost_build::configure()
         .build_server(false)
         .bytes(".")

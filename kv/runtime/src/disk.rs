@@ -32,3 +32,21 @@ pub fn used(dir: &Path) -> u64 {
     };
     entries.filter_map(Result::ok).map(size).sum()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn holes_occupy_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("below")).unwrap();
+        let file = fs::File::create(dir.path().join("below/holes")).unwrap();
+        file.set_len(64 << 20).unwrap();
+        let full = dir.path().join("below/full");
+        fs::write(&full, vec![7; 1 << 20]).unwrap();
+        fs::File::open(&full).unwrap().sync_all().unwrap();
+        let bytes = used(dir.path());
+        assert!(bytes > 0 && bytes < 64 << 20, "{bytes}");
+    }
+}

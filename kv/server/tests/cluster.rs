@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use client::{Client, Options};
 use kv::engine::{Cf, Engine, FjallEngine, Read, WriteBatch};
 use kv::raftstore::meta::{keys, states};
+use launcher::SmallDisk;
 use proto::eraftpb;
 use proto::kvrpcpb::*;
 use proto::metapb::{Peer, RegionEpoch};
@@ -17,7 +18,6 @@ use rpc::tikvpb::tikv_client::TikvClient;
 use support::Draws;
 use support::cluster::Cluster;
 use support::raw_codec::send_bytes;
-use support::small_disk::SmallDisk;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 use tools::inspect::inspect;
@@ -421,10 +421,14 @@ async fn a_disk_that_is_full_stops_the_store_and_loses_nothing() {
     let mut cluster = Cluster::start(1).await;
     cluster.client().await.put("", b"first", b"v").await.unwrap();
     cluster.stop_store(0).await;
-    let Some(disk) = SmallDisk::mount(&cluster.path(0)) else {
-        println!("no right to mount a small disk: left out");
+    let (path, aside) = (cluster.path(0), cluster.path(1));
+    std::fs::rename(&path, &aside).unwrap();
+    let Ok(disk) = SmallDisk::mount(&path, 24).map_err(|error| launcher::skip(format!("{error:#}"))) else {
         return cluster.stop().await;
     };
+    // Journals are sparse files, and only fit if they stay sparse.
+    let mut copy = std::process::Command::new("cp");
+    assert!(copy.args(["-a", "--sparse=always"]).arg(aside.join(".")).arg(path).status().unwrap().success());
     cluster.start_store(0).await;
     // Writes until one fails; a write whose outcome is unknown is not repeated.
     let options = Options { repeat_unknown: false, timeout: Duration::from_secs(5), ..Options::default() };
@@ -438,7 +442,7 @@ async fn a_disk_that_is_full_stops_the_store_and_loses_nothing() {
     let why = format!("{:#}", stopped.failed().await.unwrap_err());
     assert!(why.contains("the store cannot go on"), "{why}");
     drop((stopped, client));
-    disk.enlarge();
+    disk.resize(512).unwrap();
     eventually("the connection ends, and with it the last use of the directory", async || {
         cluster.stores[0] = server::server::start(cluster.config(0)).await.ok();
         cluster.stores[0].is_some()

@@ -4,26 +4,27 @@
 
 mod support;
 
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kv::engine::{Cf, Iter};
 use kv::storage::{Callback, KeyRange, Modify, Reader, Result, Storage};
+use launcher::Process;
 use prost::Message;
 use proto::kvrpcpb::*;
 use rpc::tikvpb::tikv_client::TikvClient;
 use rpc::tikvpb::tikv_server::TikvServer;
 use server::service::Service;
-use support::raw_codec::{never_end, stall};
-use support::{ANY_PORT, standalone};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
+
+use support::raw_codec::{never_end, stall};
+use support::{ANY_PORT, standalone};
 
 /// Nothing here takes longer than this, unless it never happens.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -47,17 +48,13 @@ fn put(key: &str, bytes: usize) -> RawPutRequest {
 async fn idle_connections_take_no_descriptor_that_is_needed() {
     let dir = tempfile::tempdir().unwrap();
     // Both limits, so that the store cannot raise one.
-    let mut server = Command::new("sh")
+    let mut command = Command::new("sh");
+    command
         .args(["-c", "ulimit -n 256 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_tinykv-server")])
         .args(["--standalone", "--addr", ANY_PORT, "--status-addr", "", "--path"])
-        .arg(dir.path().join("store"))
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let mut line = String::new();
-    BufReader::new(server.stdout.take().unwrap()).read_line(&mut line).unwrap();
-    let addr = line.trim().strip_prefix("store listens on ").unwrap().to_owned();
+        .arg(dir.path().join("store"));
+    let mut server = Process::spawn(&mut command, &dir.path().join("log")).unwrap();
+    let addr = server.wait_for_line("store listens on ").unwrap();
     // These answer whoever asks whether they are there; …
     let mut alive = Vec::new();
     for _ in 0..260 {
@@ -78,9 +75,7 @@ async fn idle_connections_take_no_descriptor_that_is_needed() {
         let found = in_time("a read is answered", client.raw_get(read)).await.unwrap().into_inner();
         assert_eq!(found.value.len(), 7 << 20);
     }
-    assert!(server.try_wait().unwrap().is_none(), "the store has stopped");
-    server.kill().unwrap();
-    server.wait().unwrap();
+    server.check_running().unwrap();
     drop((alive, silent));
 }
 

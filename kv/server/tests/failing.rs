@@ -7,84 +7,20 @@ mod support;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use kv::engine::{Cf, Engine, FjallEngine, FjallOptions, WriteBatch};
+use launcher::{Process, Signal};
 use proto::kvrpcpb::{RawPutRequest, RawPutResponse};
 use rpc::tikvpb::tikv_client::TikvClient;
-use support::ANY_PORT;
+use support::spawn_store;
 
-/// Nothing here takes longer than this, unless it never happens.
-const PATIENCE: Duration = Duration::from_secs(30);
-const SERVER: &str = env!("CARGO_BIN_EXE_tinykv-server");
-
-/// A store as a process, with its words in a file.
-struct Store {
-    process: Child,
-    log: PathBuf,
-}
-
-impl Store {
-    fn start(path: &Path, flags: &[&str]) -> Store {
-        let log = path.with_extension("log");
-        let words = fs::File::create(&log).unwrap();
-        let mut command = Command::new(SERVER);
-        command.args(["--addr", ANY_PORT, "--status-addr", "", "--path"]).arg(path).args(flags);
-        command.stdin(Stdio::null()).stdout(words.try_clone().unwrap()).stderr(words);
-        Store { process: command.spawn().unwrap(), log }
-    }
-
-    fn words(&self) -> String {
-        fs::read_to_string(&self.log).unwrap()
-    }
-
-    /// Waits until it has said `word`, and returns the rest of the line.
-    fn hears(&mut self, word: &str) -> String {
-        let began = Instant::now();
-        loop {
-            if let Some((_, rest)) = self.words().split_once(word)
-                && let Some((line, _)) = rest.split_once('\n')
-            {
-                return line.to_owned();
-            }
-            assert!(began.elapsed() < PATIENCE, "{word:?} is not in\n{}", self.words());
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    }
-
-    fn signal(&self, signal: &str) {
-        let sent = Command::new("kill").args([signal, &self.process.id().to_string()]).status().unwrap();
-        assert!(sent.success());
-    }
-
-    /// Waits until it has ended by itself.
-    fn ends(&mut self) -> ExitStatus {
-        let began = Instant::now();
-        loop {
-            if let Some(status) = self.process.try_wait().unwrap() {
-                return status;
-            }
-            assert!(began.elapsed() < PATIENCE, "the process does not end; it said\n{}", self.words());
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    }
-
-    /// Waits until it has ended because of its database.
-    fn gives_up(&mut self) {
-        assert_eq!(self.ends().code(), Some(1), "{}", self.words());
-        let words = self.words();
-        for word in ["the store cannot go on", "writing files in the background failed"] {
-            assert!(words.contains(word), "{word:?} is not in\n{words}");
-        }
-    }
-}
-
-impl Drop for Store {
-    fn drop(&mut self) {
-        // Errors mean that it has ended by itself.
-        drop(self.process.kill());
-        drop(self.process.wait());
+/// Waits until a store has exited because its database failed.
+fn expect_database_failure(mut store: Process) {
+    let (status, output) = (store.wait_for_exit().unwrap(), store.output());
+    assert_eq!(status.code(), Some(1), "{output}");
+    for text in ["the store cannot go on", "writing files in the background failed"] {
+        assert!(output.contains(text), "{text:?} is not in\n{output}");
     }
 }
 
@@ -132,19 +68,19 @@ fn a_database_that_fails_at_the_start_ends_a_store_that_serves_nobody() {
     let path = dir.path().join("store");
     fs::create_dir(&path).unwrap();
     if unwritten_memory(&path.join("kv")).is_none() {
-        return println!("no place where nobody can make a file: left out");
+        return launcher::skip("this system has no empty directory in which even root cannot create a file");
     }
-    Store::start(&path, &["--standalone"]).gives_up();
+    expect_database_failure(spawn_store(&path, &["--standalone"]));
     // It waits for its scheduler, and would wait for ever.
-    Store::start(&path, &["--scheduler", "127.0.0.1:1"]).gives_up();
+    expect_database_failure(spawn_store(&path, &["--scheduler", "127.0.0.1:1"]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_that_fails_in_the_background_ends_a_store_that_is_idle() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
-    let mut store = Store::start(&path, &["--standalone"]);
-    let addr = store.hears("store listens on ");
+    let mut store = spawn_store(&path, &["--standalone"]);
+    let addr = store.wait_for_line("store listens on ").unwrap();
     for keyspace in keyspaces(&path.join("kv")) {
         fs::rename(keyspace.join("tables"), keyspace.join("gone")).unwrap();
     }
@@ -155,7 +91,7 @@ async fn a_database_that_fails_in_the_background_ends_a_store_that_is_idle() {
     }
     // This one fills the memory. What follows from that follows behind its back, and may overtake its answer.
     drop(client.raw_put(put).await);
-    store.gives_up();
+    expect_database_failure(store);
 }
 
 #[test]
@@ -167,18 +103,11 @@ fn a_start_that_waits_for_its_disk_hears_signals() {
     let pipe = keyspaces(&path.join("kv"))[0].join("current");
     fs::remove_file(&pipe).unwrap();
     assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
-    for signal in ["-TERM", "-INT"] {
-        let mut store = Store::start(&path, &["--standalone"]);
-        // By then it reads the pipe.
-        let mut writer = None;
-        let began = Instant::now();
-        while writer.is_none() {
-            assert!(began.elapsed() < PATIENCE, "nobody reads the pipe: {}", store.words());
-            writer = open_for_writing(&pipe);
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        store.signal(signal);
-        assert_eq!(store.ends().code(), Some(0), "{signal}: {}", store.words());
+    for signal in [Signal::TERM, Signal::INT] {
+        let mut store = spawn_store(&path, &["--standalone"]);
+        let _writer = store.wait_for("a reader of the pipe", |_| open_for_writing(&pipe)).unwrap();
+        store.signal(signal).unwrap();
+        assert_eq!(store.wait_for_exit().unwrap().code(), Some(0), "{signal:?}: {}", store.output());
     }
 }
 

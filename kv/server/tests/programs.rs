@@ -4,10 +4,11 @@
 
 mod support;
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use launcher::Signal;
 use scheduler_server::server::placement;
 use support::cluster::Cluster;
 use support::killing::start_scheduler;
@@ -15,7 +16,6 @@ use tonic::transport::Endpoint;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
-use tools::local::{LocalCluster, Programs, Scheduler};
 
 /// Runs a program to its end, where backtraces are wanted: of panics, not of what an operator has to mend.
 fn run(program: &str, args: &[&str]) -> Output {
@@ -103,13 +103,11 @@ fn bytes_go_through_pipes(scheduler: &str) {
 async fn an_outage_does_not_fill_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let scheduler = start_scheduler(dir.path(), placement::Options::default()).await;
-    let programs = Programs { store: SERVER.into(), scheduler: Scheduler::At(scheduler.addr) };
     let config = dir.path().join("quick.toml");
     std::fs::write(&config, "[server]\nreconnect_ms_max = 10\n[raftstore]\nraft_base_tick_ms = 10\n")
         .unwrap();
     let flags = ["--config", config.to_str().unwrap()];
-    let start = || LocalCluster::start(programs, dir.path(), 3, &flags).unwrap();
-    let mut cluster = tokio::task::block_in_place(start);
+    let mut cluster = support::start_stores(scheduler.addr, dir.path(), 3, &flags);
     let log = || std::fs::read_to_string(dir.path().join("store1.log")).unwrap();
     let before = log().lines().count();
     scheduler.stop().await.unwrap();
@@ -183,25 +181,17 @@ async fn a_server_that_cannot_start_says_what_to_do() {
 async fn a_server_that_is_told_to_stop_ends_well() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
-    for signal in ["-TERM", "-INT"] {
-        let mut server = Command::new(SERVER)
-            .args(["--standalone", "--addr", support::ANY_PORT, "--status-addr", "", "--path"])
-            .arg(&path)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let mut line = String::new();
-        BufReader::new(server.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        let addr = line.trim().strip_prefix("store listens on ").unwrap().to_owned();
+    for signal in [Signal::TERM, Signal::INT] {
+        let mut server = support::spawn_store(&path, &["--standalone"]);
+        let addr = server.wait_for_line("store listens on ").unwrap();
         let channel = Endpoint::from_shared(format!("http://{addr}")).unwrap().connect().await.unwrap();
         let mut health = HealthClient::new(channel);
         let request = HealthCheckRequest { service: "tikvpb.Tikv".to_owned() };
         let answer = health.check(request).await.unwrap().into_inner();
         assert_eq!(answer.status(), ServingStatus::Serving);
         drop(health);
-        assert!(Command::new("kill").args([signal, &server.id().to_string()]).status().unwrap().success());
-        let status = tokio::task::block_in_place(|| server.wait().unwrap());
-        assert_eq!(status.code(), Some(0), "{signal}");
+        server.signal(signal).unwrap();
+        let status = tokio::task::block_in_place(|| server.wait_for_exit().unwrap());
+        assert_eq!(status.code(), Some(0), "{signal:?}");
     }
 }

@@ -5,9 +5,9 @@
 mod support;
 
 use client::pd::Pd;
+use launcher::Etcd;
 use rustix::process::Signal;
 use support::site::{Site, until};
-use tools::local::Etcd;
 
 /// Three stores with 26 keys in three regions.
 fn filled() -> Site {
@@ -84,12 +84,11 @@ fn a_lost_scheduler_is_rebuilt() {
 
 #[test]
 fn the_state_moves_into_etcd_and_back() {
+    if !Etcd::is_installed_or_skip() {
+        return;
+    }
     let mut site = filled();
-    let etcd = match Etcd::start(&site.path("")) {
-        Ok(etcd) => etcd,
-        Err(error) if std::env::var_os("CI").is_none() => return eprintln!("SKIPPED: {error}"),
-        Err(error) => panic!("{error}"),
-    };
+    let etcd = Etcd::start(&site.path("")).unwrap();
     site.set_address(2479, etcd.url.trim_start_matches("http://"));
     let before = allocate(&site);
     site.kill("scheduler");

@@ -4,17 +4,16 @@
 
 mod support;
 
-use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use client::pd::Pd;
 use client::{Client, Options};
+use launcher::Etcd;
 use scheduler_server::server::{self as scheduler, Running, State};
 use server::config::Config;
 use support::ANY_PORT;
 use support::cluster::Cluster;
-use tools::local::Etcd;
 
 /// Nothing here takes longer than this, unless it never happens.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -173,13 +172,11 @@ async fn candidate(etcd: &Etcd) -> Running {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_and_clients_follow_the_scheduler_that_leads() {
+    if !Etcd::is_installed_or_skip() {
+        return;
+    }
     let dir = tempfile::tempdir().unwrap();
-    let Ok(etcd) = Etcd::start(dir.path()) else {
-        // Not by a macro: tests that pass keep to themselves what those print.
-        let told =
-            "\nSKIPPED: there is no `etcd`, so NOBODY follows another scheduler here. Install etcd-server.\n";
-        return std::io::stderr().write_all(told.as_bytes()).unwrap();
-    };
+    let etcd = Etcd::start(dir.path()).unwrap();
     let mut schedulers = vec![candidate(&etcd).await, candidate(&etcd).await, candidate(&etcd).await];
     // The third one is found by what the others say.
     let addresses = format!("{},{}", schedulers[0].addr, schedulers[1].addr);

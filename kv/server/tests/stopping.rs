@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use client::{Client, Options};
 use scheduler_server::server as scheduler;
 use support::ANY_PORT;
-use tools::local::{LocalCluster, Programs, Scheduler};
+use tools::local::LocalCluster;
 
 /// Clients that write all the time.
 const WRITERS: u64 = 16;
@@ -82,13 +82,7 @@ async fn a_leader_that_is_told_to_stop_leaves_no_write_in_doubt() {
         placement: scheduler::placement::Options::default(),
     };
     let scheduler = scheduler::start(options).await.unwrap();
-    let programs = Programs {
-        store: env!("CARGO_BIN_EXE_tinykv-server").into(),
-        scheduler: Scheduler::At(scheduler.addr),
-    };
-    let path = dir.path().to_owned();
-    let start = move || LocalCluster::start(programs, &path, 3, &[]).unwrap();
-    let mut cluster = tokio::task::spawn_blocking(start).await.unwrap();
+    let mut cluster = support::start_stores(scheduler.addr, dir.path(), 3, &[]);
     let (shared, began) = (Arc::new(Shared::default()), Instant::now());
     let address = scheduler.addr.to_string();
     let writers: Vec<_> =

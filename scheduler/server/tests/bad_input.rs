@@ -4,13 +4,13 @@
 
 #![allow(clippy::unwrap_used)]
 
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use launcher::Process;
 use prost::Message;
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::pdpb::*;
@@ -27,8 +27,8 @@ const CLUSTER: u64 = 7;
 const HEADER: Option<RequestHeader> = Some(RequestHeader { cluster_id: CLUSTER });
 
 struct Scheduler {
-    dir: TempDir,
-    process: Child,
+    process: Process,
+    _dir: TempDir,
     addr: String,
     pd: PdClient<Channel>,
 }
@@ -45,19 +45,11 @@ impl Scheduler {
         let mut command =
             Command::new(other.unwrap_or(PathBuf::from(env!("CARGO_BIN_EXE_tinyscheduler-server"))));
         command.args(["--addr", "127.0.0.1:0", "--replicas", "1", "--path"]).arg(dir.path().join("state"));
-        command
-            .env("TINYKV_ALLOWED_HOSTS", "pd.example.org")
-            .stderr(File::create(dir.path().join("log")).unwrap());
-        let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
-        let mut line = String::new();
-        BufReader::new(process.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        let addr = line.trim().rsplit(' ').next().unwrap().to_owned();
+        command.env("TINYKV_ALLOWED_HOSTS", "pd.example.org");
+        let mut process = Process::spawn(&mut command, &dir.path().join("log")).unwrap();
+        let addr = process.wait_for_line("scheduler listens on ").unwrap();
         let pd = PdClient::connect(format!("http://{addr}")).await.unwrap();
-        Scheduler { dir, process, addr, pd }
-    }
-
-    fn log(&self) -> String {
-        fs::read_to_string(self.dir.path().join("log")).unwrap()
+        Scheduler { process, _dir: dir, addr, pd }
     }
 
     /// Sends an HTTP/1.1 request, and returns the status code.
@@ -95,14 +87,6 @@ impl Scheduler {
     }
 }
 
-impl Drop for Scheduler {
-    fn drop(&mut self) {
-        // Errors mean that it has ended by itself.
-        drop(self.process.kill());
-        drop(self.process.wait());
-    }
-}
-
 fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64
 }
@@ -131,8 +115,12 @@ async fn a_web_page_can_neither_change_nor_read_anything() {
         }
     }
     placement.set_option(change).await.unwrap();
-    assert!(scheduler.log().contains("administrative change from 127.0.0.1:"), "{}", scheduler.log());
-    assert!(scheduler.log().contains("the option moves-max is 77"));
+    assert!(
+        scheduler.process.output().contains("administrative change from 127.0.0.1:"),
+        "{}",
+        scheduler.process.output()
+    );
+    assert!(scheduler.process.output().contains("the option moves-max is 77"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,7 +154,12 @@ async fn timestamps_advance_after_the_clock_has_stepped_back() {
     let first = scheduler.timestamps(1).await.unwrap();
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert!(scheduler.timestamps(1).await.unwrap().physical >= first.physical + 290);
-    assert_eq!(scheduler.log().matches("the system clock is 360").count(), 1, "{}", scheduler.log());
+    assert_eq!(
+        scheduler.process.output().matches("the system clock is 360").count(),
+        1,
+        "{}",
+        scheduler.process.output()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,10 +2,10 @@
 
 #![allow(clippy::unwrap_used)]
 
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
+use launcher::Process;
 use proto::pdpb::*;
 use rpc::pdpb::pd_client::PdClient;
 use tokio::net::TcpStream;
@@ -31,17 +31,13 @@ async fn client(addr: &str) -> (PdClient<Channel>, Option<RequestHeader>) {
 async fn idle_connections_lock_nobody_out_and_streams_go_on() {
     let dir = tempfile::tempdir().unwrap();
     // Both limits, so that the scheduler cannot raise one.
-    let mut scheduler = Command::new("sh")
+    let mut command = Command::new("sh");
+    command
         .args(["-c", "ulimit -n 128 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_tinyscheduler-server")])
         .args(["--addr", "127.0.0.1:0", "--path"])
-        .arg(dir.path().join("scheduler"))
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let mut line = String::new();
-    BufReader::new(scheduler.stdout.take().unwrap()).read_line(&mut line).unwrap();
-    let addr = line.trim().strip_prefix("scheduler listens on ").unwrap().to_owned();
+        .arg(dir.path().join("scheduler"));
+    let mut scheduler = Process::spawn(&mut command, &dir.path().join("log")).unwrap();
+    let addr = scheduler.wait_for_line("scheduler listens on ").unwrap();
 
     let (mut pd, header) = client(&addr).await;
     let (ask, questions) = tokio::sync::mpsc::unbounded_channel();
@@ -62,8 +58,6 @@ async fn idle_connections_lock_nobody_out_and_streams_go_on() {
     newcomer.alloc_id(AllocIdRequest { header }).await.unwrap();
     ask.send(TsoRequest { header, count: 1 }).unwrap();
     in_time("the stream goes on", timestamps.next()).await.unwrap().unwrap();
-    assert!(scheduler.try_wait().unwrap().is_none(), "the scheduler has stopped");
-    scheduler.kill().unwrap();
-    scheduler.wait().unwrap();
+    scheduler.check_running().unwrap();
     drop((idle, silent));
 }

@@ -24,7 +24,7 @@ use scheduler::change::Pair;
 use scheduler_server::durable::Durable;
 use scheduler_server::etcd::{Etcd, LeaderStorage};
 use scheduler_server::leadership::Lease;
-use support::{Leader, PATIENCE, Schedulers, connect, has_etcd};
+use support::{Leader, PATIENCE, Schedulers, connect};
 use tokio::runtime::Handle;
 use tonic::{Code, Status};
 
@@ -125,7 +125,7 @@ fn variable(name: &str, default: u64) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_leaders_are_followed_by_others_that_repeat_nothing() {
-    if !has_etcd() {
+    if !launcher::Etcd::is_installed_or_skip() {
         return;
     }
     let mut schedulers = Schedulers::start().await;
@@ -186,7 +186,7 @@ async fn until_refused(word: &str, ask: impl AsyncFn() -> Status) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_etcd_everything_is_refused_and_then_all_goes_on() {
-    if !has_etcd() {
+    if !launcher::Etcd::is_installed_or_skip() {
         return;
     }
     let mut schedulers = Schedulers::start().await;
@@ -209,7 +209,7 @@ async fn without_etcd_everything_is_refused_and_then_all_goes_on() {
     let (ask, questions) = tokio::sync::mpsc::channel(1);
     let questions = tokio_stream::wrappers::ReceiverStream::new(questions);
     let mut open = connect(&leader.address).tso(questions).await.unwrap().into_inner();
-    schedulers.kill_etcd();
+    schedulers.etcd.members.clear();
     let ended = tokio::time::timeout(PATIENCE, open.message()).await.unwrap();
     assert_eq!(ended.unwrap_err().code(), Code::Unavailable);
     drop(ask);
@@ -221,7 +221,7 @@ async fn without_etcd_everything_is_refused_and_then_all_goes_on() {
     }
     tokio::time::sleep(Duration::from_millis(variable("AWAY_MS", 0))).await;
 
-    schedulers.start_etcd();
+    schedulers.etcd.restart().unwrap();
     let place = schedulers.leader().await;
     let mut leader = Leader::find(&schedulers.addresses[place..=place]).await.unwrap();
     assert_eq!(leader.header, header, "it is the same cluster");
@@ -244,12 +244,12 @@ async fn write(etcd: &Etcd, (revision, writes): (i64, i64), value: &str) -> anyh
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_of_a_deposed_leader_changes_nothing() {
-    if !has_etcd() {
+    if !launcher::Etcd::is_installed_or_skip() {
         return;
     }
     let mut schedulers = Schedulers::start().await;
     (0..3).for_each(|place| schedulers.kill_scheduler(place));
-    let etcd = Etcd::new(&[schedulers.etcd_url()]).unwrap();
+    let etcd = Etcd::new(std::slice::from_ref(&schedulers.etcd.url)).unwrap();
     let (first, second) = (etcd.grant(3600).await.unwrap(), etcd.grant(3600).await.unwrap());
     let began = Instant::now();
     let deposed = loop {

@@ -1,14 +1,18 @@
 //! What both systems are driven through.
 
 use std::future::Future;
+use std::path::Path;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::process::Server;
+/// The longest wait for a new cluster to elect a leader.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A running cluster of three.
+/// A running cluster of three. Dropping it stops it gracefully, because a killed server would leave its disk
+/// writes to the system that is measured next.
 pub trait Cluster: Sync {
     /// A client of it.
     type Client: Client;
@@ -16,8 +20,11 @@ pub trait Cluster: Sync {
     /// A client with a connection of its own to the leader.
     fn client(&self) -> impl Future<Output = Result<Self::Client>> + Send;
 
-    /// The processes that store data.
-    fn servers(&self) -> &[Server];
+    /// Returns the ids of the processes that store data.
+    fn pids(&self) -> Vec<u32>;
+
+    /// Returns the directory of their data.
+    fn directory(&self) -> &Path;
 }
 
 /// One client: one request, or one transaction, at a time.
@@ -47,4 +54,17 @@ pub fn balance(value: Option<&Bytes>) -> Result<u64> {
 /// Opens a connection.
 pub async fn connect(address: &str) -> Result<Channel> {
     Ok(Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true).connect().await?)
+}
+
+/// Repeats `attempt` until it succeeds.
+pub async fn until_ready<T>(what: &str, mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+    let began = Instant::now();
+    loop {
+        match attempt().await {
+            Err(_) if began.elapsed() < START_TIMEOUT => tokio::time::sleep(Duration::from_millis(100)).await,
+            result => {
+                return result.with_context(|| format!("{what} does not serve after {START_TIMEOUT:?}"));
+            }
+        }
+    }
 }

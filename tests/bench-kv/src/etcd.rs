@@ -1,14 +1,14 @@
 //! A three-member etcd, and a client of its v3 protocol.
 
-use std::path::Path;
-use std::process::Command;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use launcher::Process;
 use tonic::transport::Channel;
 
-use crate::cluster::{Client, Cluster, balance, connect};
-use crate::process::{self, Server, free_addresses, until_ready};
+use crate::cluster::{Client, Cluster, balance, connect, until_ready};
 
 #[allow(missing_docs, clippy::all)]
 mod pb {
@@ -28,53 +28,37 @@ const OPERATIONS_MAX: usize = 128;
 
 /// Three members.
 pub struct Etcd {
-    members: Vec<Server>,
+    etcd: launcher::Etcd,
+    directory: PathBuf,
     leader: String,
-}
-
-/// An error that says what to install if there is no such program.
-pub fn check(program: &Path) -> Result<()> {
-    ensure!(
-        process::exists(program),
-        "there is no `{}` to compare with: install Debian's etcd-server (`apt-get install etcd-server`), or say where it \
-         is with --etcd",
-        program.display()
-    );
-    Ok(())
 }
 
 impl Etcd {
     /// Starts three members with their default settings, and waits until they have a leader.
     pub async fn start(program: &Path, directory: &Path) -> Result<Etcd> {
-        let (clients, peers) = (free_addresses(MEMBERS)?, free_addresses(MEMBERS)?);
-        let all: Vec<_> = peers.iter().enumerate().map(|(i, peer)| format!("m{i}=http://{peer}")).collect();
-        let mut members = Vec::with_capacity(MEMBERS);
-        for (i, (client, peer)) in clients.iter().zip(&peers).enumerate() {
-            let (client, peer) = (format!("http://{client}"), format!("http://{peer}"));
-            let data = directory.join(format!("m{i}"));
-            let mut command = Command::new(program);
-            command.args(["--name", &format!("m{i}"), "--data-dir"]).arg(&data);
-            command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
-            command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
-            command.args(["--initial-cluster", &all.join(","), "--initial-cluster-state", "new"]);
-            command.args(["--log-level", "error", "--logger", "zap"]);
-            members.push(Server::start(command, directory, &format!("m{i}"))?);
-        }
-        let leader = until_ready("etcd", &mut members, async || find_leader(&clients).await).await?;
-        Ok(Etcd { members, leader })
+        let mut etcd = launcher::Etcd::start_cluster(program, directory, MEMBERS)?;
+        let leader = until_ready("etcd", async || find_leader(&etcd.addresses).await).await;
+        etcd.members.iter_mut().try_for_each(Process::check_running)?;
+        Ok(Etcd { etcd, directory: directory.to_owned(), leader: leader? })
+    }
+}
+
+impl Drop for Etcd {
+    fn drop(&mut self) {
+        self.etcd.members.iter_mut().for_each(|member| drop(member.terminate()));
     }
 }
 
 /// The address of the member that every member takes for the leader.
-async fn find_leader(addresses: &[String]) -> Result<String> {
+async fn find_leader(addresses: &[SocketAddr]) -> Result<String> {
     let mut leader = None;
-    for address in addresses {
+    for address in addresses.iter().map(SocketAddr::to_string) {
         let status =
-            MaintenanceClient::new(connect(address).await?).status(StatusRequest {}).await?.into_inner();
+            MaintenanceClient::new(connect(&address).await?).status(StatusRequest {}).await?.into_inner();
         let own = status.header.context("a status without a header")?.member_id;
         ensure!(status.leader != 0, "{address} knows no leader");
         if own == status.leader {
-            leader = Some(address.clone());
+            leader = Some(address);
         }
     }
     leader.context("nobody is leader")
@@ -87,19 +71,23 @@ impl Cluster for Etcd {
         Ok(KvClient::new(connect(&self.leader).await?))
     }
 
-    fn servers(&self) -> &[Server] {
-        &self.members
+    fn pids(&self) -> Vec<u32> {
+        self.etcd.members.iter().map(Process::id).collect()
+    }
+
+    fn directory(&self) -> &Path {
+        &self.directory
     }
 }
 
 impl Client for KvClient<Channel> {
     async fn put(&mut self, key: Bytes, value: Bytes) -> Result<()> {
-        KvClient::put(self, PutRequest { key, value }).await?;
+        KvClient::put(self, PutRequest { key, value, lease: 0 }).await?;
         Ok(())
     }
 
     async fn get(&mut self, key: Bytes) -> Result<usize> {
-        let answer = self.range(RangeRequest { key, serializable: false }).await?.into_inner();
+        let answer = self.range(RangeRequest { key, ..RangeRequest::default() }).await?.into_inner();
         Ok(answer.kvs.first().map_or(0, |pair| pair.value.len()))
     }
 
@@ -140,12 +128,12 @@ impl Client for KvClient<Channel> {
 }
 
 fn put((key, value): (Bytes, Bytes)) -> RequestOp {
-    RequestOp { request: Some(Request::RequestPut(PutRequest { key, value })) }
+    RequestOp { request: Some(Request::RequestPut(PutRequest { key, value, lease: 0 })) }
 }
 
 fn reads(keys: &[Bytes]) -> TxnRequest {
     let read = |key: &Bytes| RequestOp {
-        request: Some(Request::RequestRange(RangeRequest { key: key.clone(), serializable: false })),
+        request: Some(Request::RequestRange(RangeRequest { key: key.clone(), ..RangeRequest::default() })),
     };
     TxnRequest { compare: Vec::new(), success: keys.iter().map(read).collect() }
 }

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use clap::ValueEnum;
+use launcher::usage;
 use tokio::task::JoinSet;
 
 use crate::cluster::{Client, Cluster};
 use crate::disk;
-use crate::process::Server;
 
 /// Keys that are written and read.
 const KEYS: u64 = 10_000;
@@ -159,13 +159,13 @@ pub async fn run(cluster: &impl Cluster, case: Case, length: Duration) -> Result
         tasks.spawn(work(client, case.operation, i as u64, phases.clone()));
     }
     tokio::time::sleep(WARM_UP).await;
-    let before = totals(cluster.servers())?;
+    let before = totals(cluster)?;
     let begun = Instant::now();
     phases.counting.store(true, Ordering::Relaxed);
     tokio::time::sleep(length).await;
     phases.over.store(true, Ordering::Relaxed);
     let elapsed = begun.elapsed();
-    let after = totals(cluster.servers())?;
+    let after = totals(cluster)?;
     let (mut latencies, mut aborted) = (Vec::new(), 0);
     while let Some(done) = tasks.join_next().await {
         let (of_one, aborted_of_one) = done??;
@@ -283,11 +283,12 @@ struct Totals {
     flushes: Option<u64>,
 }
 
-fn totals(servers: &[Server]) -> Result<Totals> {
-    let written = servers.iter().map(Server::written_bytes).sum::<Result<u64>>()?;
-    let flushes = servers.first().and_then(|server| disk::flushes(server.directory()));
-    let processor_time = servers.iter().map(Server::processor_time).sum::<Result<Duration>>()?;
-    let thread_times = servers.iter().map(Server::thread_times).collect::<Result<_>>()?;
+fn totals(cluster: &impl Cluster) -> Result<Totals> {
+    let pids = || cluster.pids().into_iter();
+    let written = pids().map(usage::written_bytes).sum::<Result<u64>>()?;
+    let flushes = disk::flushes(cluster.directory());
+    let processor_time = pids().map(usage::cpu).sum::<Result<Duration>>()?;
+    let thread_times = pids().map(usage::thread_times).collect::<Result<_>>()?;
     Ok(Totals { processor_time, thread_times, written_bytes: written, flushes })
 }
 

@@ -36,7 +36,6 @@
 //! |---|---|
 //! | `cluster.rs` | what both systems are driven through |
 //! | `ours.rs`, `etcd.rs` | the two systems |
-//! | `process.rs` | server processes, their ports and logs |
 //! | `load.rs` | closed-loop clients, latencies |
 //! | `disk.rs` | what the disk can do, and what it did |
 //! | `report.rs` | medians, the table, the last lines |
@@ -46,7 +45,6 @@ mod disk;
 mod etcd;
 mod load;
 mod ours;
-mod process;
 mod report;
 
 use std::path::PathBuf;
@@ -118,7 +116,7 @@ async fn run(flags: &Flags) -> Result<()> {
     for system in &systems {
         match system {
             System::Ours => ours::check(&flags.bin)?,
-            System::Etcd => etcd::check(&flags.etcd)?,
+            System::Etcd => launcher::Etcd::check(&flags.etcd).context("there is no etcd to compare with (see --etcd)")?,
         }
     }
     let data = flags.data.clone().unwrap_or_else(std::env::temp_dir);

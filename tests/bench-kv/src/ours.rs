@@ -1,15 +1,14 @@
 //! Three stores of ours and their scheduler, and our client.
 
-use std::path::Path;
-use std::process::Command;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use bytes::Bytes;
 use client::{Client, Options};
 use kv::client::{Error, Transaction};
+use tools::local::{LocalCluster, LocalStore, Programs, Scheduler};
 
-use crate::cluster::{self, Cluster, balance, connect};
-use crate::process::{Server, free_addresses, until_ready};
+use crate::cluster::{self, Cluster, balance, until_ready};
 
 const STORES: usize = 3;
 const STORE: &str = "tinykv-server";
@@ -17,9 +16,8 @@ const SCHEDULER: &str = "tinyscheduler-server";
 
 /// Three stores and their scheduler.
 pub struct Ours {
-    stores: Vec<Server>,
-    _scheduler: Server,
-    scheduler: String,
+    cluster: LocalCluster,
+    directory: PathBuf,
 }
 
 /// An error that says what to build if a program is missing.
@@ -38,25 +36,17 @@ pub fn check(programs: &Path) -> Result<()> {
 impl Ours {
     /// Starts scheduler and stores with their default settings, and waits until the region has a leader.
     pub async fn start(programs: &Path, directory: &Path) -> Result<Ours> {
-        let addresses = free_addresses(2 * STORES + 1)?;
-        let (scheduler, addresses) = addresses.split_first().context("no address")?;
-        let (clients, status) = addresses.split_at(STORES);
-        let mut command = Command::new(programs.join(SCHEDULER));
-        command.args(["--addr", scheduler, "--loglevel", "warn", "--path"]).arg(directory.join("scheduler"));
-        let mut running = [Server::start(command, directory, "scheduler")?];
-        until_ready("the scheduler", &mut running, async || connect(scheduler).await).await?;
-        let mut stores = Vec::with_capacity(STORES);
-        for (i, (client, status)) in clients.iter().zip(status).enumerate() {
-            let name = format!("store{i}");
-            let mut command = Command::new(programs.join(STORE));
-            command.args(["--addr", client, "--status-addr", status, "--scheduler", scheduler]);
-            command.args(["--loglevel", "warn", "--path"]).arg(directory.join(&name));
-            stores.push(Server::start(command, directory, &name)?);
-        }
-        let ready = until_ready("our cluster", &mut stores, async || client(scheduler).await).await;
-        drop(ready?);
-        let [running] = running;
-        Ok(Ours { stores, _scheduler: running, scheduler: scheduler.clone() })
+        let scheduler = Scheduler::Program(programs.join(SCHEDULER));
+        let programs = Programs { store: programs.join(STORE), scheduler };
+        let cluster = LocalCluster::start(programs, directory, STORES, &["--loglevel", "warn"])?;
+        until_ready("our cluster", async || client(&cluster.scheduler).await).await?;
+        Ok(Ours { cluster, directory: directory.to_owned() })
+    }
+}
+
+impl Drop for Ours {
+    fn drop(&mut self) {
+        (0..STORES).for_each(|place| drop(self.cluster.stop_store(place)));
     }
 }
 
@@ -71,11 +61,15 @@ impl Cluster for Ours {
     type Client = Client;
 
     async fn client(&self) -> Result<Client> {
-        client(&self.scheduler).await
+        client(&self.cluster.scheduler).await
     }
 
-    fn servers(&self) -> &[Server] {
-        &self.stores
+    fn pids(&self) -> Vec<u32> {
+        self.cluster.stores().iter().filter_map(LocalStore::pid).collect()
+    }
+
+    fn directory(&self) -> &Path {
+        &self.directory
     }
 }
 

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use client::pd::Pd;
 use client::{Client, Options};
+use launcher::usage::Growth;
 use tempfile::TempDir;
 use tools::local::{LocalCluster, LocalStore, Programs};
 
 use crate::direct::Direct;
 use crate::figures::megabytes;
 use crate::logs::{Logs, Saved};
-use crate::process::Growth;
 use crate::progress::Progress;
 
 /// Stores of a cluster.

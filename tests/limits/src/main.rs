@@ -36,7 +36,6 @@
 //! | `paced.rs` | clients that send by the clock |
 //! | `writers.rs` | clients that write as fast as they are answered, and keep account of every outcome |
 //! | `logs.rs` | the servers' own words, kept if a row does not hold |
-//! | `process.rs` | memory, descriptors, directories and signals of processes |
 //! | `progress.rs` | what is going on, every few seconds |
 //! | `figures.rs` | quantiles and gaps |
 //! | `table.rs` | rows, and how they are printed |
@@ -47,7 +46,6 @@ mod figures;
 mod load;
 mod logs;
 mod paced;
-mod process;
 mod progress;
 mod scenario;
 mod table;

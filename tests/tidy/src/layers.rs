@@ -13,7 +13,8 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("raft", &["proto", "sealed-body"]),
     ("kv", &["proto", "raft", "sealed-body"]),
     ("kv/client", &["proto", "rpc", "kv"]),
-    ("kv/tools", &["proto", "rpc", "runtime", "kv", "client"]),
+    ("kv/launcher", &[]),
+    ("kv/tools", &["proto", "rpc", "runtime", "kv", "client", "launcher"]),
     // Needs `tools` only for the programs in `src/bin`, and for re-exports.
     ("kv/server", &["proto", "rpc", "runtime", "raft", "kv", "client", "tools"]),
     ("scheduler", &["proto", "sealed-body"]),
@@ -25,7 +26,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("tests/cluster", &["proto", "raft", "kv", "scheduler", "verdict", "harness", "raft-tests"]),
     ("tests/tidy", &[]),
     // Sees processes from outside.
-    ("tests/limits", &["proto", "rpc", "kv", "client", "tools"]),
+    ("tests/limits", &["proto", "rpc", "runtime", "kv", "client", "launcher", "tools"]),
     // Reads source text and runs programs: shares the records with the workers, and nothing else.
     ("labs", &["verdict"]),
     ("labs/grader", &["labs"]),
@@ -41,6 +42,7 @@ const INTERNAL: &[&str] = &[
     "raft",
     "kv",
     "client",
+    "launcher",
     "runtime",
     "server",
     "tools",

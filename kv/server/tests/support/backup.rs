@@ -2,21 +2,21 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::{Client, Options};
 use kv::client::{Link, Transaction};
 use kv::codec::encode_key;
+use launcher::{Process, Signal};
 use proto::kvrpcpb::{Mutation, PrewriteRequest};
-use rustix::process::{Pid, Signal, kill_process};
 use scheduler_server::server as scheduler;
 use serde_json::Value;
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 use tokio::task::block_in_place;
 use tools::backup::RESTORE_MARKER;
-use tools::local::{LocalCluster, Programs, Scheduler};
+use tools::local::LocalCluster;
 use tools::regions::Regions;
 
 use crate::support::ANY_PORT;
@@ -41,10 +41,8 @@ impl Cluster {
         let scheduler = start_scheduler(dir.path(), ANY_PORT, count).await.unwrap();
         let file = dir.path().join("store.toml");
         fs::write(&file, format!("[server]\nreserve_bytes = 0\n{config}\n")).unwrap();
-        let store = env!("CARGO_BIN_EXE_tinykv-server").into();
-        let programs = Programs { store, scheduler: Scheduler::At(scheduler.addr) };
         let flags = ["--config", file.to_str().unwrap()];
-        let stores = block_in_place(|| LocalCluster::start(programs, dir.path(), count, &flags)).unwrap();
+        let stores = crate::support::start_stores(scheduler.addr, dir.path(), count, &flags);
         let options = Options { timeout: TIMEOUT, attempt_timeout: TIMEOUT / 10, ..Options::default() };
         let client = Client::connect(&stores.scheduler, options).await.unwrap();
         Cluster { stores, scheduler: Some(scheduler), client, dir }
@@ -132,26 +130,30 @@ async fn start_scheduler(dir: &Path, address: &str, replicas: usize) -> Option<s
 }
 
 /// A running `tinykv-ctl`. Dropping it sends SIGKILL.
-pub struct Ctl(Child);
+pub struct Ctl {
+    process: Process,
+    _stderr: NamedTempFile,
+}
 
 impl Ctl {
     pub fn start(scheduler: &str, command: &str, directory: &Path, flags: &[&str]) -> Ctl {
         let mut ctl = Command::new(env!("CARGO_BIN_EXE_tinykv-ctl"));
         ctl.args(["--json", "--scheduler", scheduler, "--timeout", &TIMEOUT.as_secs().to_string()]);
-        ctl.arg(command).arg(directory).args(flags).stdout(Stdio::piped()).stderr(Stdio::piped());
-        Ctl(ctl.spawn().unwrap())
+        ctl.arg(command).arg(directory).args(flags);
+        let stderr = NamedTempFile::new().unwrap();
+        let process = Process::spawn_with(&mut ctl, stderr.path(), |ctl| ctl.stdout(Stdio::piped())).unwrap();
+        Ctl { process, _stderr: stderr }
     }
 
     pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.0), signal).unwrap();
+        self.process.signal(signal).unwrap();
     }
 
     /// Returns the exit status, standard output and standard error.
     pub fn wait(mut self) -> (Option<i32>, String, String) {
         block_in_place(|| {
-            let stderr = std::io::read_to_string(self.0.stderr.take().unwrap()).unwrap();
-            let stdout = std::io::read_to_string(self.0.stdout.take().unwrap()).unwrap();
-            (self.0.wait().unwrap().code(), stdout, stderr)
+            let stdout = std::io::read_to_string(self.process.child.stdout.take().unwrap()).unwrap();
+            (self.process.child.wait().unwrap().code(), stdout, self.process.output())
         })
     }
 
@@ -170,12 +172,6 @@ impl Ctl {
             status == Some(2) && stderr.contains(text),
             "expected {text:?}: {status:?} {stdout} {stderr}"
         );
-    }
-}
-
-impl Drop for Ctl {
-    fn drop(&mut self) {
-        drop((self.0.kill(), self.0.wait()));
     }
 }
 

@@ -18,7 +18,7 @@ use client::{Client, Options};
 use scheduler_server::server as scheduler;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
-use tools::local::{LocalCluster, Programs, Scheduler};
+use tools::local::LocalCluster;
 use tools::regions::Regions;
 
 use super::{ANY_PORT, Draws};
@@ -68,15 +68,7 @@ impl Fight {
     pub async fn start_quiet(placement: scheduler::placement::Options) -> Fight {
         let dir = tempfile::tempdir().unwrap();
         let scheduler = start_scheduler(dir.path(), placement).await;
-        let programs = Programs {
-            store: env!("CARGO_BIN_EXE_tinykv-server").into(),
-            scheduler: Scheduler::At(scheduler.addr),
-        };
-        let path = dir.path().to_owned();
-        let cluster =
-            tokio::task::spawn_blocking(move || LocalCluster::start(programs, &path, STORES, &[]).unwrap())
-                .await
-                .unwrap();
+        let cluster = super::start_stores(scheduler.addr, dir.path(), STORES, &[]);
         let shared = Arc::new(Shared::default());
         Fight { shared, dir, scheduler, cluster, mover: None }
     }

@@ -8,17 +8,19 @@ pub mod one_store;
 pub mod processes;
 pub mod raw_codec;
 pub mod site;
-pub mod small_disk;
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 
 use kv::service::KvService;
 use kv::storage::Storage;
+use launcher::Process;
 use server::config::Config;
 use server::service::{CommandStreams, Ways};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tools::local::{LocalCluster, Programs, Scheduler};
 
 /// Loopback, and a port that the system chooses.
 pub const ANY_PORT: &str = "127.0.0.1:0";
@@ -31,6 +33,20 @@ pub fn standalone(path: &Path) -> Config {
     config.server.path = path.to_owned();
     config.server.standalone = true;
     config
+}
+
+/// Starts `count` stores as processes, each with `flags`, for the scheduler that runs at `scheduler`.
+pub fn start_stores(scheduler: SocketAddr, dir: &Path, count: usize, flags: &[&str]) -> LocalCluster {
+    let store = env!("CARGO_BIN_EXE_tinykv-server").into();
+    let programs = Programs { store, scheduler: Scheduler::At(scheduler) };
+    tokio::task::block_in_place(|| LocalCluster::start(programs, dir, count, flags)).unwrap()
+}
+
+/// Starts a store as a process on any port, with its data in `path` and without a status page.
+pub fn spawn_store(path: &Path, flags: &[&str]) -> Process {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tinykv-server"));
+    command.args(["--addr", ANY_PORT, "--status-addr", "", "--path"]).arg(path).args(flags);
+    Process::spawn(&mut command, &path.with_extension("log")).unwrap()
 }
 
 /// Ways to some storage.

@@ -1,13 +1,13 @@
 //! Three stores as processes, with a scheduler in this process, operated through `tinykv-ctl`.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::pd::{Pd, RegionInfo};
 use scheduler_server::server as scheduler;
 use tempfile::TempDir;
 use tokio::task::block_in_place;
-use tools::local::{LocalCluster, Programs, Scheduler};
+use tools::local::LocalCluster;
 
 use super::killing::start_scheduler;
 
@@ -35,10 +35,8 @@ impl Processes {
         let scheduler = start_scheduler(dir.path(), placement).await;
         let config = dir.path().join("store.toml");
         std::fs::write(&config, format!("[server]\nreserve_bytes = 0\n[raftstore]\n{raftstore}\n")).unwrap();
-        let store = env!("CARGO_BIN_EXE_tinykv-server").into();
-        let programs = Programs { store, scheduler: Scheduler::At(scheduler.addr) };
         let flags = ["--config", config.to_str().unwrap()];
-        let cluster = block_in_place(|| LocalCluster::start(programs, dir.path(), 3, &flags)).unwrap();
+        let cluster = super::start_stores(scheduler.addr, dir.path(), 3, &flags);
         let mut client = client::Client::connect(&cluster.scheduler, Default::default()).await.unwrap();
         let mut processes =
             Processes { cluster, pd: client.pd().clone(), region_id: 0, _scheduler: scheduler, dir };
@@ -79,11 +77,9 @@ impl Processes {
 
     /// Waits until `condition` holds.
     pub fn until(&self, what: &str, condition: impl Fn(&Processes) -> bool) {
-        let began = Instant::now();
-        while !condition(self) {
-            let logs = || (1..=3).map(|id| self.log(id)).collect::<Vec<_>>().join("\n");
-            assert!(began.elapsed() < TIMEOUT, "timed out waiting until {what}\n{}", logs());
-            block_in_place(|| std::thread::sleep(Duration::from_millis(50)));
-        }
+        let check = || condition(self).then_some(()).ok_or(());
+        let held = block_in_place(|| launcher::retry(TIMEOUT, Duration::from_millis(50), check));
+        let logs = || (1..=3).map(|id| self.log(id)).collect::<Vec<_>>().join("\n");
+        assert!(held.is_ok(), "timed out waiting until {what}\n{}", logs());
     }
 }

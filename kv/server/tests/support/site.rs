@@ -3,15 +3,15 @@
 //! `TINYKV_PROGRAMS=dir` tests the programs of another build, such as those of an earlier release.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io::Write;
-use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use launcher::{Process, Signal, free_addresses, retry};
+use rustix::process::{Pid, kill_process_group};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -29,7 +29,7 @@ pub struct Site {
     dir: TempDir,
     /// The address for each of [`PORTS`].
     addresses: BTreeMap<u16, String>,
-    running: BTreeMap<String, Child>,
+    running: BTreeMap<String, Process>,
     /// Scripts that may have left processes in their groups.
     scripts: Vec<u32>,
 }
@@ -48,22 +48,16 @@ fn programs() -> PathBuf {
 }
 
 /// Calls `attempt` until it succeeds.
-pub fn until<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
-    let began = Instant::now();
-    loop {
-        match attempt() {
-            Ok(value) => return value,
-            Err(why) => assert!(began.elapsed() < PATIENCE, "timed out waiting until {what}: {why}"),
-        }
-        std::thread::sleep(Duration::from_millis(100));
-    }
+pub fn until<T>(what: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
+    let result = retry(PATIENCE, Duration::from_millis(100), attempt);
+    result.unwrap_or_else(|why| panic!("timed out waiting until {what}: {why}"))
 }
 
 impl Site {
     /// An empty directory, and free ports.
     pub fn new() -> Site {
-        let listeners = PORTS.map(|port| (port, TcpListener::bind("127.0.0.1:0").unwrap()));
-        let addresses = listeners.iter().map(|(port, free)| (*port, free.local_addr().unwrap().to_string()));
+        let free = free_addresses(PORTS.len()).unwrap();
+        let addresses = PORTS.into_iter().zip(free.iter().map(ToString::to_string));
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("store.toml"), CONFIG).unwrap();
         Site { dir, addresses: addresses.collect(), running: BTreeMap::new(), scripts: Vec::new() }
@@ -118,10 +112,9 @@ impl Site {
 
     /// Starts one program in the background, with its output in `name.log`.
     pub fn spawn(&mut self, name: &str, command: &str) {
-        let log = File::options().create(true).append(true).open(self.path(&format!("{name}.log"))).unwrap();
-        let mut shell = self.shell(command);
-        shell.env("HOW", "exec").stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        assert!(self.running.insert(name.to_owned(), shell.spawn().unwrap()).is_none(), "{name} runs");
+        let log = self.path(&format!("{name}.log"));
+        let process = Process::spawn(self.shell(command).env("HOW", "exec"), &log).unwrap();
+        assert!(self.running.insert(name.to_owned(), process).is_none(), "{name} runs");
     }
 
     /// Starts the scheduler, and waits until it listens.
@@ -162,20 +155,19 @@ impl Site {
 
     /// Sends a signal to a process.
     pub fn signal(&self, name: &str, signal: Signal) {
-        kill_process(Pid::from_child(&self.running[name]), signal).unwrap();
+        self.running[name].signal(signal).unwrap();
     }
 
     /// Kills a process with SIGKILL.
     pub fn kill(&mut self, name: &str) {
-        self.signal(name, Signal::KILL);
-        self.running.remove(name).unwrap().wait().unwrap();
+        drop(self.running.remove(name).unwrap());
     }
 
     /// Waits until a process fails by itself, and checks that its last lines contain `reason`.
     pub fn expect_failure(&mut self, name: &str, reason: &str) {
         let process = self.running.get_mut(name).unwrap();
         let status =
-            until(&format!("{name} ends"), || process.try_wait().unwrap().ok_or("it runs".to_owned()));
+            until(&format!("{name} ends"), || process.child.try_wait().unwrap().ok_or("it runs".to_owned()));
         self.running.remove(name);
         let log = self.log(name);
         assert!(!status.success() && log.lines().rev().take(3).any(|line| line.contains(reason)), "{log}");
@@ -189,14 +181,13 @@ impl Site {
     /// Runs a script with `input`. Returns its output, as an error if it fails. It may leave programs running.
     pub fn run_with_input(&mut self, script: &str, input: &str) -> Result<String, String> {
         let name = format!("script{}", self.scripts.len());
-        let log = File::create(self.path(&format!("{name}.log"))).unwrap();
-        let mut shell = self.shell(script);
-        shell.process_group(0).stdin(Stdio::piped()).stdout(log.try_clone().unwrap()).stderr(log);
-        let mut child = shell.spawn().unwrap();
-        self.scripts.push(child.id());
+        let (mut shell, log) = (self.shell(script), self.path(&format!("{name}.log")));
+        let process = Process::spawn_with(shell.process_group(0), &log, |shell| shell.stdin(Stdio::piped()));
+        let mut process = process.unwrap();
+        self.scripts.push(process.id());
         // A script that reads nothing may have ended already.
-        drop(child.stdin.take().unwrap().write_all(input.as_bytes()));
-        if child.wait().unwrap().success() { Ok(self.log(&name)) } else { Err(self.log(&name)) }
+        drop(process.child.stdin.take().unwrap().write_all(input.as_bytes()));
+        if process.child.wait().unwrap().success() { Ok(self.log(&name)) } else { Err(self.log(&name)) }
     }
 
     /// Runs a script that leaves nothing running. Returns its standard output, or all output if it fails.
@@ -268,11 +259,7 @@ impl Site {
 impl Drop for Site {
     fn drop(&mut self) {
         self.kill_scripts();
-        for process in self.running.values_mut() {
-            // Errors mean that it has ended by itself.
-            drop(process.kill());
-            drop(process.wait());
-        }
+        self.running.clear();
         let files = fs::read_dir(self.dir.path()).unwrap().flatten().map(|entry| entry.path());
         for log in files.filter(|path| std::thread::panicking() && path.extension() == Some("log".as_ref())) {
             let text = fs::read_to_string(&log).unwrap_or_default();

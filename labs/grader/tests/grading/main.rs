@@ -12,7 +12,6 @@ mod term;
 mod update;
 
 use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -29,12 +28,7 @@ fn root() -> PathBuf {
 
 /// Returns whether this kernel has Landlock. If it has not, reports that `what` was skipped.
 fn can_grade(what: &str) -> bool {
-    jail::check().inspect_err(|why| report_skipped(&format!("{what}: {why:#}"))).is_ok()
-}
-
-/// Prints a message that the test runner does not capture, as it would the output of `eprintln!`.
-fn report_skipped(what: &str) {
-    std::io::stderr().write_all(format!("SKIPPED: {what}\n").as_bytes()).unwrap();
+    jail::check().inspect_err(|why| launcher::skip(format!("{what}: {why:#}"))).is_ok()
 }
 
 /// A student tree in which everything is solved.

@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use tempfile::TempDir;
 
-use crate::{report_skipped, root};
+use crate::root;
 
 /// `add FILE TEXT` appends to a file, and `change FILE OLD NEW` replaces the first occurrence of a text.
 const FUNCTIONS: &str = r#"
@@ -83,7 +83,7 @@ impl Shell {
     pub fn has(&self, program: &str) -> bool {
         let (is_installed, _) = self.try_run(".", &format!("command -v {program}"), &[]);
         if !is_installed {
-            report_skipped(&format!("a test of submissions needs `{program}`"));
+            launcher::skip(format!("a test of submissions needs `{program}`"));
         }
         is_installed
     }
@@ -91,7 +91,7 @@ impl Shell {
     /// Extracts a released commit into the folder of that name. Returns false if the history is not there.
     pub fn check_out(&self, release: &str) -> bool {
         if !self.try_run(".", &format!("git -C \"$ROOT\" cat-file -e {release}"), &[]).0 {
-            report_skipped(&format!("release {release} is not in the git history"));
+            launcher::skip(format!("release {release} is not in the git history"));
             return false;
         }
         // Cargo compares modification times, and another release may have been built in the same target

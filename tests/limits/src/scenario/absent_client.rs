@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use client::pd::Pd;
+use launcher::usage::descriptors;
 use prost::Message;
 use proto::eraftpb::{self, Snapshot, SnapshotMetadata};
 use proto::kvrpcpb::RawScanRequest;
@@ -22,7 +23,6 @@ use crate::bench::{Bench, Cluster};
 use crate::direct::Direct;
 use crate::load;
 use crate::paced::{PROBES, Paced};
-use crate::process::descriptors;
 use crate::table::Rows;
 
 /// Clients of each kind: idle, and with an answer that they do not read.

@@ -12,13 +12,13 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use client::{Client, Options};
 use kv::client::{Link, Transaction};
+use launcher::usage::peak;
 use proto::kvrpcpb::{KvPair, RawBatchPutRequest};
 use tokio::task::JoinSet;
 
 use crate::bench::{Bench, Cluster};
 use crate::figures::megabytes;
 use crate::load::{end, key, value};
-use crate::process::peak;
 use crate::table::Rows;
 
 /// The number of keys of each kind.

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use client::Options;
+use launcher::usage::{forget_peak, peak};
 
 use crate::bench::{Bench, STORES, pause};
 use crate::figures::megabytes;
-use crate::process::{forget_peak, peak};
 use crate::table::Rows;
 use crate::writers::Writers;
 

@@ -8,13 +8,14 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use rustix::process::Signal;
+use launcher::usage::{forget_peak, peak};
+use launcher::{Signal, signal};
+use runtime::disk;
 
 use crate::bench::{Bench, Cluster, STORES, pause};
 use crate::figures::megabytes;
 use crate::load;
 use crate::paced::{Pace, Paced};
-use crate::process::{directory_bytes, forget_peak, peak, signal};
 use crate::table::Rows;
 
 /// Size of the region.
@@ -122,7 +123,7 @@ async fn catch_up(cluster: &mut Cluster, follower: usize, began: Instant) -> Res
     cluster.progress.step("the follower is back");
     let (mut goal, mut largest) = (u64::MAX, 0);
     loop {
-        largest = largest.max(directory_bytes(cluster.path(follower)));
+        largest = largest.max(disk::used(cluster.path(follower)));
         let ended = cluster.ended()?;
         ensure!(ended.is_empty(), "{ended}");
         // A store that is busy may be slow to tell.

@@ -3,25 +3,24 @@
 //! The leader has room, its followers do not: writes are refused, with words and in time, before a follower meets the end of
 //! its disk, where it would have to stop. Reads go on. When there is room again, writes come back.
 
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use client::Options;
+use launcher::SmallDisk;
+use runtime::disk;
 
 use crate::bench::{Bench, Cluster, STORES, pause};
 use crate::figures::{megabytes, milliseconds};
 use crate::load::{key, value};
 use crate::paced::{PROBES, Paced};
-use crate::process::directory_bytes;
 use crate::table::Rows;
 use crate::writers::{Writers, most_frequent};
 
 /// The disks, and what they become when somebody makes room.
-const DISK: &str = "size=420m";
-const LARGER_DISK: &str = "remount,size=1500m";
+const DISK_MIB: u64 = 420;
+const LARGER_DISK_MIB: u64 = 1500;
 const WRITERS: usize = 8;
 const VALUE_BYTES: usize = 64_000;
 /// It is written until nothing has been acknowledged for so long, …
@@ -45,13 +44,11 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let directory = bench.directory()?;
     let mut disks = Vec::new();
     for place in 1..STORES {
-        match SmallDisk::mount(&directory.path().join(format!("store{}", place + 1)))? {
-            Some(disk) => disks.push(disk),
-            None => {
-                rows.skip(
-                    "writes are refused, reads go on, nothing stops",
-                    "this user may not mount a tmpfs: run it as root",
-                );
+        match SmallDisk::mount(&directory.path().join(format!("store{}", place + 1)), DISK_MIB) {
+            Ok(disk) => disks.push(disk),
+            Err(error) if launcher::is_ci() => return Err(error),
+            Err(error) => {
+                rows.skip("writes are refused, reads go on, nothing stops", format!("{error:#}"));
                 return Ok(());
             }
         }
@@ -67,7 +64,7 @@ async fn fill_up(cluster: &mut Cluster, disks: &[SmallDisk], rows: &mut Rows) ->
     refusals_and_reads(cluster, rows).await?;
     rows.nothing("no store has stopped", &cluster.ended()?);
     for disk in disks {
-        disk.enlarge()?;
+        disk.resize(LARGER_DISK_MIB)?;
     }
     cluster.progress.step("there is room again");
     let (began, mut direct) = (Instant::now(), cluster.direct(0).await?);
@@ -117,7 +114,7 @@ async fn write_until_refused(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
         if done > last {
             (last, since) = (done, Instant::now());
         }
-        let occupied = megabytes(directory_bytes(cluster.path(1)));
+        let occupied = megabytes(disk::used(cluster.path(1)));
         let written = megabytes((done * VALUE_BYTES) as u64);
         cluster
             .progress
@@ -175,33 +172,4 @@ async fn refusals_and_reads(cluster: &mut Cluster, rows: &mut Rows) -> Result<()
     );
     rows.at_most("p99 of reads", READ_P99_MS, samples.p99_ms(), "ms");
     Ok(())
-}
-
-/// A mounted tmpfs. Dropping it unmounts it.
-struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    /// Mounts one at `path`; `None` if this user may not, or this system has no tmpfs.
-    fn mount(path: &Path) -> Result<Option<SmallDisk>> {
-        std::fs::create_dir(path)?;
-        let is_mounted = run_on("mount", &["-t", "tmpfs", "-o", DISK, "tinykv-limits"], path);
-        Ok(is_mounted.then(|| SmallDisk(path.to_owned())))
-    }
-
-    /// Gives it room.
-    fn enlarge(&self) -> Result<()> {
-        ensure!(run_on("mount", &["-o", LARGER_DISK], &self.0), "the disk cannot be made larger");
-        Ok(())
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        run_on("umount", &["-l"], &self.0);
-    }
-}
-
-fn run_on(program: &str, args: &[&str], path: &Path) -> bool {
-    let status = Command::new(program).args(args).arg(path).stderr(Stdio::null()).status();
-    status.is_ok_and(|status| status.success())
 }

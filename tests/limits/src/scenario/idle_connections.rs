@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use bytes::Bytes;
+use launcher::usage::descriptors;
 use tools::local::Programs;
 
 use crate::bench::{Bench, Cluster};
@@ -19,7 +20,6 @@ use crate::direct::Direct;
 use crate::figures::milliseconds;
 use crate::load;
 use crate::paced::{PROBES, Paced};
-use crate::process::descriptors;
 use crate::table::Rows;
 
 const DESCRIPTORS: usize = 256;

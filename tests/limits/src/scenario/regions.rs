@@ -14,6 +14,7 @@ use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use client::pd::Pd;
 use client::{Client, Options};
+use launcher::usage::{cpu, resident};
 use tokio::task::JoinSet;
 use tools::regions::Regions;
 
@@ -21,7 +22,6 @@ use crate::bench::{Bench, Cluster, STORES, pause};
 use crate::figures::{megabytes, milliseconds};
 use crate::load::{end, key, value};
 use crate::paced::{PROBE_PREFIX, PROBES, Paced};
-use crate::process::{cpu, resident};
 use crate::table::Rows;
 
 /// Where the keys are.

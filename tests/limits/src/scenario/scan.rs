@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
+use launcher::usage::Growth;
 use proto::kvrpcpb::{KvPair, RawScanRequest};
 
 use crate::bench::{Bench, Cluster, most_grown};
 use crate::direct::Failure;
 use crate::figures::megabytes;
 use crate::load;
-use crate::process::Growth;
 use crate::table::Rows;
 
 /// What is asked for. The most pairs that a scan may ask for are 10,240.

@@ -1,0 +1,69 @@
+//! An etcd cluster on loopback.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::process::{Process, free_addresses};
+use crate::skip::skip;
+
+/// An etcd cluster. Dropping it kills its members.
+pub struct Etcd {
+    /// The client URL of the first member.
+    pub url: String,
+    /// The client address of each member.
+    pub addresses: Vec<SocketAddr>,
+    /// The running members. Clearing the list kills them.
+    pub members: Vec<Process>,
+    peers: Vec<SocketAddr>,
+    program: PathBuf,
+    dir: PathBuf,
+}
+
+impl Etcd {
+    /// Returns whether `etcd` is on the `PATH`. If it is not, [skips](skip) the current test.
+    pub fn is_installed_or_skip() -> bool {
+        Etcd::check(Path::new("etcd")).map_err(|error| skip(format_args!("{error:#}"))).is_ok()
+    }
+
+    /// Returns an error that says what to install if `program` cannot be run.
+    pub fn check(program: &Path) -> Result<()> {
+        let version = Command::new(program).arg("--version").output().map(drop);
+        version.with_context(|| format!("cannot run {}: install Debian's etcd-server", program.display()))
+    }
+
+    /// Starts one member with its data and log in `dir`, and does not wait for it.
+    pub fn start(dir: &Path) -> Result<Etcd> {
+        Etcd::start_cluster(Path::new("etcd"), dir, 1)
+    }
+
+    /// Like [`Etcd::start`], with `count` members that run `program`.
+    pub fn start_cluster(program: &Path, dir: &Path, count: usize) -> Result<Etcd> {
+        Etcd::check(program)?;
+        let mut addresses = free_addresses(2 * count)?;
+        let (peers, url) = (addresses.split_off(count), format!("http://{}", addresses[0]));
+        let (program, dir) = (program.to_owned(), dir.to_owned());
+        let mut etcd = Etcd { url, addresses, members: Vec::new(), peers, program, dir };
+        etcd.restart()?;
+        Ok(etcd)
+    }
+
+    /// Kills any running members, and starts all members with their data and addresses.
+    pub fn restart(&mut self) -> Result<()> {
+        self.members.clear();
+        let all: Vec<_> = (1..).zip(&self.peers).map(|(n, peer)| format!("etcd{n}=http://{peer}")).collect();
+        for (n, (client, peer)) in (1..).zip(self.addresses.iter().zip(&self.peers)) {
+            let (client, peer) = (format!("http://{client}"), format!("http://{peer}"));
+            let name = format!("etcd{n}");
+            let mut command = Command::new(&self.program);
+            command.args(["--name", &name, "--data-dir"]).arg(self.dir.join(&name));
+            command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
+            command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
+            command.args(["--initial-cluster", &all.join(","), "--logger", "zap", "--log-level", "error"]);
+            self.members.push(Process::spawn(&mut command, &self.dir.join(format!("{name}.log")))?);
+        }
+        Ok(())
+    }
+}

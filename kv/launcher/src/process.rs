@@ -1,0 +1,157 @@
+//! A child process with a log file, and the waits for it to become ready or to exit.
+
+use std::fs::{self, File};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail};
+use rustix::process::{Pid, Signal, kill_process};
+
+/// The longest wait for a process to become ready or to exit.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause between two checks of a process.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A child process. Dropping it kills it with SIGKILL and waits until it has exited.
+pub struct Process {
+    /// The handle of the process, with any pipes.
+    pub child: Child,
+    log: PathBuf,
+    /// The length of the log before this process started.
+    log_start: usize,
+}
+
+impl Process {
+    /// Starts `command` without standard input, and appends its output to the file `log`.
+    pub fn spawn(command: &mut Command, log: &Path) -> Result<Process> {
+        Process::spawn_with(command, log, |command| command)
+    }
+
+    /// Like [`Process::spawn`], but `redirect` may replace any of the standard streams.
+    pub fn spawn_with(
+        command: &mut Command,
+        log: &Path,
+        redirect: impl FnOnce(&mut Command) -> &mut Command,
+    ) -> Result<Process> {
+        let file = File::options().create(true).append(true).open(log);
+        let file = file.with_context(|| format!("cannot write {}", log.display()))?;
+        let log_start = file.metadata()?.len() as usize;
+        let child = redirect(command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file)).spawn();
+        let child = child.with_context(|| format!("cannot start {:?}", command.get_program()))?;
+        Ok(Process { child, log: log.to_owned(), log_start })
+    }
+
+    /// Returns the process id.
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Returns what this process has written to its log, without the output of earlier processes.
+    pub fn output(&self) -> String {
+        let log = fs::read(&self.log).unwrap_or_default();
+        String::from_utf8_lossy(log.get(self.log_start..).unwrap_or_default()).into_owned()
+    }
+
+    /// Sends a signal.
+    pub fn signal(&self, kind: Signal) -> Result<()> {
+        signal(self.id(), kind)
+    }
+
+    /// Returns an error with the process's output if it has exited.
+    pub fn check_running(&mut self) -> Result<()> {
+        let Some(status) = self.child.try_wait()? else { return Ok(()) };
+        bail!("the process of {} ended with {status}:\n{}", self.log.display(), self.output())
+    }
+
+    /// Polls `probe` until it returns a value. Fails if the process exits first, or after 30 seconds.
+    pub fn wait_for<T>(&mut self, what: &str, mut probe: impl FnMut(&Process) -> Option<T>) -> Result<T> {
+        let found = retry(TIMEOUT, POLL_INTERVAL, || match probe(self) {
+            Some(found) => Ok(Ok(found)),
+            None => self.check_running().err().map(Err).ok_or(()),
+        });
+        found.map_err(|()| self.timed_out(what))?
+    }
+
+    /// Waits until the process has written a whole line with `text`, and returns the rest of that line.
+    pub fn wait_for_line(&mut self, text: &str) -> Result<String> {
+        let rest = |output: &str| Some(output.split_once(text)?.1.split_once('\n')?.0.to_owned());
+        self.wait_for(&format!("the output {text:?}"), |process| rest(&process.output()))
+    }
+
+    /// Waits until `address` accepts connections.
+    pub fn wait_for_port(&mut self, address: SocketAddr) -> Result<()> {
+        self.wait_for(&format!("a listener at {address}"), |_| TcpStream::connect(address).ok().map(drop))
+    }
+
+    /// Waits at most 30 seconds for the process to exit.
+    pub fn wait_for_exit(&mut self) -> Result<ExitStatus> {
+        let status = retry(TIMEOUT, POLL_INTERVAL, || self.child.try_wait().transpose().ok_or(()));
+        Ok(status.map_err(|()| self.timed_out("the process to exit"))??)
+    }
+
+    /// Sends SIGTERM unless the process has exited, and waits for its exit.
+    pub fn terminate(&mut self) -> Result<ExitStatus> {
+        if self.child.try_wait()?.is_none() {
+            self.signal(Signal::TERM)?;
+        }
+        self.wait_for_exit()
+    }
+
+    fn timed_out(&self, what: &str) -> anyhow::Error {
+        anyhow!("waited {TIMEOUT:?} for {what}; {} has:\n{}", self.log.display(), self.output())
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // An error means that the process has already exited.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Sends a signal to the process `pid`.
+pub fn signal(pid: u32, kind: Signal) -> Result<()> {
+    Ok(kill_process(Pid::from_raw(pid as i32).context("0 is not a process id")?, kind)?)
+}
+
+/// Calls `attempt` with a `pause` between calls until it succeeds. Returns its last error after `timeout`.
+pub fn retry<T, E>(
+    timeout: Duration,
+    pause: Duration,
+    mut attempt: impl FnMut() -> Result<T, E>,
+) -> Result<T, E> {
+    let began = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if began.elapsed() < timeout => std::thread::sleep(pause),
+            result => return result,
+        }
+    }
+}
+
+/// Returns `count` different loopback addresses that were free a moment ago.
+pub fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
+    let listeners: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
+    Ok(listeners.iter().map(TcpListener::local_addr).collect::<Result<_, _>>()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_sees_only_this_start_and_reports_an_early_exit() {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let start = |script| Process::spawn(Command::new("sh").args(["-c", script]), log.path()).unwrap();
+        let mut first = start("echo ready at 1; exec sleep 60");
+        assert_eq!(first.wait_for_line("ready at ").unwrap(), "1");
+        let pid = first.id();
+        drop(first);
+        assert!(rustix::process::test_kill_process(Pid::from_raw(pid as i32).unwrap()).is_err());
+        let error = start("echo no disk >&2; exit 3").wait_for_line("ready at ").unwrap_err().to_string();
+        assert!(error.ends_with("exit status: 3:\nno disk\n"), "{error}");
+    }
+}

@@ -1,0 +1,36 @@
+//! A small tmpfs, for tests of a full disk.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+/// A mounted tmpfs. Dropping it unmounts it.
+pub struct SmallDisk(PathBuf);
+
+impl SmallDisk {
+    /// Creates the directory `path` and mounts a tmpfs of `mib` MiB on it.
+    pub fn mount(path: &Path, mib: u64) -> Result<SmallDisk> {
+        std::fs::create_dir(path)?;
+        run("mount", &["-t", "tmpfs", "-o", &format!("size={mib}m"), "tinykv-test"], path)
+            .context("cannot mount a tmpfs, which needs root on Linux")?;
+        Ok(SmallDisk(path.to_owned()))
+    }
+
+    /// Changes the size to `mib` MiB.
+    pub fn resize(&self, mib: u64) -> Result<()> {
+        run("mount", &["-o", &format!("remount,size={mib}m")], &self.0)
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        let _ = run("umount", &["-l"], &self.0);
+    }
+}
+
+fn run(program: &str, args: &[&str], path: &Path) -> Result<()> {
+    let output = Command::new(program).args(args).arg(path).output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(())
+}
