@@ -1,0 +1,110 @@
+//! The demo's cluster: starting it, querying it, and printing its addresses.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use client::{Client, Options};
+
+use crate::local::{LocalCluster, Programs, Scheduler};
+use crate::regions::Regions;
+
+/// A store that was away has caught up within this, or something is wrong.
+pub(super) const CATCH_UP: Duration = Duration::from_secs(20);
+
+/// A running cluster, and the data that it must not lose.
+pub(super) struct Demo {
+    pub cluster: LocalCluster,
+    /// The time that the cluster took to start.
+    pub started: Duration,
+    /// The writes that the cluster has acknowledged.
+    pub acknowledged: BTreeMap<String, String>,
+}
+
+impl Demo {
+    pub(super) fn start(dir: &std::path::Path, etcd: bool) -> Result<Demo> {
+        let started = Instant::now();
+        let mut programs = Programs::beside()?;
+        if let Scheduler::Program(program) = &programs.scheduler
+            && etcd
+        {
+            programs.scheduler = Scheduler::Elected(program.clone());
+        }
+        let cluster = LocalCluster::start(programs, dir, 3, &[])?;
+        Ok(Demo { cluster, started: started.elapsed(), acknowledged: BTreeMap::new() })
+    }
+
+    pub(super) fn show_cluster(&self) {
+        let schedulers: Vec<&str> = self.cluster.scheduler.split(',').collect();
+        let count = if schedulers.len() > 1 { "Three schedulers on etcd," } else { "A scheduler" };
+        println!("{count} and three stores on this machine\n");
+        for scheduler in schedulers {
+            println!("  scheduler   {scheduler}   status page http://{scheduler}/");
+        }
+        for store in self.cluster.stores() {
+            println!(
+                "  store {}     {}   status page http://{}/",
+                store.number, store.addr, store.status_addr
+            );
+        }
+        println!();
+    }
+
+    pub(super) async fn client(&self) -> Result<Client> {
+        // A put of this program is written by nobody else, so repeating one whose outcome is unknown does no harm.
+        Ok(Client::connect(&self.cluster.scheduler, Options::default()).await?)
+    }
+
+    /// Place of the store that leads the first region. Asks the cluster itself by reading: the scheduler may not have heard yet.
+    pub(super) async fn leader(&self, client: &mut Client) -> Result<usize> {
+        client.get("", b"any").await?;
+        let began = Instant::now();
+        while began.elapsed() < CATCH_UP {
+            let region = client.pd().region_at(b"").await?;
+            if let Some(leader) = region.leader {
+                let store = client.pd().store(leader.store_id).await?;
+                return self.cluster.place_of(&store.address).context("the leader is one of ours");
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        bail!("no leader has told the scheduler")
+    }
+
+    /// Waits until the number of regions with a peer on a store is as it should be.
+    pub(super) async fn until(
+        &self,
+        client: &mut Client,
+        store_id: u64,
+        is_so: impl Fn(usize) -> bool,
+    ) -> Result<()> {
+        let began = Instant::now();
+        let mut regions = Regions::new(client.pd().clone(), CATCH_UP);
+        while began.elapsed() < CATCH_UP {
+            let all = regions.list().await?;
+            let here =
+                all.iter().filter(|info| info.region.peers.iter().any(|peer| peer.store_id == store_id));
+            if is_so(here.count()) {
+                return Ok(());
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        bail!("the regions of the store with id {store_id} are not where they should be")
+    }
+
+    pub(super) async fn store_id(&self, client: &mut Client, place: usize) -> Result<u64> {
+        let address = self.cluster.stores()[place].addr.to_string();
+        let stores = client.pd().stores().await?;
+        let found = stores.iter().find(|store| store.address == address);
+        Ok(found.context("all stores have registered")?.id)
+    }
+
+    pub(super) fn say_how_to_play(&self) {
+        println!("\nThe cluster stays until Ctrl-C. In another terminal, try:\n");
+        println!("  export TINYKV_SCHEDULER={}", self.cluster.scheduler);
+        for command in ["put hello world", "scan before-02 --limit 5", "stores"] {
+            println!("  target/debug/tinykv-ctl {command}");
+        }
+        let page = self.cluster.scheduler.split(',').next().unwrap_or_default();
+        println!("\nAnd in a browser: http://{page}/");
+    }
+}

@@ -1,0 +1,48 @@
+//! `tinykv-demo COMMAND`: runs another program against the cluster.
+
+use std::process::{Child, Command, ExitStatus};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+
+use super::cluster::Demo;
+
+/// Wait between looks at a program that runs against the cluster.
+const LOOK_AGAIN: Duration = Duration::from_millis(20);
+/// Between two kills the cluster has so long to itself.
+const BETWEEN_KILLS: Duration = Duration::from_secs(3);
+
+impl Demo {
+    /// Runs a program against the cluster, as soon as that has a leader.
+    pub(super) async fn run_command(&mut self, command: &[String], kills: bool) -> Result<()> {
+        self.leader(&mut self.client().await?).await?;
+        let mut program = Command::new(&command[0]);
+        program.args(&command[1..]).env("TINYKV_SCHEDULER", &self.cluster.scheduler);
+        program.env("TINYKV_CTL", std::env::current_exe()?.with_file_name("tinykv-ctl"));
+        let child = program.spawn().with_context(|| format!("cannot run {}", command[0]))?;
+        let status = tokio::task::block_in_place(|| self.wait_for(child, kills))?;
+        if !status.success() {
+            bail!("{} ended with {status}", command[0]);
+        }
+        Ok(())
+    }
+
+    /// Waits for a program to end, and kills stores meanwhile if told to.
+    fn wait_for(&mut self, mut program: Child, kills: bool) -> Result<ExitStatus> {
+        let (mut quiet, mut victims) = (Instant::now(), (0..self.cluster.stores().len()).cycle());
+        loop {
+            if let Some(status) = program.try_wait()? {
+                return Ok(status);
+            }
+            std::thread::sleep(LOOK_AGAIN);
+            if kills
+                && quiet.elapsed() > BETWEEN_KILLS
+                && let Some(victim) = victims.next()
+            {
+                self.cluster.kill_store(victim)?;
+                self.cluster.start_store(victim)?;
+                quiet = Instant::now();
+            }
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! The steps of the demonstration. Each prints a line, and fails if the cluster loses data.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use bytes::Bytes;
+use clap::ValueEnum;
+use client::Client;
+use runtime::text::readable;
+
+use super::cluster::{CATCH_UP, Demo};
+use crate::bank::Bank;
+use crate::regions::Regions;
+
+/// Keys written before the kill.
+const KEYS: usize = 300;
+/// Keys written while the leader dies.
+const KEYS_DURING: usize = 300;
+/// Accounts between which money moves in the end.
+const BANK: Bank = Bank { accounts: 50, balance: 100 };
+/// Clients that move it.
+const TELLERS: u64 = 4;
+
+/// Parts of the course after which there is more to show.
+#[derive(Clone, Copy, PartialEq, PartialOrd, ValueEnum)]
+pub(super) enum Part {
+    /// Replicas of one region.
+    #[value(name = "2b")]
+    Replicas,
+    /// Many regions.
+    #[value(name = "3b")]
+    Regions,
+    /// Stores that come and go.
+    #[value(name = "3c")]
+    Placement,
+    /// Money that moves.
+    #[value(name = "4c")]
+    Transactions,
+}
+
+impl Demo {
+    /// Runs all steps that need no part of the course after `part`.
+    pub(super) async fn run(&mut self, part: Part) -> Result<()> {
+        let mut client = self.client().await?;
+        let began = Instant::now();
+        let leader = self.leader(&mut client).await?;
+        step(
+            "Start",
+            &format!(
+                "the stores serve after {}; store {} leads after {} more",
+                seconds(self.started),
+                leader + 1,
+                seconds(began.elapsed())
+            ),
+        );
+        let took = self.write(&mut client, "before", KEYS).await?;
+        step(
+            "Write",
+            &format!("{KEYS} keys in {}, each synced by a majority before its answer", seconds(took)),
+        );
+        if part >= Part::Regions {
+            self.split_while_writing(&mut client, leader).await?;
+        }
+        self.kill_while_writing(&mut client, leader).await?;
+        self.check(&mut client).await?;
+        if self.cluster.scheduler.contains(',') {
+            self.kill_scheduler(&mut client).await?;
+        }
+        self.restart(leader)?;
+        self.check(&mut client).await?;
+        if part >= Part::Placement {
+            self.replace(&mut client, leader).await?;
+            self.check(&mut client).await?;
+        }
+        if part >= Part::Transactions {
+            self.transfer_money(&mut client).await?;
+        }
+        println!("\nNothing that was acknowledged is lost.");
+        Ok(())
+    }
+
+    async fn write(&mut self, client: &mut Client, name: &str, count: usize) -> Result<Duration> {
+        let began = Instant::now();
+        for number in 0..count {
+            let (key, value) = (format!("{name}-{number:04}"), format!("value {number}"));
+            client.put("", key.as_bytes(), value.as_bytes()).await?;
+            self.acknowledged.insert(key, value);
+        }
+        Ok(began.elapsed())
+    }
+
+    /// Cuts the keys in two, and has another store lead the second half.
+    async fn split_while_writing(&mut self, client: &mut Client, leader: usize) -> Result<()> {
+        let mut regions = Regions::new(client.pd().clone(), CATCH_UP);
+        // A boundary that is an encoded key keeps the cluster open for the transactions that follow.
+        let key: Bytes = kv::codec::encode_key(b"before-0").into();
+        let parts = regions.split(std::slice::from_ref(&key)).await?;
+        self.write(client, "amid", KEYS_DURING / 4).await?;
+        let half = parts.iter().find(|part| part.start_key == key).context("one part begins at the key")?;
+        let next = (leader + 1) % self.cluster.stores().len();
+        let to = self.store_id(client, next).await?;
+        let began = Instant::now();
+        regions.transfer_leader(half.id, to).await?;
+        self.write(client, "before-moved", KEYS_DURING / 4).await?;
+        step(
+            "Split",
+            &format!(
+                "two regions now; store {} leads the second half after {}",
+                next + 1,
+                seconds(began.elapsed())
+            ),
+        );
+        Ok(())
+    }
+
+    async fn kill_while_writing(&mut self, client: &mut Client, leader: usize) -> Result<()> {
+        self.write(client, "during-1", KEYS_DURING / 2).await?;
+        self.cluster.kill_store(leader)?;
+        step("Kill", &format!("kill -9 for store {}, the leader, amid writes", leader + 1));
+        let began = Instant::now();
+        self.write(client, "during-2", 1).await?;
+        let gap = began.elapsed();
+        self.write(client, "during-3", KEYS_DURING / 2).await?;
+        let next = self.leader(client).await?;
+        step("", &format!("writes go on after {}; store {} leads now", seconds(gap), next + 1));
+        Ok(())
+    }
+
+    /// Kills the scheduler that leads, and takes a timestamp of the next one.
+    async fn kill_scheduler(&mut self, client: &mut Client) -> Result<()> {
+        let (before, leader) = (client.pd().timestamp().await?, client.pd().leader());
+        self.cluster.kill_scheduler(&leader)?;
+        step("Kill", &format!("kill -9 for the scheduler at {leader}, which leads"));
+        let began = Instant::now();
+        self.write(client, "unled", KEYS_DURING / 4).await?;
+        let next = loop {
+            match client.pd().timestamp().await {
+                Ok(next) => break next,
+                Err(error) if began.elapsed() > CATCH_UP => return Err(error.into()),
+                Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
+            }
+        };
+        if next <= before {
+            bail!("time has gone back from {before} to {next}");
+        }
+        let (took, leader) = (seconds(began.elapsed()), client.pd().leader());
+        step(
+            "",
+            &format!("writes go on; the one at {leader} leads after {took}, and time has not gone back"),
+        );
+        Ok(())
+    }
+
+    async fn check(&self, client: &mut Client) -> Result<()> {
+        let found = client.scan("", b"", b"", 10_240).await?;
+        let found: BTreeMap<_, _> = found.into_iter().collect();
+        for (key, value) in &self.acknowledged {
+            match found.get(key.as_bytes()) {
+                Some(found) if found == value.as_bytes() => {}
+                Some(found) => {
+                    bail!("{key} is {:?}, and {value:?} was acknowledged", readable(found))
+                }
+                None => bail!("{key} is lost, and was acknowledged"),
+            }
+        }
+        step(
+            "Check",
+            &format!("all {} acknowledged keys are there, with their values", self.acknowledged.len()),
+        );
+        Ok(())
+    }
+
+    fn restart(&mut self, place: usize) -> Result<()> {
+        let took = self.cluster.start_store(place)?;
+        let began = Instant::now();
+        let applied = |place: usize| self.cluster.stores()[place].applied().ok();
+        let other = (place + 1) % self.cluster.stores().len();
+        while began.elapsed() < CATCH_UP {
+            if let (Some(own), Some(others)) = (applied(place), applied(other))
+                && own >= others
+            {
+                let (serves, has_all) = (seconds(took), seconds(took + began.elapsed()));
+                step(
+                    "Restart",
+                    &format!("store {} serves after {serves}, and has caught up after {has_all}", place + 1),
+                );
+                return Ok(());
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        bail!("store {} has not caught up", place + 1)
+    }
+
+    /// A fourth store joins, and the one at `place` leaves for good.
+    async fn replace(&mut self, client: &mut Client, place: usize) -> Result<()> {
+        let began = Instant::now();
+        let newcomer = tokio::task::block_in_place(|| self.cluster.add_store())?;
+        let joined = self.store_id(client, newcomer).await?;
+        self.until(client, joined, |regions| regions > 0).await?;
+        let took = seconds(began.elapsed());
+        step("Join", &format!("store {} joins, and has its first region after {took}", newcomer + 1));
+        let began = Instant::now();
+        let leaving = self.store_id(client, place).await?;
+        step("Leave", &format!("store {} is to hand on what it has, while writes go on", place + 1));
+        client.pd().set_leaving(leaving, true).await?;
+        self.write(client, "amid-moves", KEYS_DURING / 2).await?;
+        // By its id: when nothing is left there, the scheduler buries it, and lists it no more.
+        self.until(client, leaving, |regions| regions == 0).await?;
+        let took = seconds(began.elapsed());
+        step("", &format!("nothing is left there after {took}"));
+        self.cluster.kill_store(place)
+    }
+
+    /// Moves money between accounts, in transactions, while the store that leads dies.
+    async fn transfer_money(&mut self, client: &mut Client) -> Result<()> {
+        BANK.open(client).await?;
+        let began = Instant::now();
+        let (over, mut tellers) = (Arc::new(AtomicBool::new(false)), Vec::new());
+        for teller in 0..TELLERS {
+            let (mut client, over) = (self.client().await?, over.clone());
+            tellers.push(tokio::spawn(async move {
+                let mut moved = 0;
+                for turn in teller.. {
+                    if over.load(Ordering::Relaxed) {
+                        break;
+                    }
+                    let (from, to) = (turn * 7 % BANK.accounts, turn * 11 % BANK.accounts);
+                    moved += u64::from(Bank::transfer(&mut client, (from, to), 10, None).await.is_ok());
+                }
+                moved
+            }));
+        }
+        let leader = self.leader(client).await?;
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        self.cluster.kill_store(leader)?;
+        let balances = BANK.balances(client).await?;
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        over.store(true, Ordering::Relaxed);
+        let mut transfers = 0;
+        for teller in tellers {
+            transfers += teller.await?;
+        }
+        step(
+            "Transfer",
+            &format!(
+                "{transfers} transactions between {} accounts in {}",
+                BANK.accounts,
+                seconds(began.elapsed())
+            ),
+        );
+        step("", &format!("kill -9 for store {} amid them", leader + 1));
+        for balances in [balances, BANK.balances(client).await?] {
+            let sum: u64 = balances.iter().sum();
+            if sum != BANK.sum() {
+                bail!("all accounts together have {sum}, and had {} at first", BANK.sum());
+            }
+        }
+        step("", &format!("all accounts together have {}, as at first: amid them, and after", BANK.sum()));
+        self.cluster.start_store(leader)?;
+        Ok(())
+    }
+}
+
+fn step(name: &str, what: &str) {
+    println!("  {name:<10}{what}");
+}
+
+fn seconds(time: Duration) -> String {
+    format!("{:.2} s", time.as_secs_f64())
+}
