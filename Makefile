@@ -2,7 +2,7 @@
 
 # The variables that users set. A value may be a file name that a student chose, so neither make nor the shell may
 # evaluate it: each is frozen here and exported, and recipes read it as "$$NAME". Only FLAGS is shell text.
-INPUTS := ALONE ATTACKS AUDIT BASE BLAMED CLASS COURSE DATA ETCD FORMAT FROM GIT GONE JOBS JSON KEY KILLS LEVEL LEVELS ONCE ONLY \
+INPUTS := ALONE ATTACKS AUDIT BASE BLAMED CLASS COURSE DATA DIR ETCD FORMAT FROM GIT GONE JOBS JSON KEY KILLS LEVEL LEVELS ONCE ONLY \
           OUT PART PLAN REGIONS ROSTER RUNS SAMPLE SCALE SEALED SEED SEEDS SHARD STORES SUBMISSION SUBMISSIONS SURVIVORS TEST \
           TRACE TURNS TXN UPSTREAM
 $(foreach name,$(INPUTS),$(if $(value $(name)),$(eval override $(name) := $$(value $(name)))$(eval export $(name))))
@@ -23,7 +23,7 @@ HOW := $(if $(SEEDS),--seeds "$$SEEDS") $(if $(SEED),--seed "$$SEED") $(if $(BAS
 PARTS := project1 project2aa project2ab project2ac project2a project2b project2c-raft project2c-store project2c \
          project2 project3a project3b project3c project3 project4a project4b project4c project4
 
-.PHONY: help course $(PARTS) watch fixcheck progress handin update demo docs fix test
+.PHONY: help course $(PARTS) watch fixcheck progress handin update demo playground docs fix test
 
 help:
 	@echo 'The course:'
@@ -62,6 +62,8 @@ help:
 	@echo '                            then it is yours until Ctrl-C, or ONCE=1 ends it;'
 	@echo '                            ETCD=1 has three schedulers, and kills one;'
 	@echo '                            PART=2b, 3b or 3c shows what needs no later part'
+	@echo '  make playground           a cluster on this machine that keeps its data;'
+	@echo '                            DIR=path STORES=n'
 	@echo ''
 	@echo 'The tree:'
 	@echo '  make test                 everything that must pass'
@@ -90,6 +92,10 @@ update:
 demo:
 	@$(RUN_CARGO) build -p tinykv-server -p tinyscheduler-server --bins
 	@PART="$${PART:-4c}" exec sh labs/run tinykv-server tinykv-demo
+
+playground:
+	@$(RUN_CARGO) build -p tinykv-server -p tinyscheduler-server --bins
+	@exec sh labs/run tinykv-server tinykv-ctl playground $(if $(DIR),--dir "$$DIR") $(if $(STORES),--stores "$$STORES") $(FLAGS)
 
 docs:
 	@sh labs/run book book

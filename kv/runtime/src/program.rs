@@ -32,6 +32,21 @@ pub fn say(what: &str) {
     let _ = writeln!(io::stdout(), "{what}");
 }
 
+/// The environment variable that makes a server shut down when its standard input closes, if it is `1`.
+pub const STOP_ON_STDIN_EOF: &str = "TINYKV_STOP_ON_STDIN_EOF";
+
+/// Sends this process SIGTERM when its standard input closes, if [`STOP_ON_STDIN_EOF`] asks for that. A parent
+/// that holds the other end of the pipe then leaves no orphan, even if it is killed.
+pub fn stop_on_stdin_eof() {
+    if std::env::var_os(STOP_ON_STDIN_EOF).is_some_and(|value| value == "1") {
+        std::thread::spawn(|| {
+            drop(io::copy(&mut io::stdin(), &mut io::sink()));
+            log::warn!("standard input has closed, so the parent process has exited: shutting down");
+            rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::TERM)
+        });
+    }
+}
+
 /// What tells a server to stop: Ctrl-C, and SIGTERM.
 pub struct Signals {
     interrupt: Signal,

@@ -97,6 +97,7 @@ fn serve(config: Config) -> Result<()> {
     let (version, path) = (env!("CARGO_PKG_VERSION"), config.server.path.display());
     log::info!("{NAME} {version}, process {}, in {path}", std::process::id());
     runtime::descriptors::raise_limit();
+    program::stop_on_stdin_eof();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let ended = runtime.block_on(run(config));
     // What still waits for a disk, or for a scheduler, must not keep the process.

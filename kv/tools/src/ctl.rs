@@ -24,7 +24,7 @@ use kv::txn::time::physical_ms;
 #[command(name = "tinykv-ctl", version, max_term_width = 108)]
 struct Flags {
     /// Address of the scheduler; of several, with commas between
-    #[arg(long, env = "TINYKV_SCHEDULER", default_value = "127.0.0.1:2379", global = true, help_heading = ASKING)]
+    #[arg(long, env = "TINYKV_SCHEDULER", default_value = DEFAULT_SCHEDULER, global = true, help_heading = ASKING)]
     scheduler: String,
     /// Column family: default, lock or write
     #[arg(long, default_value = "default", global = true, help_heading = ASKING)]
@@ -42,11 +42,15 @@ struct Flags {
     command: Command,
 }
 
+/// The scheduler's address if neither `--scheduler` nor `TINYKV_SCHEDULER` gives one.
+pub(crate) const DEFAULT_SCHEDULER: &str = "127.0.0.1:2379";
 /// Heading of options that `inspect` has no use for.
 const ASKING: &str = "For commands that ask a cluster";
 
 #[derive(Subcommand)]
 enum Command {
+    /// Run a persistent cluster on this machine until Ctrl-C
+    Playground(crate::playground::Args),
     /// Print the value of a key; exit status 1 if there is none
     Get {
         /// Its name
@@ -249,6 +253,13 @@ async fn run(flags: Flags) -> Result<ExitCode> {
             printer
                 .done(&format!("the replica of region {region} takes part again when the store starts"))?;
         }
+        Command::Playground(args) => {
+            let usual = std::env::var("TINYKV_SCHEDULER").unwrap_or_else(|_| DEFAULT_SCHEDULER.to_owned());
+            if flags.scheduler != usual {
+                bail!("a playground starts its own scheduler: use --port instead of --scheduler");
+            }
+            crate::playground::run(args, &usual, flags.json).await?;
+        }
         Command::Backup(command) => {
             let summary =
                 command.run(&flags.scheduler, Duration::from_secs(flags.timeout), flags.json).await?;
@@ -324,7 +335,7 @@ async fn run_with_client<W: Write>(flags: Flags, mut printer: Printer<W>) -> Res
         Command::Recover(args) => {
             crate::recovery::run(&args, client.pd().clone(), &mut io::stdin().lock(), &mut printer).await?;
         }
-        Command::Inspect { .. } | Command::Unhalt { .. } | Command::Backup(_) => {
+        Command::Inspect { .. } | Command::Unhalt { .. } | Command::Backup(_) | Command::Playground(_) => {
             bail!("this command is handled without a client")
         }
     }

@@ -10,6 +10,7 @@
 //! | [`inspect`] | describes the directory of a stopped store |
 //! | [`prompt`] | an interactive prompt for transactions |
 //! | [`demo`], [`bank`] | the program `tinykv-demo`, and its transactional workload |
+//! | [`playground`] | `tinykv-ctl playground`, a persistent local cluster |
 //! | [`local`] | a cluster of processes on this machine |
 //!
 //! The `main` functions of both programs are in the package `tinykv-server`.
@@ -21,6 +22,7 @@ pub mod demo;
 pub mod inspect;
 pub mod key_format;
 pub mod local;
+pub mod playground;
 pub mod prompt;
 pub mod recovery;
 pub mod regions;

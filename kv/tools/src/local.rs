@@ -1,6 +1,7 @@
-//! A cluster of processes on this machine, to be looked at and to be killed: for the demonstration, and for tests.
+//! A cluster of processes on this machine, to be looked at and to be killed: for the demo, the playground and tests.
 
 mod schedulers;
+mod supervised;
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -10,10 +11,12 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use rustix::fs::{Access, access};
 use rustix::process::{Pid, Signal};
 
 pub use schedulers::Etcd;
 use schedulers::Schedulers;
+pub(crate) use supervised::Exit;
 
 /// Longest wait for a process to serve.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -62,6 +65,31 @@ impl Programs {
             }
         }
         Ok(Programs { store, scheduler: Scheduler::Program(scheduler) })
+    }
+
+    /// Finds each server beside the running program, or else on the `PATH`.
+    ///
+    /// # Errors
+    /// A server is in neither place.
+    pub fn find() -> Result<Programs> {
+        let own = std::env::current_exe()?;
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let find = |name: &str| {
+            let on_path = std::env::split_paths(&path).map(|dir| dir.join(name));
+            let mut candidates = std::iter::once(own.with_file_name(name)).chain(on_path);
+            let is_program = |file: &PathBuf| file.is_file() && access(file, Access::EXEC_OK).is_ok();
+            candidates.find(is_program).with_context(|| {
+                format!(
+                    "cannot find {name} beside {} or on the PATH: install it, or run `make playground` in \
+                     a checkout",
+                    own.display()
+                )
+            })
+        };
+        Ok(Programs {
+            store: find("tinykv-server")?,
+            scheduler: Scheduler::Program(find("tinyscheduler-server")?),
+        })
     }
 }
 
@@ -218,6 +246,12 @@ impl LocalCluster {
     }
 
     fn spawn_store(&mut self, place: usize) -> Result<()> {
+        let process = spawn(&self.dir, self.store_command(place), &format!("store{}", place + 1))?;
+        self.stores[place].process = Some(process);
+        Ok(())
+    }
+
+    fn store_command(&self, place: usize) -> Command {
         let store = &self.stores[place];
         let mut command = Command::new(&self.programs.store);
         command.arg("--addr").arg(store.addr.to_string());
@@ -225,9 +259,7 @@ impl LocalCluster {
         command.arg("--path").arg(&store.path);
         command.arg("--scheduler").arg(&self.scheduler);
         command.args(&self.flags);
-        let process = spawn(&self.dir, command, &format!("store{}", store.number))?;
-        self.stores[place].process = Some(process);
-        Ok(())
+        command
     }
 
     fn wait_for_health(&mut self, place: usize, is_enough: impl Fn(&str) -> bool) -> Result<()> {
@@ -254,8 +286,14 @@ impl LocalCluster {
 
 /// Starts a process with a log of its own.
 fn spawn(dir: &Path, mut command: Command, name: &str) -> Result<Process> {
+    command.stdin(Stdio::null());
+    spawn_logged(dir, command, name)
+}
+
+/// Like [`spawn`], but keeps the standard input that `command` has.
+fn spawn_logged(dir: &Path, mut command: Command, name: &str) -> Result<Process> {
     let log = File::options().create(true).append(true).open(log(dir, name))?;
-    command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    command.stdout(log.try_clone()?).stderr(log);
     let child = command.spawn().with_context(|| format!("cannot start {:?}", command.get_program()))?;
     Ok(Process(child))
 }

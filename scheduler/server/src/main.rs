@@ -66,6 +66,7 @@ fn serve(flags: Flags) -> Result<()> {
     program::init_log(flags.loglevel);
     log::info!("{NAME} {}, process {}", env!("CARGO_PKG_VERSION"), std::process::id());
     runtime::descriptors::raise_limit();
+    program::stop_on_stdin_eof();
     let options = Options {
         addr: flags.addr,
         advertise_addr: flags.advertise_addr,

@@ -15,7 +15,7 @@ const ELECTED: usize = 3;
 /// All of them. Dropping it kills them.
 pub(super) struct Schedulers {
     addresses: Vec<SocketAddr>,
-    processes: Vec<Option<Process>>,
+    pub(super) processes: Vec<Option<Process>>,
     _etcd: Option<Etcd>,
 }
 
@@ -33,12 +33,7 @@ impl Schedulers {
         let etcd = (count > 1).then(|| Etcd::start(dir)).transpose()?;
         let mut processes = Vec::new();
         for (place, address) in addresses.iter().enumerate() {
-            let mut command = Command::new(program);
-            command.arg("--addr").arg(address.to_string()).arg("--replicas").arg(replicas.to_string());
-            match &etcd {
-                Some(etcd) => command.arg("--etcd").arg(&etcd.url),
-                None => command.arg("--path").arg(dir.join("scheduler")),
-            };
+            let command = command(program, dir, *address, replicas, etcd.as_ref());
             let name = format!("scheduler{}", place + 1);
             processes.push(Some(spawn(dir, command, &name)?));
             let started = Instant::now();
@@ -52,6 +47,11 @@ impl Schedulers {
         Ok(Schedulers { addresses, processes, _etcd: etcd })
     }
 
+    /// Takes over one scheduler that is already running.
+    pub(super) fn single(address: SocketAddr, process: Process) -> Schedulers {
+        Schedulers { addresses: vec![address], processes: vec![Some(process)], _etcd: None }
+    }
+
     /// Where they are, as `--scheduler` wants it.
     pub(super) fn addresses(&self) -> String {
         self.addresses.iter().map(SocketAddr::to_string).collect::<Vec<String>>().join(",")
@@ -63,6 +63,23 @@ impl Schedulers {
         let process = place.and_then(|place| self.processes.get_mut(place)?.take());
         process.with_context(|| format!("no scheduler of ours runs at {address}"))?.kill()
     }
+}
+
+/// Returns the command that starts a scheduler, with its state in `etcd` or else in `dir`.
+pub(super) fn command(
+    program: &Path,
+    dir: &Path,
+    address: SocketAddr,
+    replicas: usize,
+    etcd: Option<&Etcd>,
+) -> Command {
+    let mut command = Command::new(program);
+    command.arg("--addr").arg(address.to_string()).arg("--replicas").arg(replicas.to_string());
+    match etcd {
+        Some(etcd) => command.arg("--etcd").arg(&etcd.url),
+        None => command.arg("--path").arg(dir.join("scheduler")),
+    };
+    command
 }
 
 /// An etcd with one member. Dropping it kills it.

@@ -1,0 +1,206 @@
+//! `tinykv-ctl playground`: a persistent cluster on this machine that runs until it is interrupted.
+
+mod directory;
+mod ports;
+mod supervisor;
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use proto::metapb::Store;
+use runtime::program::say;
+use serde_json::json;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::local::{LocalCluster, LocalStore, Programs};
+use directory::Directory;
+use ports::Ports;
+
+/// The number of replicas of a new playground with at least this many stores.
+const REPLICAS: usize = 3;
+/// The time that the servers of a killed playground get to release their ports.
+const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The flags of `tinykv-ctl playground`.
+#[derive(clap::Args, Default)]
+pub struct Args {
+    /// Directory for the data and the logs [default: ~/.local/share/tinykv/playground]
+    #[arg(long)]
+    dir: Option<PathBuf>,
+    /// Number of stores; a restart can raise it [default: as in the last run, or 3]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=20))]
+    stores: Option<u8>,
+    /// Port of the scheduler; 0 picks free ports for all servers [default: as in the last run, or 2379]
+    #[arg(long)]
+    port: Option<u16>,
+    /// Port of the first store; the other stores follow it [default: as in the last run, or 20161]
+    #[arg(long, value_name = "PORT")]
+    store_port: Option<u16>,
+    /// Port of the first store's status page [default: as in the last run, or 20181]
+    #[arg(long, value_name = "PORT")]
+    status_port: Option<u16>,
+    /// Configuration file (TOML) for all stores, for this run
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+/// Runs a playground until SIGINT, SIGTERM or SIGHUP. `ctl_scheduler` is the address that `tinykv-ctl` uses
+/// in this environment without `--scheduler`.
+///
+/// # Errors
+/// The flags, the directory or a port cannot be used, or a server that the cluster needs has exited.
+pub async fn run(args: Args, ctl_scheduler: &str, is_json: bool) -> Result<()> {
+    let programs = Programs::find()?;
+    let flags = args.config.as_deref().map(|file| check_config(&programs, file)).transpose()?;
+    let directory = Directory::lock(&args.dir.clone().map_or_else(Directory::default_path, Ok)?)?;
+    let ports = free_ports(Ports::plan(&args, directory.load()?.as_ref())?, directory.was_killed).await?;
+    directory.save(&ports)?;
+
+    let mut signals = Signals::new()?;
+    let stores = ports.store_addrs();
+    let (addrs, replicas) = ((ports.scheduler_addr(), &stores[..]), stores.len().min(REPLICAS));
+    let mut cluster =
+        LocalCluster::supervise(programs, &directory.path, addrs, replicas, flags.unwrap_or_default())?;
+    let serve = async {
+        let known = supervisor::start(&mut cluster).await?;
+        match is_json {
+            true => say(&summary_json(&cluster, &known, &directory.path)),
+            false => say(&summary(&cluster, &known, &directory.path, ctl_scheduler)),
+        }
+        supervisor::watch(&mut cluster).await
+    };
+    let served = tokio::select! {
+        failed = serve => failed,
+        () = signals.next() => Ok(()),
+    };
+    note("Stopping the servers. Press Ctrl-C again to kill them.");
+    let stopped = tokio::select! {
+        stopped = supervisor::stop(&mut cluster) => stopped,
+        _ = signals.interrupt.recv() => bail!("the servers were killed; acknowledged writes are safe"),
+    };
+    served.and(stopped)?;
+    note(&format!("Stopped. The data stays in {}.", directory.path.display()));
+    Ok(())
+}
+
+/// Prints progress to standard error. Unlike `eprintln!`, it does not panic after the terminal has closed.
+fn note(text: &str) {
+    drop(writeln!(std::io::stderr(), "{text}"));
+}
+
+/// Has the store program check a configuration file, prints its warnings, and returns the flags that pass the
+/// file to a store. The other flags stand in for those that each store gets; the check opens nothing.
+fn check_config(programs: &Programs, file: &Path) -> Result<Vec<String>> {
+    let flags =
+        vec!["--config".to_owned(), file.to_str().context("the --config path is not UTF-8")?.to_owned()];
+    let mut check = Command::new(&programs.store);
+    check.args(&flags).args(["--print-config", "--path", "store", "--scheduler", "127.0.0.1:1"]);
+    check.args(["--addr", "127.0.0.1:2", "--advertise-addr", "127.0.0.1:2", "--status-addr", ""]);
+    let output = check.output().with_context(|| format!("cannot start {}", programs.store.display()))?;
+    let messages = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{}", messages.trim_start_matches("tinykv-server: ").trim_end());
+    ensure!(
+        !String::from_utf8_lossy(&output.stdout).lines().any(|line| line == "standalone = true"),
+        "{} sets standalone = true, but the stores of a playground form a cluster: remove that line",
+        file.display()
+    );
+    messages.lines().for_each(note);
+    Ok(flags)
+}
+
+/// Resolves the `planned` ports. If the previous playground `was_killed`, waits for its servers to exit.
+async fn free_ports(planned: Ports, was_killed: bool) -> Result<Ports> {
+    let began = Instant::now();
+    loop {
+        match planned.clone().resolve() {
+            Err(_) if was_killed && began.elapsed() < LEFTOVER_TIMEOUT => {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            resolved => return resolved,
+        }
+    }
+}
+
+/// The signals that stop a playground.
+struct Signals {
+    interrupt: Signal,
+    terminate: Signal,
+    /// `None` under `nohup`, whose purpose a handler would defeat.
+    hangup: Option<Signal>,
+}
+
+impl Signals {
+    fn new() -> Result<Signals> {
+        Ok(Signals {
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: signal(SignalKind::terminate())?,
+            hangup: (!ignores_hangup()).then(|| signal(SignalKind::hangup())).transpose()?,
+        })
+    }
+
+    async fn next(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            _ = self.terminate.recv() => {}
+            Some(()) = async { self.hangup.as_mut()?.recv().await } => {}
+        }
+    }
+}
+
+/// Returns whether this process was started with SIGHUP ignored. Only Linux reports that to safe code.
+fn ignores_hangup() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
+}
+
+/// Returns the id that the scheduler has given to `store`.
+fn id_of(store: &LocalStore, known: &[Store]) -> Option<u64> {
+    known.iter().find(|known| known.address == store.addr.to_string()).map(|known| known.id)
+}
+
+fn summary(cluster: &LocalCluster, known: &[Store], dir: &Path, ctl_scheduler: &str) -> String {
+    let row = |name: &str, id: &str, addr: &str, page: &str, pid: &str| {
+        format!("  {name:<10} {id:<4} {addr:<16} {page:<24} {pid}\n")
+    };
+    let pid = |pid: Option<u32>| pid.map_or("exited".to_owned(), |pid| pid.to_string());
+    let scheduler = &cluster.scheduler;
+    let mut table = row("server", "id", "address", "status page", "process");
+    table += &row("scheduler", "", scheduler, &format!("http://{scheduler}/"), &pid(cluster.scheduler_pid()));
+    for store in cluster.stores() {
+        let id = id_of(store, known).map(|id| id.to_string()).unwrap_or_default();
+        let (name, page) = (format!("store{}", store.number), format!("http://{}/", store.status_addr));
+        table += &row(&name, &id, &store.addr.to_string(), &page, &pid(store.pid()));
+    }
+    // The name under which this program was started also works when it is not on the PATH.
+    let mut ctl = std::env::args_os().next().unwrap_or_default().to_string_lossy().into_owned();
+    if ctl.contains(' ') {
+        ctl = format!("'{ctl}'");
+    }
+    if scheduler != ctl_scheduler {
+        ctl += &format!(" --scheduler {scheduler}");
+    }
+    let dir = dir.display();
+    format!(
+        "The playground is ready.\n\n{table}\n  data: {dir}\n  logs: {dir}/*.log\n\n\
+         Try this in another terminal:\n\n  {ctl} put hello world\n  {ctl} get hello\n\n\
+         Ctrl-C stops the cluster and keeps its data."
+    )
+}
+
+fn summary_json(cluster: &LocalCluster, known: &[Store], dir: &Path) -> String {
+    let stores = cluster.stores().iter().enumerate().map(|(place, store)| {
+        json!({
+            "id": id_of(store, known), "address": store.addr, "status_address": store.status_addr,
+            "pid": store.pid(), "log": cluster.log_of(Some(place)).to_string_lossy(),
+        })
+    });
+    let scheduler = json!({
+        "address": cluster.scheduler, "pid": cluster.scheduler_pid(), "log": cluster.log_of(None).to_string_lossy(),
+    });
+    json!({ "dir": dir.to_string_lossy(), "scheduler": scheduler, "stores": stores.collect::<Vec<_>>() })
+        .to_string()
+}

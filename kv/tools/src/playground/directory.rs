@@ -1,0 +1,134 @@
+//! The directory of a playground: its default location, its lock, and the file that records its ports.
+
+use std::fs::{self, File, TryLockError};
+use std::io::{ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail, ensure};
+use serde::{Deserialize, Serialize};
+
+use super::ports::Ports;
+
+/// Records the ports, and marks the directory as a playground.
+const STATE: &str = "playground.json";
+/// The next version of [`STATE`] while it is being written.
+const NEW_STATE: &str = "playground.json.new";
+/// Locked while a playground runs. It holds that playground's process id, and is empty after a clean stop.
+const LOCK: &str = "playground.lock";
+/// Entries that a directory may hold and still count as empty.
+const IGNORED: [&str; 4] = [LOCK, NEW_STATE, "lost+found", ".DS_Store"];
+/// The version of the format of [`STATE`].
+const FORMAT: u64 = 1;
+
+#[derive(Serialize, Deserialize)]
+struct State {
+    format: u64,
+    ports: Ports,
+}
+
+/// A playground's directory, locked until this value is dropped.
+pub(super) struct Directory {
+    /// The absolute path.
+    pub(super) path: PathBuf,
+    /// Whether the previous playground was killed, so that its servers may still be shutting down.
+    pub(super) was_killed: bool,
+    lock: File,
+}
+
+impl Directory {
+    /// Returns `tinykv/playground` in the user's data directory.
+    pub(super) fn default_path() -> Result<PathBuf> {
+        let data = std::env::var_os("XDG_DATA_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
+        let data = data.or_else(|| Some(std::env::home_dir()?.join(".local/share")));
+        Ok(data.context("there is no home directory for the data: give --dir")?.join("tinykv/playground"))
+    }
+
+    /// Creates the directory if necessary, and locks it. Rejects a directory that holds other files.
+    pub(super) fn lock(path: &Path) -> Result<Directory> {
+        let unusable = || format!("cannot use {} as a directory: choose another --dir", path.display());
+        fs::create_dir_all(path).with_context(unusable)?;
+        let path = fs::canonicalize(path).with_context(unusable)?;
+        let names = fs::read_dir(&path).with_context(unusable)?.flatten().map(|entry| entry.file_name());
+        let other = names.filter(|name| !IGNORED.iter().any(|ignored| name == ignored)).min();
+        if let Some(name) = other.filter(|_| !path.join(STATE).exists()) {
+            bail!(
+                "{} is not a playground, and holds other files such as {name:?}: give --dir a new or empty \
+                 directory",
+                path.display()
+            );
+        }
+        let lock = File::options().create(true).append(true).open(path.join(LOCK)).with_context(unusable)?;
+        let locked = lock.try_lock();
+        let owner = fs::read_to_string(path.join(LOCK)).unwrap_or_default();
+        match locked {
+            Err(TryLockError::WouldBlock) => bail!(
+                "another playground (process {}) uses {}: stop it, or choose another --dir",
+                owner.trim(),
+                path.display()
+            ),
+            locked => locked.with_context(unusable)?,
+        }
+        lock.set_len(0)?;
+        writeln!(&lock, "{}", std::process::id())?;
+        Ok(Directory { path, was_killed: !owner.is_empty(), lock })
+    }
+
+    /// Returns the ports of the previous run, or `None` for a new playground.
+    pub(super) fn load(&self) -> Result<Option<Ports>> {
+        let file = self.path.join(STATE);
+        let bytes = match fs::read(&file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            bytes => bytes.with_context(|| format!("cannot read {}", file.display()))?,
+        };
+        let damaged = || format!("{} is damaged: repair it, or choose another --dir", file.display());
+        let json: serde_json::Value = serde_json::from_slice(&bytes).with_context(damaged)?;
+        let format = json["format"].as_u64().with_context(damaged)?;
+        ensure!(
+            format <= FORMAT,
+            "{} has format {format}, and this program reads formats up to {FORMAT}: use a newer tinykv-ctl",
+            file.display()
+        );
+        let State { ports, .. } = serde_json::from_value(json).with_context(damaged)?;
+        ensure!(!ports.stores.is_empty() && ports.stores.len() == ports.status.len(), damaged());
+        Ok(Some(ports))
+    }
+
+    /// Records the ports atomically.
+    pub(super) fn save(&self, ports: &Ports) -> Result<()> {
+        let write = || -> Result<()> {
+            let mut file = File::create(self.path.join(NEW_STATE))?;
+            writeln!(file, "{}", serde_json::to_string(&State { format: FORMAT, ports: ports.clone() })?)?;
+            file.sync_all()?;
+            fs::rename(self.path.join(NEW_STATE), self.path.join(STATE))?;
+            Ok(File::open(&self.path)?.sync_all()?)
+        };
+        write().with_context(|| format!("cannot write {}", self.path.join(STATE).display()))
+    }
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        // If this fails, the next start only takes longer to report a port that is in use.
+        drop(self.lock.set_len(0));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn format_1_is_read_and_newer_or_damaged_files_are_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        let load = |text: &str| {
+            fs::write(dir.path().join(STATE), text).unwrap();
+            Directory::lock(dir.path()).unwrap().load().map_err(|error| error.to_string())
+        };
+        let first = r#"{"format":1,"ports":{"scheduler":1,"stores":[2],"status":[3]}}"#;
+        assert_eq!(load(first), Ok(Some(Ports { scheduler: 1, stores: vec![2], status: vec![3] })));
+        assert!(load(r#"{"format":2}"#).unwrap_err().contains("use a newer tinykv-ctl"));
+        for damaged in ["", "{}", &first.replace("[3]", "[]")] {
+            assert!(load(damaged).unwrap_err().contains("is damaged"), "{damaged}");
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Starts the servers of a playground in order, reports those that exit, and stops them gracefully.
+
+use std::fs::File;
+use std::io::{Read, Seek, SeekFrom};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use client::pd::Pd;
+use proto::metapb::Store;
+use runtime::program::SERVING;
+
+use super::note;
+use crate::local::{Exit, LocalCluster, LocalStore};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A start that takes longer than this prints what it waits for.
+const SLOW_START: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+/// The number of log lines that the report of an exit shows.
+const LOG_LINES: usize = 10;
+/// The number of bytes at the end of a log in which those lines are searched.
+const LOG_TAIL_BYTES: u64 = 16 << 10;
+
+/// Starts the stores and waits until they serve. Returns the stores that the scheduler knows.
+///
+/// A store that has run before may exit without failing the start, because it may have been decommissioned.
+pub(super) async fn start(cluster: &mut LocalCluster) -> Result<Vec<Store>> {
+    let mut wait = Wait { began: Instant::now(), has_reported: false, new_stores: Vec::new() };
+    let mut pd = loop {
+        match Pd::connect(&cluster.scheduler).await {
+            Ok(pd) => break pd,
+            Err(_) => wait.step(cluster, "the scheduler").await?,
+        }
+    };
+    for place in 0..cluster.stores().len() {
+        let is_new = !cluster.stores()[place].path.exists();
+        cluster.supervise_store(place)?;
+        if is_new {
+            // New stores register one at a time, so that the first stores get the ids 1, 2 and 3.
+            wait.new_stores.push(place);
+            let address = cluster.stores()[place].addr.to_string();
+            while !pd.stores().await.is_ok_and(|all| all.iter().any(|store| store.address == address)) {
+                wait.step(cluster, &format!("store{} to register", place + 1)).await?;
+            }
+        }
+    }
+    loop {
+        let unready = running(cluster).find_map(|store| {
+            let health = store.health().unwrap_or_else(|| "starting".to_owned());
+            (health != SERVING).then(|| format!("store{} ({health})", store.number))
+        });
+        match unready {
+            Some(store) => wait.step(cluster, &store).await?,
+            None => return Ok(pd.stores().await?),
+        }
+    }
+}
+
+/// The state of waiting for a cluster to start.
+struct Wait {
+    began: Instant,
+    has_reported: bool,
+    /// The indexes of the stores that start for the first time.
+    new_stores: Vec<usize>,
+}
+
+impl Wait {
+    /// Sleeps briefly while waiting for `what`. Fails if the start cannot succeed any more.
+    async fn step(&mut self, cluster: &mut LocalCluster, what: &str) -> Result<()> {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        check_exits(cluster, &self.new_stores)?;
+        if self.began.elapsed() > START_TIMEOUT {
+            bail!("timed out after {START_TIMEOUT:?} waiting for {what}: see the logs in the data directory");
+        }
+        if self.began.elapsed() > SLOW_START && !std::mem::replace(&mut self.has_reported, true) {
+            note(&format!("Still waiting for {what}."));
+        }
+        Ok(())
+    }
+}
+
+/// Reports stores that exit. Returns an error when the scheduler or the last store has exited.
+pub(super) async fn watch(cluster: &mut LocalCluster) -> Result<()> {
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        check_exits(cluster, &[])?;
+    }
+}
+
+/// Reports the servers that have exited. Fails for the scheduler, the last store, and the `required` stores.
+fn check_exits(cluster: &mut LocalCluster, required: &[usize]) -> Result<()> {
+    let exits = cluster.take_exits()?;
+    if exits.is_empty() {
+        return Ok(());
+    }
+    exits.iter().for_each(|exit| note(&describe(exit)));
+    if let Some(exit) = exits.iter().find(|exit| exit.place.is_none_or(|place| required.contains(&place))) {
+        bail!("the playground cannot run without {}", name(exit));
+    }
+    match running(cluster).count() {
+        0 => bail!("all stores have exited"),
+        count => note(&format!(
+            "{count} of {} stores still run. Restart the playground to start all of them again.",
+            cluster.stores().len()
+        )),
+    }
+    Ok(())
+}
+
+/// Stops the stores, and then the scheduler. Fails if a server does not exit cleanly.
+pub(super) async fn stop(cluster: &mut LocalCluster) -> Result<()> {
+    cluster.terminate_stores()?;
+    let mut failed = reap(cluster, |cluster| running(cluster).count() == 0).await?;
+    cluster.terminate_scheduler()?;
+    failed.extend(reap(cluster, |cluster| cluster.scheduler_pid().is_none()).await?);
+    failed.iter().for_each(|exit| note(&describe(exit)));
+    match failed.first() {
+        Some(exit) => bail!("{} did not shut down cleanly; acknowledged writes are safe", name(exit)),
+        None => Ok(()),
+    }
+}
+
+/// Collects exits until `is_done`, and returns those with an error status.
+async fn reap(cluster: &mut LocalCluster, is_done: fn(&LocalCluster) -> bool) -> Result<Vec<Exit>> {
+    let (began, mut failed) = (Instant::now(), Vec::new());
+    while !is_done(cluster) {
+        if began.elapsed() > STOP_TIMEOUT {
+            bail!("the servers did not stop within {STOP_TIMEOUT:?}, and are killed");
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        // A server that is still starting has no signal handler, so SIGTERM ends it without an exit code.
+        let is_error = |exit: &Exit| exit.status.code().is_some_and(|code| code != 0);
+        failed.extend(cluster.take_exits()?.into_iter().filter(is_error));
+    }
+    Ok(failed)
+}
+
+fn running(cluster: &LocalCluster) -> impl Iterator<Item = &LocalStore> {
+    cluster.stores().iter().filter(|store| store.pid().is_some())
+}
+
+fn name(exit: &Exit) -> String {
+    exit.place.map_or("the scheduler".to_owned(), |place| format!("store{}", place + 1))
+}
+
+fn describe(exit: &Exit) -> String {
+    let tail = log_tail(&exit.log).unwrap_or_else(|error| format!("    (cannot be read: {error})"));
+    format!(
+        "{} has exited ({}). The end of its log, {}:\n{tail}",
+        name(exit),
+        exit.status,
+        exit.log.display()
+    )
+}
+
+/// Returns the last [`LOG_LINES`] lines of a log, indented.
+fn log_tail(log: &Path) -> std::io::Result<String> {
+    let (mut file, mut bytes) = (File::open(log)?, Vec::new());
+    file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(LOG_TAIL_BYTES)))?;
+    file.read_to_end(&mut bytes)?;
+    let lines: Vec<String> =
+        String::from_utf8_lossy(&bytes).lines().map(|line| format!("    {line}")).collect();
+    Ok(lines[lines.len().saturating_sub(LOG_LINES)..].join("\n"))
+}
