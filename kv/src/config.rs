@@ -1,4 +1,7 @@
-//! What an operator can set, with units in the names. Defaults suit a small cluster on one machine.
+//! The raftstore's options. The defaults suit a small cluster on one machine.
+//!
+//! An option's name declares its unit (`_bytes`, `_ms`, `_ticks`), and its doc comment is its entry in
+//! `docs/src/configuration.md`.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,98 +24,113 @@ pub enum ReadMode {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RaftStoreConfig {
-    /// Length of a tick, in milliseconds.
+    /// The length of a tick, in milliseconds. Every option that ends in `_ticks` counts these.
     pub raft_base_tick_ms: u64,
-    /// Ticks without a word from the leader before a follower campaigns; each wait is drawn between this and twice this.
+    /// The ticks without a message from the leader after which a follower starts an election. Each timeout is
+    /// random, between this value and twice this value.
     pub raft_election_timeout_ticks: u32,
-    /// Ticks between a leader's heartbeats.
+    /// The ticks between a leader's heartbeats. It must be less than the election timeout.
     pub raft_heartbeat_ticks: u32,
-    /// Longest append message, in bytes; one entry always fits.
+    /// The maximum size of the entries in one append message. A single larger entry is still sent.
     pub raft_message_bytes_max: u64,
-    /// Appends to one follower that may be under way.
+    /// The maximum number of unacknowledged append messages to one follower.
     pub raft_inflight_messages_max: usize,
-    /// The same in bytes of their entries.
+    /// The maximum size of the unacknowledged entries sent to one follower.
     pub raft_inflight_bytes_max: u64,
-    /// Bytes of entries that a leader takes before they are committed; further commands are refused.
+    /// The maximum size of a leader's uncommitted entries. Further writes are rejected with `ServerIsBusy`.
     pub raft_uncommitted_bytes_max: u64,
-    /// Bytes of committed entries that wait to be applied; further ones wait in the log. With a MiB or less, they may wait for a tick.
+    /// The maximum size of a region's committed entries that are queued for the apply FSM. Further entries
+    /// wait in the log. With 1 MiB or less, they may wait for a tick.
     pub raft_unapplied_bytes_max: u64,
-    /// A larger command is refused, in bytes.
+    /// The maximum size of one write. A larger write is rejected with `RaftEntryTooLarge`, and the client
+    /// must split it.
     pub raft_entry_bytes_max: u64,
-    /// Ticks between two looks at the length of the log.
+    /// The ticks between two checks of whether a Raft log should be compacted.
     pub raft_log_gc_ticks: u32,
-    /// Compact once all followers have so many entries more than the first.
+    /// The leader compacts the log when all peers hold more than this many of its entries.
     pub raft_log_gc_threshold: u64,
-    /// Compact the first half of the log when it holds so many applied entries, even if a follower still needs them.
+    /// The leader compacts the first half of the log when it holds this many applied entries, even if a
+    /// follower then needs a snapshot.
     pub raft_log_gc_count_limit: u64,
-    /// The same by size, in bytes.
+    /// The leader compacts the first half of the log when its applied entries reach this size, even if a
+    /// follower then needs a snapshot.
     pub raft_log_gc_bytes_limit: u64,
-    /// A log that is longer is cut whoever needs it, in bytes: also under a snapshot that is on its way, and that the log behind it is
-    /// kept for until then. Long enough for what is written while the largest snapshot travels and is installed.
+    /// The size at which a log is compacted even though a snapshot in flight still needs its entries. It must
+    /// hold what is written while the largest snapshot is generated, sent and installed.
     pub raft_log_bytes_max: u64,
-    /// Applied entries are written in batches of about so many bytes of keys and values, and so are the deletions of a range.
+    /// The approximate size of the batches in which applied writes and range deletions go to the database.
     pub apply_batch_bytes_max: usize,
-    /// Entries kept in memory for all regions together, in bytes.
+    /// The memory for recent log entries, shared by all regions. Older entries are read from disk.
     pub entry_cache_bytes_max: u64,
-    /// A region with more data than this is split, in bytes of keys and values; 0: never.
+    /// The size of keys and values above which a region is split. 0 disables automatic splits.
     pub region_bytes_max: u64,
-    /// Into parts of about so many bytes.
+    /// The approximate size of the regions that an automatic split creates. It must not exceed
+    /// `region_bytes_max`.
     pub region_split_bytes: u64,
-    /// Ticks between two looks at whether a region is worth measuring.
+    /// The ticks between two checks of whether a region has grown enough to be measured for a split.
     pub split_check_ticks: u32,
-    /// Ticks between two consistency checks of a region, which read all of its data on every replica; 0: this
-    /// store starts none. Checks are less frequent if `consistency_check_bytes_per_second` requires it.
+    /// The ticks between two consistency checks of a region, which read all of its data on every replica.
+    /// Checks are less frequent if `consistency_check_bytes_per_second` requires it. With 0, this store
+    /// starts no checks.
     pub consistency_check_ticks: u32,
-    /// Average number of bytes per second that a store reads for consistency checks, over all of its regions;
-    /// 0: unlimited.
+    /// The average rate at which a store reads for consistency checks, over all of its regions. 0 means
+    /// unlimited.
     pub consistency_check_bytes_per_second: u64,
-    /// Ticks for which a leader waits for proof that a quorum will be alive after a membership change, before
-    /// it rejects the change; 0: changes are proposed without that proof.
+    /// The ticks for which a leader waits for proof that a quorum will be alive after a membership change,
+    /// before it rejects the change. With 0, changes are proposed without that proof.
     pub change_peer_probe_ticks: u32,
-    /// A region that was idle for so many ticks sleeps, and costs nothing until it is needed; 0: never. After a leader's store has died,
-    /// the first request to such a region waits for an election.
+    /// The idle ticks after which a region hibernates and stops sending heartbeats. 0 disables hibernation.
+    /// If the leader's store dies, the first request to a hibernating region waits for an election.
     pub hibernate_ticks: u32,
-    /// A peer without a leader for so many ticks asks the scheduler whether it is still a member.
+    /// The ticks without a leader after which a peer asks the scheduler whether it is still a member.
+    /// Hibernating regions check their leader at the same interval.
     pub leader_missing_ticks: u32,
-    /// A leader tells the scheduler of a member that has been silent for so many ticks.
+    /// The ticks without a message from a peer after which the leader reports it to the scheduler as down.
     pub peer_down_ticks: u32,
-    /// Ticks between two looks at left-over snapshot files.
+    /// The ticks between two scans for obsolete snapshot files.
     pub snap_gc_ticks: u32,
-    /// A snapshot file that nobody came for is deleted after so many milliseconds.
+    /// The time after which an unused snapshot file is deleted, in milliseconds.
     pub snap_keep_ms: u64,
-    /// Snapshots that may be sent at once.
+    /// The maximum number of snapshots that a store sends at a time.
     pub snap_sending_max: usize,
-    /// Snapshots that may be received at once.
+    /// The maximum number of snapshots that a store receives at a time.
     pub snap_receiving_max: usize,
-    /// All snapshot files together, in bytes.
+    /// The maximum total size of a store's snapshot files. Beyond it, the store neither generates nor accepts
+    /// snapshots. A single larger snapshot is still allowed.
     pub snap_bytes_max: u64,
-    /// Ticks between heartbeats of a store to the scheduler.
+    /// The ticks between a store's heartbeats to the scheduler. The interval must stay well below the
+    /// scheduler's `--store-dead-after`.
     pub store_heartbeat_ticks: u32,
-    /// Ticks between heartbeats of a region to the scheduler.
+    /// The ticks between the heartbeats that a region's leader sends to the scheduler.
     pub region_heartbeat_ticks: u32,
-    /// How reads are served.
+    /// The protocol for linearizable reads. With `"log"`, every read is a Raft entry. With `"index"`, the
+    /// leader confirms its leadership with a quorum and then reads locally. With `"lease"`, it skips that
+    /// confirmation while its lease is valid.
     pub read_mode: ReadMode,
-    /// Messages that an FSM handles in one round.
+    /// The maximum number of messages that one FSM handles in a round of its poller.
     pub messages_per_round: usize,
-    /// FSMs that a poller handles in one round.
+    /// The maximum number of FSMs that a poller handles in one round.
     pub batch_size_max: usize,
-    /// Messages with data that may wait at one peer before commands are refused; of others, twice as many.
+    /// The maximum number of messages with data in a peer's mailbox. Further commands are rejected with
+    /// `ServerIsBusy`. The limit for other messages is twice this value.
     pub mailbox_capacity: usize,
-    /// Bytes of data that may wait at one peer before commands are refused.
+    /// The maximum size of the data in a peer's mailbox. Further commands are rejected with `ServerIsBusy`,
+    /// and further entries are dropped and later resent. Heartbeats, votes and responses are exempt.
     pub mailbox_bytes_max: u64,
-    /// Bytes of data that all peers of a round take together; the rest waits for the next round.
+    /// The maximum size of the data that all peers together handle in one round. The rest waits for the next
+    /// round.
     pub raft_round_bytes_max: u64,
-    /// Bytes that one region applies in a round before others have their turn.
+    /// The maximum size of the entries that one region applies before other regions get their turn.
     pub apply_round_bytes_max: u64,
-    /// Writes are refused while the disk has less room than this, in bytes, and entries of a leader below half of it; 0: never.
-    /// Not an option by itself: it is the server's `reserve_bytes`.
+    /// The free disk space below which writes are rejected. Below half of it, a follower accepts no entries.
+    /// 0 disables the check. This is not a key of the file: the server copies its `reserve_bytes` here.
     #[serde(skip)]
     pub disk_reserve_bytes: u64,
-    /// Threads for the Raft side.
+    /// The number of threads that run the Raft state machines and write their logs.
     pub store_pool_size: usize,
-    /// Threads for the apply side.
+    /// The number of threads that apply committed entries.
     pub apply_pool_size: usize,
-    /// Seed of the election timeouts; each peer mixes in its own id.
+    /// The seed of the random election timeouts. Each peer mixes in its own id.
     pub seed: u64,
 }
 

@@ -30,7 +30,7 @@ impl Per {
             Per::Store => "memory of the store",
             Per::Region => "memory for each region",
             Per::OtherStore => "memory for each other store",
-            Per::Piece => "one piece",
+            Per::Piece => "one item",
             Per::DiskOfRegion => "disk for each region",
             Per::Disk => "disk of the store",
         }
@@ -62,37 +62,31 @@ impl Limits {
         let (entry, message) = (config.raft_entry_bytes_max, config.raft_message_bytes_max);
         let piece = entry.saturating_add(message);
         let mut limits = Limits::default();
-        limits.add(
-            "raft_entry_bytes_max",
-            entry,
-            Per::Piece,
-            "one entry of a log; a longer write is refused: `RaftEntryTooLarge`",
-        );
-        limits.add("raft_message_bytes_max", message, Per::Piece, "entries of one message; one always goes");
+        limits.add("raft_entry_bytes_max", entry, Per::Piece, "one log entry");
+        limits.add("raft_message_bytes_max", message, Per::Piece, "the entries of one append message");
         limits.add_over(
             "raft_uncommitted_bytes_max",
             (config.raft_uncommitted_bytes_max, 0),
             Per::Region,
-            "entries of a leader that are not committed; further writes are refused: `ServerIsBusy`",
+            "a leader's uncommitted entries",
         );
         limits.add_over(
             "raft_unapplied_bytes_max",
             (config.raft_unapplied_bytes_max, entry),
             Per::Region,
-            "committed entries that wait to be applied; further ones wait in the log",
+            "committed entries that are queued for the apply FSM",
         );
         limits.add(
             "raft_inflight_bytes_max",
             config.raft_inflight_bytes_max,
             Per::Piece,
-            "entries on their way to one follower; they wait in the sender's queue or in the receiver's mailbox",
+            "entries in flight to one follower, in the sender's queue or the receiver's mailbox",
         );
         limits.add_over(
             "mailbox_bytes_max",
             (config.mailbox_bytes_max, 0),
             Per::Region,
-            "commands and entries that wait for their peer; commands beyond it are refused: `ServerIsBusy`, and messages get lost; \
-             heartbeats, votes and answers are neither",
+            "commands and entries in a peer's mailbox",
         );
         limits.add_rounds(config, piece);
         limits.add_engines();
@@ -107,25 +101,25 @@ impl Limits {
             "raft_round_bytes_max",
             (config.raft_round_bytes_max, 2 * piece),
             Per::Store,
-            "what is written to the logs at once; the rest waits for the next round",
+            "entries that are written to the logs in one round",
         );
         self.add_over(
             "apply_round_bytes_max",
             (config.apply_round_bytes_max, entry),
             Per::Store,
-            "what one region applies before others have their turn",
+            "entries that one region applies in one round",
         );
         self.add_over(
             "apply_batch_bytes_max",
             (config.apply_batch_bytes_max as u64, entry),
             Per::Store,
-            "applied writes that are written at once",
+            "applied writes in one database batch",
         );
         self.add(
             "entry_cache_bytes_max",
             config.entry_cache_bytes_max,
             Per::Store,
-            "last entries of all logs; older ones are read from disk",
+            "recent entries of all logs",
         );
     }
 
@@ -137,14 +131,13 @@ impl Limits {
             "memtables",
             (memtables, memtables.saturating_mul(2)),
             Per::Store,
-            "writes of each column family of both databases that are not in files yet, and those that are being written to files; not \
-             to be set",
+            "unflushed writes of both databases, and those being flushed; not configurable",
         );
         self.add(
             "block caches",
             2 * engine.cache_bytes,
             Per::Store,
-            "blocks of files of both databases; not to be set",
+            "cached blocks of both databases; not configurable",
         );
     }
 
@@ -154,20 +147,15 @@ impl Limits {
             "raft_log_gc_bytes_limit",
             config.raft_log_gc_bytes_limit,
             Per::DiskOfRegion,
-            "applied entries in a log; beyond it, it is cut off, and who needs more of it gets a snapshot",
+            "applied entries in a log",
         );
         self.add(
             "raft_log_bytes_max",
             config.raft_log_bytes_max,
             Per::DiskOfRegion,
-            "applied entries in a log that are kept for who gets a snapshot; beyond it, it is cut off all the same",
+            "applied entries that a log keeps for a snapshot in flight",
         );
-        self.add(
-            "snap_bytes_max",
-            config.snap_bytes_max,
-            Per::Disk,
-            "snapshot files; beyond it, none is made or taken; one always fits",
-        );
+        self.add("snap_bytes_max", config.snap_bytes_max, Per::Disk, "all snapshot files");
     }
 
     /// One more.
@@ -203,7 +191,7 @@ impl Limits {
 
     /// A table in Markdown.
     pub fn table(&self) -> String {
-        let mut table = "| option | limit | of | what it bounds |\n|---|---|---|---|\n".to_owned();
+        let mut table = "| option | limit | applies to | what it bounds |\n|---|---|---|---|\n".to_owned();
         for Limit { name, bytes, over, per, what } in &self.0 {
             let over = if *over > 0 { format!(" + {}", human(*over)) } else { String::new() };
             let named = if name.contains('_') { format!("`{name}`") } else { (*name).to_owned() };

@@ -1,31 +1,34 @@
-//! How eagerly regions are moved, and what of that can be tuned while the cluster runs.
+//! The options of placement, and the subset that an administrator can change while the cluster runs.
 
-/// How eagerly regions are moved.
+use std::ops::RangeInclusive;
+
+/// The options that control when and how fast regions are moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Whether regions stay where they are unless an operator moves them by hand.
+    /// Whether repair and balancing are off, so that only an administrator moves regions.
     pub is_manual: bool,
-    /// Whether missing replicas are made anew, and spare ones go.
+    /// Whether missing replicas are recreated and surplus replicas are removed.
     pub repairs: bool,
-    /// Whether data moves from full stores to empty ones.
+    /// Whether replicas move from stores with much data to stores with little.
     pub balances_regions: bool,
-    /// Whether leaders move from stores with many of them to others.
+    /// Whether leaders move from stores with many leaders to stores with few.
     pub balances_leaders: bool,
-    /// A store that was silent for so long gets nothing new, in milliseconds.
+    /// The time without a heartbeat after which a store gets no new replicas or leaders, in milliseconds.
     pub disconnected_ms: u64,
-    /// One that was silent for so long is given up: its replicas are made anew elsewhere.
+    /// The time without a heartbeat after which a store's replicas are recreated elsewhere, in milliseconds.
     pub down_ms: u64,
-    /// An operator that takes longer is given up.
+    /// The time after which an unfinished operator is cancelled, in milliseconds.
     pub operator_ms: u64,
-    /// Time between two looks at the balance.
+    /// The time between two passes of the balancer, in milliseconds.
     pub balance_ms: u64,
-    /// Regions that may move to a store, or from it, for the balance at the same time.
+    /// The maximum number of regions that the balancer moves to or from one store at a time.
     pub moves_max: usize,
-    /// Regions that may come to a store at the same time as they lack a replica.
+    /// The maximum number of missing replicas that are recreated on one store at a time.
     pub repairs_max: usize,
-    /// Leaders that may change for the balance at the same time.
+    /// The maximum number of leader transfers that the balancer runs at a time.
     pub transfers_max: usize,
-    /// After a start, nothing is moved until most leaders were heard, or until so long has passed.
+    /// After a start, nothing moves until most leaders have reported, or until this many milliseconds have
+    /// passed.
     pub warm_up_ms: u64,
 }
 
@@ -48,102 +51,124 @@ impl Default for Options {
     }
 }
 
-/// An option that can be tuned, as a number; 0 and 1 are *off* and *on*.
+/// An option that can be changed at run time. Its value is a number; for a switch, 0 is off and 1 is on.
 pub struct Tunable {
-    /// What operators call it.
+    /// The name in `tinykv-ctl config`. The name of a duration ends in `-ms`.
     pub name: &'static str,
-    /// What it does, in a few words.
+    /// A one-line description, for `tinykv-ctl config` and the configuration reference.
     pub what: &'static str,
-    /// The least and the greatest number that makes sense.
+    /// The lowest and the highest accepted value, inclusive.
     pub range: (u64, u64),
-    /// Where it is.
+    /// Reads the value.
     pub get: fn(&Options) -> u64,
-    /// Sets it to a number of its range.
+    /// Sets the value, which must lie in `range`.
     pub set: fn(&mut Options, u64),
+}
+
+impl Tunable {
+    /// Returns whether the option is either on or off.
+    pub fn is_switch(&self) -> bool {
+        self.range == ON_OFF
+    }
+
+    /// Returns the values about which `tinykv-ctl` does not warn, or `None` for a switch.
+    pub fn sensible_range(&self) -> Option<RangeInclusive<u64>> {
+        const MINUTE: u64 = 60_000;
+        const DAY: u64 = 24 * 60 * MINUTE;
+        Some(match self.name {
+            "disconnected-ms" => 5000..=10 * MINUTE,
+            "replace-after-ms" => MINUTE..=7 * DAY,
+            "operator-ms" => 30_000..=DAY,
+            "balance-ms" => 100..=10 * MINUTE,
+            "moves-max" => 1..=64,
+            "repairs-max" | "transfers-max" => 1..=256,
+            _ => return None,
+        })
+    }
 }
 
 const ON_OFF: (u64, u64) = (0, 1);
 const COUNT: (u64, u64) = (1, 1000);
 /// From a second to a month.
 const TIME_MS: (u64, u64) = (1000, 30 * 24 * 3_600_000);
-/// Stores tell of themselves every two seconds: less than a few times that is no silence.
+/// Stores send a heartbeat every two seconds, so a shorter timeout would treat healthy stores as silent.
 const SILENCE_MS: (u64, u64) = (5000, TIME_MS.1);
 
-/// All that can be tuned.
+/// All options that can be changed at run time, except the number of replicas.
 pub const TUNABLES: [Tunable; 11] = [
     Tunable {
         name: "replica-checker",
-        what: "makes missing replicas anew, and drains stores that leave",
+        what: "Recreates missing replicas, and drains stores that are being decommissioned",
         range: ON_OFF,
         get: |options| options.repairs.into(),
         set: |options, value| options.repairs = value == 1,
     },
     Tunable {
         name: "balance-region",
-        what: "moves data from full stores to empty ones",
+        what: "Moves replicas from stores with much data to stores with little",
         range: ON_OFF,
         get: |options| options.balances_regions.into(),
         set: |options, value| options.balances_regions = value == 1,
     },
     Tunable {
         name: "balance-leader",
-        what: "spreads leaders over the stores",
+        what: "Spreads leaders evenly over the stores",
         range: ON_OFF,
         get: |options| options.balances_leaders.into(),
         set: |options, value| options.balances_leaders = value == 1,
     },
     Tunable {
         name: "manual",
-        what: "switches all three off",
+        what: "Turns off replica-checker, balance-region and balance-leader",
         range: ON_OFF,
         get: |options| options.is_manual.into(),
         set: |options, value| options.is_manual = value == 1,
     },
     Tunable {
         name: "disconnected-ms",
-        what: "a store that was silent for so long gets nothing new",
+        what: "Time without a heartbeat after which a store gets no new replicas or leaders",
         range: SILENCE_MS,
         get: |options| options.disconnected_ms,
         set: |options, value| options.disconnected_ms = value,
     },
     Tunable {
         name: "replace-after-ms",
-        what: "the replicas of one that was silent for so long are made anew",
+        what: "Time without a heartbeat after which a store's replicas are recreated elsewhere",
         range: SILENCE_MS,
         get: |options| options.down_ms,
         set: |options, value| options.down_ms = value,
     },
     Tunable {
         name: "operator-ms",
-        what: "a move that takes longer is given up; for each megabyte of the region it may take a second more",
+        what: "Time after which a move is cancelled, plus one second per megabyte of the region",
         range: TIME_MS,
         get: |options| options.operator_ms,
         set: |options, value| options.operator_ms = value,
     },
     Tunable {
         name: "balance-ms",
-        what: "time between two looks at the balance",
+        what: "Time between two passes of the balancer",
         range: (100, 3_600_000),
         get: |options| options.balance_ms,
         set: |options, value| options.balance_ms = value,
     },
     Tunable {
         name: "moves-max",
-        what: "regions that come to a store, or leave it, at a time for the balance",
+        what: "Maximum number of regions that the balancer moves to or from one store at a time",
         range: COUNT,
         get: |options| options.moves_max as u64,
         set: |options, value| options.moves_max = value as usize,
     },
     Tunable {
         name: "repairs-max",
-        what: "replicas that are made anew on a store at a time",
+        what: "Maximum number of replicas that are recreated on one store at a time",
         range: COUNT,
         get: |options| options.repairs_max as u64,
         set: |options, value| options.repairs_max = value as usize,
     },
     Tunable {
         name: "transfers-max",
-        what: "leaders that move at a time for the balance",
+        what: "Maximum number of leader transfers that the balancer runs at a time",
         range: COUNT,
         get: |options| options.transfers_max as u64,
         set: |options, value| options.transfers_max = value as usize,

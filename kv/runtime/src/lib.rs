@@ -8,9 +8,11 @@
 //! | [`disk`] | the subdirectories of a store, and disk usage |
 //! | [`numbers`] | process metrics for Prometheus |
 //! | [`page`] | the frame, style and formatting of status pages |
+//! | [`units`], [`advice`] | option values with units; suggestions and warnings for likely mistakes |
 //! | [`text`] | keys and values as text, with escapes |
 
 pub mod address;
+pub mod advice;
 pub mod connections;
 pub mod descriptors;
 pub mod disk;
@@ -19,3 +21,4 @@ pub mod numbers;
 pub mod page;
 pub mod program;
 pub mod text;
+pub mod units;

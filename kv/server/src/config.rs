@@ -1,26 +1,15 @@
-//! What an operator can set: a file in TOML, flags that win over it, and checks that say what to do.
+//! The options of a store, and the checks that reject combinations that cannot work.
 //!
-//! ```toml
-//! [server]
-//! addr = "127.0.0.1:20160"          # where to listen
-//! status_addr = "127.0.0.1:20180"   # metrics and the status page
-//! path = "data/store1"
-//! scheduler = "127.0.0.1:2379"      # of several: "10.0.0.1:2379,10.0.0.2:2379"
-//! loglevel = "info"
-//!
-//! [raftstore]
-//! raft_base_tick_ms = 100
-//! raft_election_timeout_ticks = 10
-//! read_mode = "lease"
-//! ```
-//!
-//! Every option has a default, but for `path`, and for `scheduler` unless `standalone` is set. A name that is not known is
-//! an error, so that a slip of the pen is not taken for the default.
+//! `docs/src/configuration.md` describes the file, and takes each option's description from its doc comment. A
+//! new numeric option declares its unit in its name (`_bytes`, `_ms`, `_ticks`) and needs a range in `ranges.rs`.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+mod file;
+mod keys;
+mod ranges;
 
-use anyhow::{Context, Result, bail};
+use std::path::PathBuf;
+
+use anyhow::{Result, bail};
 use kv::config::RaftStoreConfig;
 use kv::service::{AnswerLimits, LatchLimits, ServiceLimits};
 use runtime::address;
@@ -49,54 +38,66 @@ pub struct Addresses {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ServerConfig {
-    /// Where to listen for clients and other stores; port 0 lets the system choose.
+    /// The address to listen on for clients and other stores. With port 0, the system picks a port.
     pub addr: String,
-    /// Address that the scheduler, clients and other stores are told, if it differs from `addr`.
+    /// The address that the scheduler, clients and other stores use, if it differs from `addr`. It is
+    /// required if `addr` is a wildcard such as `0.0.0.0`.
     pub advertise_addr: Option<String>,
-    /// Where to listen for metrics and the status page; empty: nowhere.
+    /// The address of the status page and the metrics. An empty string disables them.
     pub status_addr: String,
-    /// Directory of this store; no other process may use it.
+    /// The store's data directory, which no other process may use. It is required.
     pub path: PathBuf,
-    /// Address of the scheduler; if there are several, of some of them, with commas between.
+    /// The scheduler's address, or several addresses separated by commas. It is required unless `standalone`
+    /// is set.
     pub scheduler: String,
-    /// Without Raft, scheduler and replicas: one engine behind the raw requests. What part 1 of the course builds.
+    /// Serves raw requests from one engine, without Raft, a scheduler or replicas. Part 1 of the course
+    /// builds this mode.
     pub standalone: bool,
-    /// What to log: error, warn, info, debug or trace. The variable LOG_LEVEL wins over it.
+    /// The log level: `error`, `warn`, `info`, `debug` or `trace`. The variable `LOG_LEVEL` overrides it.
     pub loglevel: String,
-    /// Longest request or message between stores, in bytes.
+    /// The maximum size of one request, or of one message from another store. A larger one is rejected with
+    /// the gRPC status `OutOfRange`.
     pub request_bytes_max: usize,
-    /// Memory for all requests that are coming in, in bytes; beyond it, they are refused (`ResourceExhausted`).
+    /// The memory for all requests that are still being received. Further requests are rejected with the gRPC
+    /// status `ResourceExhausted`, have no effect, and can be retried.
     pub requests_bytes_max: u64,
-    /// Longest answer to one scan or batch of keys, in bytes of keys and values; one pair always fits. A longer one is refused,
-    /// and the client asks for fewer pairs at once.
+    /// The maximum size of the keys and values in one response to a scan or a batch get, which also holds at
+    /// most 32,768 pairs. One pair always fits. A larger response is rejected with the gRPC status
+    /// `OutOfRange`, which says how many pairs fit: retry with that limit, or ask for keys only.
     pub answer_bytes_max: u64,
-    /// Memory for the pairs of all answers that are under way, in bytes; beyond it, requests are refused as *busy*.
+    /// The memory for the pairs of all responses, until their last byte is sent. Encoding briefly takes up to
+    /// twice as much. Further requests are rejected with `ServerIsBusy`.
     pub answers_bytes_max: u64,
-    /// Memory for all writes that have no answer yet, in bytes; beyond it, writes are refused as *busy*.
+    /// The memory for all writes that have no response yet. Further writes are rejected with `ServerIsBusy`.
     pub writes_bytes_max: u64,
-    /// Writes that may wait for another write of the same key or range; further ones are refused as *busy*.
+    /// The maximum number of writes that wait for another write to the same key or range. Further writes are
+    /// rejected with `ServerIsBusy`.
     pub writes_waiting_max: usize,
-    /// A request that has no answer after so many milliseconds is given up, whatever its own deadline says.
+    /// The time after which the store abandons a request, in milliseconds, even if the client's deadline is
+    /// later.
     pub request_timeout_ms: u64,
-    /// Requests of one connection that may be under way.
+    /// The maximum number of requests in flight on one connection or on one `BatchCommands` stream.
     pub requests_per_connection_max: u32,
-    /// Connections that may be open. Fewer where the process may not have so many file descriptors: some are set aside for
-    /// the engines.
+    /// The maximum number of open connections. The store lowers it if its file descriptor limit is too low,
+    /// because it reserves descriptors for its databases.
     pub connections_max: usize,
-    /// Entries that may wait for one other store, in bytes; further ones are dropped, which Raft repairs. One message always
-    /// fits, and a smaller queue of its own takes what carries no entries.
+    /// The maximum size of the entries that are queued for one other store. Further entries are dropped, and
+    /// Raft resends them. One message always fits. Messages without entries have their own, smaller queue.
     pub raft_queue_bytes_max: usize,
-    /// Waits between attempts to reach a store that does not answer grow up to this, in milliseconds.
+    /// The maximum backoff between attempts to connect to another store, in milliseconds.
     pub reconnect_ms_max: u64,
-    /// Length of a piece of a snapshot on the wire, in bytes.
+    /// The size of the chunks in which a snapshot is sent. It must fit into `request_bytes_max`.
     pub snapshot_chunk_bytes: usize,
-    /// Writes are refused while the disk, or those of too many others, have less room than this, in bytes; a follower takes no
-    /// entries below half of it. A full disk stops a store for good. 0: never.
+    /// The disk space to keep free, because a full disk stops a store. A region rejects writes while fewer
+    /// than a majority of its stores have this much free space. Below half of it, a follower accepts no
+    /// entries. 0 disables the check.
     pub reserve_bytes: u64,
-    /// What a transaction has replaced is kept for those that began so long ago, in milliseconds; older ones are refused. 0: for ever, unless
-    /// somebody else moves the safe point. The same for all stores.
+    /// The time for which old versions of transactional keys are kept, in milliseconds. Transactions that
+    /// began earlier are rejected. With 0, versions are kept until a client advances the safe point. Use the
+    /// same value on all stores.
     pub version_life_ms: u64,
-    /// A store that is told to stop may take so long to hand over what it leads and to finish open requests, in milliseconds.
+    /// The time that a stopping store gets to transfer its leaderships and to finish open requests, in
+    /// milliseconds.
     pub shutdown_grace_ms: u64,
 }
 
@@ -133,24 +134,6 @@ impl Default for ServerConfig {
 }
 
 impl Config {
-    /// Reads a configuration file.
-    ///
-    /// # Errors
-    /// A file that cannot be read, or names what is not known: with line and column.
-    pub fn read(path: &Path) -> Result<Config> {
-        let text = fs::read_to_string(path)
-            .with_context(|| format!("cannot read the configuration {}", path.display()))?;
-        Config::parse(&text).with_context(|| format!("in the configuration {}", path.display()))
-    }
-
-    /// Reads the text of a configuration file.
-    ///
-    /// # Errors
-    /// As [`Config::read`].
-    pub fn parse(text: &str) -> Result<Config> {
-        Ok(toml::from_str(text)?)
-    }
-
     /// Checks that all options make sense, each alone and together.
     ///
     /// # Errors
@@ -294,6 +277,8 @@ impl ServerConfig {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
 
     fn complete() -> Config {

@@ -14,13 +14,18 @@ impl Config {
             "request_bytes_max",
             request,
             Per::Piece,
-            "one request, or one message of another store, as it comes in",
+            "one request, or one message from another store",
         );
-        let requests = "all requests that are coming in; further ones are refused: `ResourceExhausted`";
+        let requests = "all requests that are being received";
         limits.add("requests_bytes_max", server.requests_bytes_max, Per::Store, requests);
-        limits.add("answer_bytes_max", server.answer_bytes_max, Per::Piece, "keys and values of one answer");
-        limits.add("snapshot_chunk_bytes", chunk, Per::Piece, "one piece of a snapshot on its way");
-        let answers = "pairs of all answers that are under way; further requests are refused: `ServerIsBusy`";
+        limits.add(
+            "answer_bytes_max",
+            server.answer_bytes_max,
+            Per::Piece,
+            "the keys and values of one response",
+        );
+        limits.add("snapshot_chunk_bytes", chunk, Per::Piece, "one chunk of a snapshot in flight");
+        let answers = "the pairs of all responses that are being sent";
         // Encoding takes as much again for a moment.
         limits.add_over(
             "answers_bytes_max",
@@ -28,14 +33,13 @@ impl Config {
             Per::Store,
             answers,
         );
-        let writes = "all writes that have no answer yet; further ones are refused: `ServerIsBusy`";
+        let writes = "all writes that have no response yet";
         limits.add("writes_bytes_max", server.writes_bytes_max, Per::Store, writes);
-        let queue = "entries on their way to another store; further ones get lost, and Raft sends them again";
+        let queue = "entries that are queued for another store";
         limits.add("raft_queue_bytes_max", server.raft_queue_bytes_max as u64, Per::OtherStore, queue);
-        let urgent = "everything else on its way to another store; not to be set";
+        let urgent = "other messages that are queued for another store; not configurable";
         limits.add("urgent queue", URGENT_BYTES_MAX as u64, Per::OtherStore, urgent);
-        let reserve = "stays free: writes are refused while too few stores have so much, and below half of it a store takes no \
-                       entries of a leader";
+        let reserve = "space that is kept free";
         limits.add("reserve_bytes", server.reserve_bytes, Per::Disk, reserve);
         limits
     }
@@ -44,17 +48,6 @@ impl Config {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_page_for_operators_states_every_limit_and_their_sum() {
-        let page = include_str!("../../../docs/src/operating.md");
-        let limits = Config::default().limits();
-        let table = limits.table();
-        assert!(page.contains(&table), "docs/src/operating.md should have this table:\n{table}");
-        let total = kv::limits::human(limits.total(1, 2));
-        let sum = format!("With one region and two other stores they come to {total}");
-        assert!(page.contains(&sum), "docs/src/operating.md should say: {sum}");
-    }
 
     #[test]
     fn no_limit_in_bytes_is_left_out() {

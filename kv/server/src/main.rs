@@ -54,7 +54,7 @@ struct Flags {
 }
 
 impl Flags {
-    /// The configuration file, if there is one, and what the flags change in it.
+    /// Reads the configuration file, applies the flags to it, starts the log, and checks the result.
     fn config(self) -> Result<Config> {
         let mut config = self.config.as_deref().map_or_else(|| Ok(Config::default()), Config::read)?;
         let server = &mut config.server;
@@ -72,6 +72,11 @@ impl Flags {
         }
         if let Some(path) = self.path {
             server.path = path;
+        }
+        // Warnings come first, because they often explain an error: a forgotten unit makes a limit too small.
+        program::init_log(config.server.loglevel.parse().unwrap_or(log::LevelFilter::Info));
+        if let Some(file) = &self.config {
+            config.warnings().iter().for_each(|warning| log::warn!("{}: {warning}", file.display()));
         }
         config.validate()?;
         Ok(config)
@@ -93,7 +98,6 @@ fn print(config: &Config) -> Result<()> {
 }
 
 fn serve(config: Config) -> Result<()> {
-    program::init_log(config.server.loglevel.parse().unwrap_or(log::LevelFilter::Info));
     let (version, path) = (env!("CARGO_PKG_VERSION"), config.server.path.display());
     log::info!("{NAME} {version}, process {}, in {path}", std::process::id());
     runtime::descriptors::raise_limit();

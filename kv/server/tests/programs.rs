@@ -61,13 +61,7 @@ async fn ctl_reads_writes_and_looks_into_stopped_stores() {
     assert!(told.contains("up, heard 0 s ago") && told.contains("status page 127.0.0.1:"), "{told}");
     bytes_go_through_pipes(&scheduler);
     assert!(ctl(&["region", "show", "x"]).1.contains("leader"));
-    assert_eq!(ctl(&["config", "balance-region", "off"]), (0, String::new()));
-    let (status, told) = ctl(&["config", "balance-region"]);
-    assert!(status == 0 && told.starts_with("balance-region") && !told.contains("default"), "{told}");
-    let (status, told) = ctl(&["config", "moves-max", "0"]);
-    assert!(status == 2 && told.contains("it can be 1 to 1000"), "{told}");
-    let (status, told) = ctl(&["config", "replicas", "2"]);
-    assert!(status == 2 && told.contains("need as many stores"), "{told}");
+    options_change_at_run_time(&ctl);
     let path = cluster.path(0);
     let (status, told) = ctl(&["inspect", path.to_str().unwrap()]);
     assert!(status == 2 && told.contains("in use by another process"), "{told}");
@@ -84,6 +78,24 @@ async fn ctl_reads_writes_and_looks_into_stopped_stores() {
     cluster.stop().await;
     let (status, told) = ctl(&["get", "hello"]);
     assert!(status == 2 && told.contains("is it running?"), "{told}");
+}
+
+fn options_change_at_run_time(ctl: &dyn Fn(&[&str]) -> (i32, String)) {
+    assert_eq!(ctl(&["config", "balance-region", "off"]), (0, String::new()));
+    let (status, told) = ctl(&["config", "balance-region"]);
+    assert!(status == 0 && told.starts_with("balance-region") && !told.contains("default"), "{told}");
+    for (args, expected_status, expected) in [
+        (&["moves-max", "0"][..], 2, "between 1 and 1000"),
+        (&["replicas", "2"], 2, "need as many stores"),
+        (&["replace_after", "1h"], 2, "did you mean replace-after-ms?"),
+        (&["replace-after-ms", "30"], 2, "did you mean \"30m\"?"),
+        (&["replace-after-ms", "-1h"], 2, "it is negative"),
+        (&["replace-after-ms", "10s"], 0, "warning: replace-after-ms is 10s"),
+        (&["replace-after-ms", "--timeout", "1m"], 0, " 10000 "),
+    ] {
+        let (status, told) = ctl(&[&["config"], args].concat());
+        assert!(status == expected_status && told.contains(expected), "{args:?}: {told}");
+    }
 }
 
 /// A value is read from standard input, and written to standard output, as it is.

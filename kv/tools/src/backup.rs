@@ -27,8 +27,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
-use clap::{Subcommand, value_parser};
+use clap::Subcommand;
 use indicatif::HumanBytes;
+use runtime::units::Unit;
 use serde_json::json;
 
 use cluster::Cluster;
@@ -43,28 +44,28 @@ pub enum Command {
     Backup {
         /// A new or empty directory, or an unfinished backup to resume
         directory: PathBuf,
-        /// Time for which garbage collection still waits after an interruption
+        /// Time for which garbage collection still waits after an interruption: seconds, or a duration such as 2h
         #[arg(
-            long, value_name = "SECONDS", default_value_t = 3600,
-            value_parser = value_parser!(u64).range(1..=86_400)
+            long, value_name = "DURATION", allow_hyphen_values = true, default_value_t = 3600,
+            value_parser = Unit::Seconds.parser(1..=86_400)
         )]
         resume_within: u64,
-        /// Size at which a data file is closed and the progress is saved
+        /// Size at which a data file is closed and the progress is saved: bytes, or a size such as 8MiB
         #[arg(
-            long, value_name = "BYTES", default_value_t = 8 << 20,
-            value_parser = value_parser!(u64).range(1..=64 << 20)
+            long, value_name = "SIZE", allow_hyphen_values = true, default_value_t = 8 << 20,
+            value_parser = Unit::Bytes.parser(1..=64 << 20)
         )]
         chunk_bytes: u64,
-        /// Maximum number of bytes to read per second
-        #[arg(long, value_name = "BYTES")]
+        /// Maximum read rate: bytes per second, or a rate such as 10MiB/s
+        #[arg(long, value_name = "RATE", allow_hyphen_values = true, value_parser = parse_rate)]
         rate_limit: Option<NonZeroU64>,
     },
     /// Verify a backup and write it into an empty cluster, or resume doing so
     Restore {
         /// The directory of the backup
         directory: PathBuf,
-        /// Maximum number of bytes to write per second
-        #[arg(long, value_name = "BYTES")]
+        /// Maximum write rate: bytes per second, or a rate such as 10MiB/s
+        #[arg(long, value_name = "RATE", allow_hyphen_values = true, value_parser = parse_rate)]
         rate_limit: Option<NonZeroU64>,
     },
     /// Check that a backup is complete and undamaged; needs no cluster
@@ -102,6 +103,11 @@ impl Command {
         };
         Ok(summary(verb, &path, &manifest, is_json))
     }
+}
+
+fn parse_rate(text: &str) -> Result<NonZeroU64, String> {
+    let rate = NonZeroU64::new(Unit::BytesPerSecond.parse(text)?);
+    rate.ok_or_else(|| "it must be at least 1; omit the flag for no limit".to_owned())
 }
 
 fn summary(verb: &str, path: &Path, manifest: &Manifest, is_json: bool) -> String {

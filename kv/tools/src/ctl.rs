@@ -8,11 +8,13 @@ use std::time::Duration;
 use client::pd::{self, Pd, RegionInfo};
 use client::{Client, Options};
 use runtime::text::{parse, readable};
+use runtime::units::Unit;
 
 use crate::inspect::{clear_corruption_mark, inspect};
 use crate::key_format::show_or_set;
 use crate::regions::{self, Regions};
 use crate::show::{Printer, Share};
+use crate::tuning;
 use anyhow::{Context, Result, bail};
 use clap::{Parser, Subcommand};
 use kv::txn::time::physical_ms;
@@ -29,10 +31,10 @@ struct Flags {
     /// Column family: default, lock or write
     #[arg(long, default_value = "default", global = true, help_heading = ASKING)]
     cf: String,
-    /// Longest time for one operation, in seconds
+    /// Timeout of one operation: seconds, or a duration such as 2m
     #[arg(
-        long, default_value_t = 15, global = true, help_heading = ASKING,
-        value_parser = clap::value_parser!(u64).range(1..)
+        long, value_name = "DURATION", default_value_t = 15, global = true, help_heading = ASKING,
+        allow_hyphen_values = true, value_parser = Unit::Seconds.parser(1..=u64::MAX)
     )]
     timeout: u64,
     /// Print JSON, an object a line
@@ -109,12 +111,12 @@ enum Command {
     },
     /// Print what the scheduler moves, and what it has moved
     Operators,
-    /// Print how eagerly regions are moved, or change that for good
+    /// Print the scheduler's run-time options, or change one permanently
     Config {
-        /// Name of an option; without it: all are printed
+        /// The name of an option; without it, all options are printed
         name: Option<String>,
-        /// A number, `on` or `off`; `default`: what the scheduler was started with
-        #[arg(requires = "name")]
+        /// A number, a duration such as 10m, `on`, `off`, or `default` for the scheduler's value at its start
+        #[arg(requires = "name", allow_hyphen_values = true)]
         value: Option<String>,
     },
     /// Print whether the cluster's keys are raw or transactional, or override that
@@ -323,10 +325,7 @@ async fn run_with_client<W: Write>(flags: Flags, mut printer: Printer<W>) -> Res
             printer.done(&format!("store {store} stays"))?;
         }
         Command::Operators => print_operators(client.pd(), &mut printer).await?,
-        Command::Config { name, value: Some(value) } => {
-            client.pd().set_option(&name.unwrap_or_default(), setting(&value)?).await?
-        }
-        Command::Config { name, value: None } => print_settings(client.pd(), name, &mut printer).await?,
+        Command::Config { name, value } => tuning::run(client.pd(), name, value, &mut printer).await?,
         Command::KeyFormat { format } => show_or_set(client.pd(), format, flags.json, printer.out()).await?,
         Command::Region(command) => {
             let regions = Regions::new(client.pd().clone(), Duration::from_secs(flags.timeout));
@@ -362,29 +361,6 @@ async fn print_operators<W: Write>(pd: &mut Pd, printer: &mut Printer<W>) -> Res
         printer.operator(operator)?;
     }
     Ok(())
-}
-
-async fn print_settings<W: Write>(pd: &mut Pd, name: Option<String>, printer: &mut Printer<W>) -> Result<()> {
-    let mut settings = pd.settings().await?;
-    if let Some(name) = name {
-        settings.retain(|setting| setting.name == name);
-        if settings.is_empty() {
-            bail!("there is no option {name}: `tinykv-ctl config` lists them");
-        }
-    }
-    Ok(settings.iter().try_for_each(|setting| printer.setting(setting))?)
-}
-
-/// The number that an option is to be; `None`: its default.
-fn setting(text: &str) -> Result<Option<u64>> {
-    Ok(match text {
-        "default" => None,
-        "on" => Some(1),
-        "off" => Some(0),
-        number => Some(
-            number.parse().with_context(|| format!("{number} is neither a number nor on, off or default"))?,
-        ),
-    })
 }
 
 async fn run_region<W: Write>(

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`ctl`], [`show`] | the program `tinykv-ctl`, and its output |
 //! | [`regions`] | splits, membership changes and leadership transfers |
+//! | [`tuning`] | the scheduler's run-time options |
 //! | [`key_format`] | prints or overrides the cluster's key format |
 //! | [`recovery`] | forced recovery after regions have lost a majority |
 //! | [`backup`] | backup, restore and verification of all data of a cluster |
@@ -27,3 +28,4 @@ pub mod prompt;
 pub mod recovery;
 pub mod regions;
 pub mod show;
+pub mod tuning;

@@ -9,6 +9,7 @@
 //! | [`control`] | operators, instructions and stores as protocol messages |
 //! | [`rebuild`] | starting again after the state was lost |
 //! | [`status`] | a page for people, metrics and health, at the same address |
+//! | [`flags`] | the command line |
 //! | [`server`] | binding, serving, stopping; how many connections there may be |
 //!
 //! After a failed write nothing leaves any more: no answer, on no stream, until the state has been read again: so it is known what has
@@ -22,6 +23,7 @@ pub mod disk;
 pub mod durable;
 pub mod election;
 pub mod etcd;
+pub mod flags;
 mod guard;
 pub mod leadership;
 pub mod rebuild;

@@ -52,7 +52,9 @@ impl Cluster {
         let key = change::named(change::OPTION, name);
         match value {
             Some(value) if !(low..=high).contains(&value) => {
-                return Err(Error::Invalid(format!("{name} {value}: it can be {low} to {high}")));
+                return Err(Error::Invalid(format!(
+                    "{name} is {value}: it must be between {low} and {high}"
+                )));
             }
             Some(value) => {
                 self.tuned.insert(name.to_owned(), value);
@@ -71,7 +73,7 @@ impl Cluster {
     pub fn settings(&self) -> Vec<Setting> {
         let replicas = Setting {
             name: REPLICAS,
-            what: "peers that each region has, on as many stores",
+            what: "Number of replicas of each region, each on a different store",
             value: self.config.replicas as u64,
             is_set: true,
         };
@@ -91,7 +93,9 @@ impl Cluster {
     pub fn set_replicas(&mut self, replicas: u64) -> Result<()> {
         let stores = self.stores(false).count() as u64;
         if replicas == 0 || replicas > REPLICAS_MAX {
-            return Err(Error::Invalid(format!("{replicas} replicas: 1 to {REPLICAS_MAX} can be")));
+            return Err(Error::Invalid(format!(
+                "replicas is {replicas}: it must be between 1 and {REPLICAS_MAX}"
+            )));
         }
         if replicas > stores {
             return Err(Error::Invalid(format!(

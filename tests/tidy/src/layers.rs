@@ -14,7 +14,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("kv", &["proto", "raft", "sealed-body"]),
     ("kv/client", &["proto", "rpc", "kv"]),
     ("kv/launcher", &[]),
-    ("kv/tools", &["proto", "rpc", "runtime", "kv", "client", "launcher"]),
+    ("kv/tools", &["proto", "rpc", "runtime", "kv", "client", "launcher", "scheduler"]),
     // Needs `tools` only for the programs in `src/bin`, and for re-exports.
     ("kv/server", &["proto", "rpc", "runtime", "raft", "kv", "client", "tools"]),
     ("scheduler", &["proto", "sealed-body"]),

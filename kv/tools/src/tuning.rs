@@ -1,0 +1,71 @@
+//! `tinykv-ctl config`: parses the scheduler's run-time options, and warns about implausible values.
+
+use std::io::Write;
+
+use anyhow::{Result, anyhow};
+use client::pd::Pd;
+use rpc::controlpb::Setting;
+use runtime::advice::{Sensible, closest};
+use runtime::units::Unit;
+use scheduler::options::{Options, TUNABLES};
+
+use crate::show::Printer;
+
+/// Prints all options, prints the option `name`, or sets it to `value`.
+pub(crate) async fn run<W: Write>(
+    pd: &mut Pd,
+    name: Option<String>,
+    value: Option<String>,
+    printer: &mut Printer<W>,
+) -> Result<()> {
+    let settings = pd.settings().await?;
+    let Some(name) = name else {
+        return Ok(settings.iter().try_for_each(|setting| printer.setting(setting))?);
+    };
+    let setting = find(&settings, &name)?;
+    let Some(value) = value else { return Ok(printer.setting(setting)?) };
+    let value = parse(&name, &value)?;
+    // The warning comes first, because its hint also helps if the scheduler rejects the value.
+    if let Some(warning) = value.and_then(|value| sensible(&name)?.warning(&name, value)) {
+        eprintln!("tinykv-ctl: warning: {warning}");
+    }
+    Ok(pd.set_option(&name, value).await?)
+}
+
+/// Returns the option `name` among the scheduler's `settings`, or an error that suggests a similar name.
+fn find<'a>(settings: &'a [Setting], name: &str) -> Result<&'a Setting> {
+    settings.iter().find(|setting| setting.name == name).ok_or_else(|| {
+        match closest(name, settings.iter().map(|setting| setting.name.as_str())) {
+            Some(meant) => anyhow!("there is no option {name}: did you mean {meant}?"),
+            None => anyhow!(
+                "there is no option {name}: `tinykv-ctl config` lists the scheduler's options, and a store's \
+                 options are in its configuration file"
+            ),
+        }
+    })
+}
+
+/// Parses a value of the option `name`. `None` restores the value that the scheduler was started with.
+///
+/// # Errors
+/// The value does not suit the option.
+pub fn parse(name: &str, text: &str) -> Result<Option<u64>> {
+    let is_switch = TUNABLES.iter().any(|tunable| tunable.name == name && tunable.is_switch());
+    match text {
+        "default" => Ok(None),
+        "on" => Ok(Some(1)),
+        "off" => Ok(Some(0)),
+        _ => match Unit::of(name).parse(text) {
+            Ok(value) => Ok(Some(value)),
+            Err(_) if is_switch => Err(anyhow!("{name} is {text:?}: expected on, off or default")),
+            Err(why) => Err(anyhow!("{name} is {text:?}: {why}")),
+        },
+    }
+}
+
+/// Returns the sensible values of the option `name`, or `None` if every accepted value is sensible.
+pub fn sensible(name: &str) -> Option<Sensible> {
+    let tunable = TUNABLES.iter().find(|tunable| tunable.name == name)?;
+    let (default, range) = ((tunable.get)(&Options::default()), tunable.sensible_range()?);
+    Some(Sensible { unit: Unit::of(name), default, range, allows_zero: false })
+}

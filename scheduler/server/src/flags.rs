@@ -1,0 +1,113 @@
+//! The command line of `tinyscheduler-server`. The doc comments are its help and its reference in the book.
+
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Parser;
+use runtime::advice::Sensible;
+use runtime::units::Unit;
+use scheduler::placement;
+
+use crate::server::{Options, State};
+
+/// The name of the program.
+pub const NAME: &str = "tinyscheduler-server";
+
+/// A flag whose value is a duration. A plain number counts seconds.
+pub struct DurationFlag {
+    /// The flag, with its two hyphens.
+    pub name: &'static str,
+    /// The values that are not rejected, in seconds.
+    pub accepted: RangeInclusive<u64>,
+    /// The values that cause no warning.
+    pub sensible: Sensible,
+}
+
+const fn seconds(default: u64, range: RangeInclusive<u64>) -> Sensible {
+    Sensible { unit: Unit::Seconds, default, range, allows_zero: false }
+}
+
+const STORE_DEAD_AFTER: DurationFlag =
+    DurationFlag { name: "--store-dead-after", accepted: 5..=3600, sensible: seconds(10, 5..=600) };
+const REPLACE_AFTER: DurationFlag =
+    DurationFlag { name: "--replace-after", accepted: 5..=604_800, sensible: seconds(1800, 60..=604_800) };
+/// All flags whose value is a duration.
+pub const DURATIONS: [DurationFlag; 2] = [STORE_DEAD_AFTER, REPLACE_AFTER];
+
+/// The scheduler of a cluster: it allocates ids and timestamps, tracks regions, and balances them.
+///
+/// The exit status is 0 after a requested shutdown, 2 for an invalid flag, and 1 for any other failure.
+#[derive(Parser)]
+#[command(name = NAME, version, max_term_width = 108)]
+pub struct Flags {
+    /// The address to listen on, for gRPC and for the status page. With port 0, the system picks a port
+    #[arg(long, default_value = "127.0.0.1:2379")]
+    pub addr: String,
+    /// The address that stores and clients use, if it differs from --addr
+    #[arg(long)]
+    pub advertise_addr: Option<String>,
+    /// The directory for the scheduler's state. Required without --etcd
+    #[arg(long, required_unless_present = "etcd")]
+    pub path: Option<PathBuf>,
+    /// The URLs of an etcd cluster, which stores the state instead of --path and elects one of several schedulers
+    #[arg(long, value_delimiter = ',', value_name = "URL,URL", conflicts_with = "path")]
+    pub etcd: Vec<String>,
+    /// Rebuilds lost state from the stores. The value is the address of a running store, or the cluster's id
+    #[arg(long, value_name = "STORE_OR_CLUSTER_ID")]
+    pub rebuild: Option<String>,
+    /// The number of replicas per region in a new cluster, from 1 to 7. The cluster serves once this many stores
+    /// have registered
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=7))]
+    pub replicas: u8,
+    /// The time without a heartbeat after which a store counts as dead and may register at another address.
+    /// Takes seconds, or a duration such as 2m
+    #[arg(
+        long, value_name = "DURATION", allow_hyphen_values = true,
+        default_value_t = STORE_DEAD_AFTER.sensible.default,
+        value_parser = Unit::Seconds.parser(STORE_DEAD_AFTER.accepted)
+    )]
+    pub store_dead_after: u64,
+    /// The time without a heartbeat after which a store's replicas are recreated on other stores. Takes seconds,
+    /// or a duration such as 30m
+    #[arg(
+        long, value_name = "DURATION", allow_hyphen_values = true,
+        default_value_t = REPLACE_AFTER.sensible.default,
+        value_parser = Unit::Seconds.parser(REPLACE_AFTER.accepted)
+    )]
+    pub replace_after: u64,
+    /// Turns off repair and balancing, so that only tinykv-ctl moves regions
+    #[arg(long)]
+    pub manual: bool,
+    /// The log level: error, warn, info, debug or trace
+    #[arg(long, env = "LOG_LEVEL", default_value = "info")]
+    pub loglevel: log::LevelFilter,
+}
+
+impl Flags {
+    /// Returns a warning for each flag whose value is outside its sensible range.
+    pub fn warnings(&self) -> Vec<String> {
+        let values: [u64; DURATIONS.len()] = [self.store_dead_after, self.replace_after];
+        DURATIONS
+            .iter()
+            .zip(values)
+            .filter_map(|(flag, value)| flag.sensible.warning(flag.name, value))
+            .collect()
+    }
+
+    /// Returns the options that the flags describe.
+    pub fn options(&self) -> Options {
+        Options {
+            addr: self.addr.clone(),
+            advertise_addr: self.advertise_addr.clone(),
+            state: self.path.clone().map_or(State::Etcd(self.etcd.clone()), State::Directory),
+            replicas: self.replicas.into(),
+            store_dead_after: Duration::from_secs(self.store_dead_after),
+            placement: placement::Options {
+                is_manual: self.manual,
+                down_ms: 1000 * self.replace_after,
+                ..placement::Options::default()
+            },
+        }
+    }
+}
