@@ -7,10 +7,11 @@ use std::fs::{self, File};
 use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use launcher::{Process, Signal};
+use rustix::process::{Pid, kill_process_group};
 use serde_json::Value;
 use tempfile::{NamedTempFile, tempdir};
 
@@ -18,17 +19,18 @@ const CTL: &str = env!("CARGO_BIN_EXE_tinykv-ctl");
 
 /// A playground process in its own process group, as a shell starts it. Dropping it kills it.
 struct Playground {
-    child: Child,
+    process: Process,
     stdout: NamedTempFile,
-    stderr: NamedTempFile,
+    _stderr: NamedTempFile,
 }
 
 impl Playground {
     fn spawn(mut command: Command) -> Playground {
         let (stdout, stderr) = (NamedTempFile::new().unwrap(), NamedTempFile::new().unwrap());
-        command.stdin(Stdio::null()).stdout(stdout.reopen().unwrap()).stderr(stderr.reopen().unwrap());
-        let child = command.env_remove("TINYKV_SCHEDULER").process_group(0).spawn().unwrap();
-        Playground { child, stdout, stderr }
+        command.env_remove("TINYKV_SCHEDULER").process_group(0);
+        let file = stdout.reopen().unwrap();
+        let process = Process::spawn_with(&mut command, stderr.path(), |command| command.stdout(file));
+        Playground { process: process.unwrap(), stdout, _stderr: stderr }
     }
 
     /// Starts a playground and returns it with its JSON summary.
@@ -40,31 +42,24 @@ impl Playground {
 
     fn wait_for_stdout(&mut self, text: &str) -> String {
         until(text, || {
-            assert!(self.child.try_wait().unwrap().is_none(), "{}", self.stderr());
+            self.process.check_running().unwrap();
             Some(fs::read_to_string(&self.stdout).unwrap()).filter(|stdout| stdout.contains(text))
         })
     }
 
     fn stderr(&self) -> String {
-        fs::read_to_string(&self.stderr).unwrap()
+        self.process.output()
     }
 
     fn exit_code(&mut self) -> Option<i32> {
-        until("the playground exits", || self.child.try_wait().unwrap()).code()
+        until("the playground exits", || self.process.child.try_wait().unwrap()).code()
     }
 
     /// Signals the process group, as a terminal does, and expects a graceful stop.
     fn stop(mut self, signal: Signal) {
-        kill_process_group(Pid::from_child(&self.child), signal).unwrap();
+        kill_process_group(Pid::from_child(&self.process.child), signal).unwrap();
         assert_eq!(self.exit_code(), Some(0), "{}", self.stderr());
         assert!(self.stderr().contains("Stopped. The data stays in"), "{}", self.stderr());
-    }
-}
-
-impl Drop for Playground {
-    fn drop(&mut self) {
-        drop(self.child.kill());
-        drop(self.child.wait());
     }
 }
 
@@ -75,14 +70,8 @@ fn command(program: impl AsRef<Path>, dir: &Path, args: &[&str]) -> Command {
 }
 
 fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(found) = attempt() {
-            return found;
-        }
-        assert!(began.elapsed() < Duration::from_secs(150), "timed out waiting for {what:?}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let found = launcher::retry(Duration::from_secs(150), Duration::from_millis(50), || attempt().ok_or(()));
+    found.unwrap_or_else(|()| panic!("timed out waiting for {what:?}"))
 }
 
 fn ctl(summary: &Value, args: &[&str]) -> String {
@@ -100,7 +89,7 @@ fn of_all(summary: &Value, field: &str) -> Vec<Value> {
 }
 
 fn kill(server: &Value) {
-    kill_process(Pid::from_raw(server["pid"].as_i64().unwrap() as i32).unwrap(), Signal::KILL).unwrap();
+    launcher::signal(server["pid"].as_u64().unwrap() as u32, Signal::KILL).unwrap();
 }
 
 /// Returns whether a process runs. A zombie does not: in a container, no process may reap orphans.
@@ -125,7 +114,7 @@ fn data_and_addresses_survive_every_way_of_stopping() {
     ctl(&first, &["put", "hello", "world"]);
     assert_rejected(
         command(CTL, dir.path(), &[]),
-        &["another playground", &playground.child.id().to_string()],
+        &["another playground", &playground.process.id().to_string()],
     );
     playground.stop(Signal::INT);
     assert!(!of_all(&first, "pid").iter().any(runs));

@@ -1,13 +1,13 @@
 //! The scheduler of a local cluster: one with a directory, or three on an etcd.
 
-use std::net::{SocketAddr, TcpStream};
-use std::path::Path;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
+use launcher::{Etcd, Process, free_addresses};
 
-use super::{LOOK_AGAIN, Process, START_TIMEOUT, Scheduler, free_ports, log, spawn};
+use super::programs::Scheduler;
 
 /// Schedulers that share an etcd.
 const ELECTED: usize = 3;
@@ -29,20 +29,14 @@ impl Schedulers {
             Scheduler::Program(program) => (program, 1),
             Scheduler::Elected(program) => (program, ELECTED),
         };
-        let addresses = free_ports(count)?;
+        let addresses = free_addresses(count)?;
         let etcd = (count > 1).then(|| Etcd::start(dir)).transpose()?;
         let mut processes = Vec::new();
         for (place, address) in addresses.iter().enumerate() {
-            let command = command(program, dir, *address, replicas, etcd.as_ref());
-            let name = format!("scheduler{}", place + 1);
-            processes.push(Some(spawn(dir, command, &name)?));
-            let started = Instant::now();
-            while TcpStream::connect(address).is_err() {
-                if started.elapsed() > START_TIMEOUT {
-                    bail!("the scheduler does not listen; its log is {}", log(dir, &name).display());
-                }
-                std::thread::sleep(LOOK_AGAIN);
-            }
+            let mut command = command(program, dir, *address, replicas, etcd.as_ref());
+            let mut process = Process::spawn(&mut command, &log(dir, place))?;
+            process.wait_for_port(*address)?;
+            processes.push(Some(process));
         }
         Ok(Schedulers { addresses, processes, _etcd: etcd })
     }
@@ -61,7 +55,7 @@ impl Schedulers {
     pub(super) fn kill(&mut self, address: &str) -> Result<()> {
         let place = self.addresses.iter().position(|own| own.to_string() == address);
         let process = place.and_then(|place| self.processes.get_mut(place)?.take());
-        process.with_context(|| format!("no scheduler of ours runs at {address}"))?.kill()
+        process.map(drop).with_context(|| format!("no scheduler of ours runs at {address}"))
     }
 }
 
@@ -82,28 +76,7 @@ pub(super) fn command(
     command
 }
 
-/// An etcd with one member. Dropping it kills it.
-pub struct Etcd {
-    /// Where it answers.
-    pub url: String,
-    _process: Process,
-}
-
-impl Etcd {
-    /// Starts it, with its data in `dir`.
-    ///
-    /// # Errors
-    /// There is no such program.
-    pub fn start(dir: &Path) -> Result<Etcd> {
-        let urls = free_ports(2)?.into_iter().map(|port| format!("http://{port}")).collect::<Vec<String>>();
-        let (clients, peers) = (&urls[0], &urls[1]);
-        let mut command = Command::new("etcd");
-        command.arg("--data-dir").arg(dir.join("etcd"));
-        command.args(["--listen-client-urls", clients, "--advertise-client-urls", clients]);
-        command.args(["--listen-peer-urls", peers, "--initial-advertise-peer-urls", peers]);
-        command.args(["--initial-cluster", &format!("default={peers}"), "--logger", "zap"]);
-        let process = spawn(dir, command, "etcd");
-        let process = process.context("several schedulers need etcd: install Debian's etcd-server")?;
-        Ok(Etcd { url: clients.clone(), _process: process })
-    }
+/// Returns the log file of the scheduler at `place`.
+pub(super) fn log(dir: &Path, place: usize) -> PathBuf {
+    dir.join(format!("scheduler{}.log", place + 1))
 }

@@ -10,14 +10,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 
 use anyhow::{Result, bail};
+use launcher::{Process, Signal};
 use runtime::program::STOP_ON_STDIN_EOF;
-use rustix::process::{Pid, Signal};
 
 use super::schedulers::{self, Schedulers};
-use super::{LocalCluster, LocalStore, Process, Programs, Scheduler, log, page, spawn_logged};
-
-/// The name of the only scheduler, which is also the name of its log.
-const SCHEDULER: &str = "scheduler1";
+use super::{LocalCluster, LocalStore, Programs, Scheduler};
 
 /// A server process that has exited.
 pub(crate) struct Exit {
@@ -40,7 +37,8 @@ impl LocalCluster {
         let Scheduler::Program(program) = &programs.scheduler else {
             bail!("a supervised cluster starts exactly one scheduler");
         };
-        let process = spawn(dir, schedulers::command(program, dir, scheduler, replicas, None), SCHEDULER)?;
+        let process =
+            spawn(schedulers::command(program, dir, scheduler, replicas, None), &schedulers::log(dir, 0))?;
         let stores = stores.iter().enumerate().map(|(place, ports)| LocalStore::new(dir, place, ports));
         Ok(LocalCluster {
             programs,
@@ -57,18 +55,18 @@ impl LocalCluster {
         let mut command = self.store_command(place);
         // The flag overrides an advertised address in a configuration file that all stores share.
         command.arg("--advertise-addr").arg(self.stores[place].addr.to_string());
-        self.stores[place].process = Some(spawn(&self.dir, command, &format!("store{}", place + 1))?);
+        self.stores[place].process = Some(spawn(command, &self.log_of(Some(place)))?);
         Ok(())
     }
 
     /// Returns the scheduler's process id while it runs.
     pub(crate) fn scheduler_pid(&self) -> Option<u32> {
-        self.schedulers.processes.iter().flatten().map(|process| process.0.id()).next()
+        self.schedulers.processes.iter().flatten().map(Process::id).next()
     }
 
     /// Returns the log file of the store at `place`, or of the scheduler for `None`.
     pub(crate) fn log_of(&self, place: Option<usize>) -> PathBuf {
-        log(&self.dir, &place.map_or(SCHEDULER.to_owned(), |place| format!("store{}", place + 1)))
+        place.map_or(schedulers::log(&self.dir, 0), |place| self.dir.join(format!("store{}.log", place + 1)))
     }
 
     /// Returns the servers that have exited since the last call.
@@ -77,7 +75,8 @@ impl LocalCluster {
         let stores = self.stores.iter_mut().map(|store| (Some(store.number - 1), &mut store.process));
         let mut exited = Vec::new();
         for (place, slot) in schedulers.chain(stores) {
-            if let Some(status) = slot.as_mut().map(|process| process.0.try_wait()).transpose()?.flatten() {
+            if let Some(status) = slot.as_mut().map(|process| process.child.try_wait()).transpose()?.flatten()
+            {
                 *slot = None;
                 exited.push((place, status));
             }
@@ -99,18 +98,11 @@ impl LocalCluster {
     }
 }
 
-impl LocalStore {
-    /// Returns the text of the store's `/healthz`, or `None` if the store does not respond.
-    pub(crate) fn health(&self) -> Option<String> {
-        page(self.status_addr, "/healthz").ok().map(|health| health.trim_end().to_owned())
-    }
-}
-
-fn spawn(dir: &Path, mut command: Command, name: &str) -> Result<Process> {
-    command.process_group(0).stdin(Stdio::piped()).env(STOP_ON_STDIN_EOF, "1");
-    spawn_logged(dir, command, name)
+fn spawn(mut command: Command, log: &Path) -> Result<Process> {
+    command.process_group(0).env(STOP_ON_STDIN_EOF, "1");
+    Process::spawn_with(&mut command, log, |command| command.stdin(Stdio::piped()))
 }
 
 fn terminate(process: &Process) -> Result<()> {
-    Ok(rustix::process::kill_process(Pid::from_child(&process.0), Signal::TERM)?)
+    process.signal(Signal::TERM)
 }

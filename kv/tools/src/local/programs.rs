@@ -1,0 +1,73 @@
+//! Where a local cluster finds its server programs.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, bail};
+use rustix::fs::{Access, access};
+
+/// Where the programs are.
+#[derive(Clone, Debug)]
+pub struct Programs {
+    /// `tinykv-server`.
+    pub store: PathBuf,
+    /// The scheduler.
+    pub scheduler: Scheduler,
+}
+
+/// The scheduler of a cluster.
+#[derive(Clone, Debug)]
+pub enum Scheduler {
+    /// To be started from this program: `tinyscheduler-server`.
+    Program(PathBuf),
+    /// Three of that program, which elect one by an etcd. That is started, too.
+    Elected(PathBuf),
+    /// It runs already, and waits for as many stores as will be started.
+    At(SocketAddr),
+}
+
+impl Programs {
+    /// Those that lie beside the running program.
+    ///
+    /// # Errors
+    /// Programs that have not been built.
+    pub fn beside() -> Result<Programs> {
+        let own = std::env::current_exe()?;
+        let dir = own.parent().context("a program lies in a directory")?;
+        let (store, scheduler) = (dir.join("tinykv-server"), dir.join("tinyscheduler-server"));
+        for program in [&store, &scheduler] {
+            if !program.is_file() {
+                bail!(
+                    "{} is missing: cargo build -p tinykv-server -p tinyscheduler-server",
+                    program.display()
+                );
+            }
+        }
+        Ok(Programs { store, scheduler: Scheduler::Program(scheduler) })
+    }
+
+    /// Finds each server beside the running program, or else on the `PATH`.
+    ///
+    /// # Errors
+    /// A server is in neither place.
+    pub fn find() -> Result<Programs> {
+        let own = std::env::current_exe()?;
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let find = |name: &str| {
+            let on_path = std::env::split_paths(&path).map(|dir| dir.join(name));
+            let mut candidates = std::iter::once(own.with_file_name(name)).chain(on_path);
+            let is_program = |file: &PathBuf| file.is_file() && access(file, Access::EXEC_OK).is_ok();
+            candidates.find(is_program).with_context(|| {
+                format!(
+                    "cannot find {name} beside {} or on the PATH: install it, or run `make playground` in \
+                     a checkout",
+                    own.display()
+                )
+            })
+        };
+        Ok(Programs {
+            store: find("tinykv-server")?,
+            scheduler: Scheduler::Program(find("tinyscheduler-server")?),
+        })
+    }
+}
