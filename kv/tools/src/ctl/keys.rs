@@ -1,0 +1,107 @@
+//! The commands that read and write raw keys: `get`, `put`, `delete`, `cas` and `scan`.
+
+use std::io::{Read, Write};
+use std::process::ExitCode;
+
+use anyhow::{Context, Result, bail};
+use client::Client;
+use runtime::text::{parse, readable};
+
+use crate::show::Printer;
+
+#[derive(clap::Subcommand)]
+pub(super) enum Command {
+    /// Print the value of a key; exit status 1 if there is none
+    Get {
+        /// Its name
+        key: String,
+        /// Print the bytes as they are, and nothing else
+        #[arg(long, conflicts_with = "json")]
+        raw: bool,
+    },
+    /// Set a key
+    Put {
+        /// Its name
+        key: String,
+        /// Its value; without this: all of standard input, as it is
+        value: Option<String>,
+    },
+    /// Remove a key, if it is there
+    Delete {
+        /// Its name
+        key: String,
+    },
+    /// Set a key if it has the value that is expected; exit status 1 if not
+    Cas {
+        /// Its name
+        key: String,
+        /// Its new value
+        value: String,
+        /// The value that is expected; without this: none
+        #[arg(long)]
+        expect: Option<String>,
+    },
+    /// Print the pairs of a range in order, a line each
+    Scan {
+        /// First key
+        #[arg(default_value = "")]
+        start: String,
+        /// Key behind the last; empty: to the end
+        #[arg(default_value = "")]
+        end: String,
+        /// Most pairs
+        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_240))]
+        limit: u32,
+    },
+}
+
+/// Runs `command` on the column family `cf`. The status is 1 if a key is missing or has an unexpected value.
+pub(super) async fn run<W: Write>(
+    command: Command,
+    client: &mut Client,
+    cf: &str,
+    printer: &mut Printer<W>,
+) -> Result<ExitCode> {
+    match command {
+        Command::Get { key, raw } => match client.get(cf, &parse(&key)?).await? {
+            Some(value) if raw => printer.out().write_all(&value)?,
+            Some(value) => printer.value(&parse(&key)?, &value)?,
+            None => {
+                eprintln!("there is no key {key:?}");
+                return Ok(ExitCode::FAILURE);
+            }
+        },
+        Command::Put { key, value } => client.put(cf, &parse(&key)?, &value_of(value)?).await?,
+        Command::Delete { key } => client.delete(cf, &parse(&key)?).await?,
+        Command::Cas { key, value, expect } => {
+            let expected = expect.as_deref().map(parse).transpose()?;
+            let (done, found) =
+                client.compare_and_swap(cf, &parse(&key)?, expected.as_deref(), &parse(&value)?).await?;
+            if !done {
+                let found = found.map_or("no value".to_owned(), |value| readable(&value));
+                eprintln!("not changed: it has {found}");
+                return Ok(ExitCode::FAILURE);
+            }
+        }
+        Command::Scan { start, end, limit } => {
+            let (first, behind) = (parse(&start)?, parse(&end)?);
+            if !behind.is_empty() && behind <= first {
+                bail!("no key lies from {start:?} to before {end:?}: turn them round");
+            }
+            for (key, value) in client.scan(cf, &first, &behind, limit).await? {
+                printer.pair(&key, &value)?;
+            }
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// What a key is set to: an argument, or else all of standard input, as it is.
+fn value_of(argument: Option<String>) -> Result<Vec<u8>> {
+    if let Some(value) = argument {
+        return parse(&value);
+    }
+    let mut value = Vec::new();
+    std::io::stdin().lock().read_to_end(&mut value).context("cannot read the value")?;
+    Ok(value)
+}

@@ -1,0 +1,127 @@
+//! The subcommands of `tinykv-ctl region`.
+
+use std::io::Write;
+
+use anyhow::{Result, bail};
+use clap::Subcommand;
+use client::pd::Pd;
+use runtime::text::parse;
+
+use crate::regions::Regions;
+use crate::show::Printer;
+
+#[derive(Subcommand)]
+pub(super) enum RegionCommand {
+    /// Print all regions, by their keys
+    List,
+    /// Print the region that holds a key
+    Show {
+        /// The key
+        #[arg(default_value = "")]
+        key: String,
+        #[command(flatten)]
+        kind: KeyKind,
+    },
+    /// Cut a region into parts
+    Split {
+        /// First key of each part but the first
+        #[arg(required = true)]
+        keys: Vec<String>,
+        #[command(flatten)]
+        kind: KeyKind,
+    },
+    /// Have another store lead a region
+    Transfer {
+        /// The region's id
+        region: u64,
+        /// Id of a store that has a peer of it
+        store: u64,
+    },
+    /// Move a region to the stores that have least
+    Scatter {
+        /// The region's id
+        region: u64,
+    },
+    /// Give a region a peer on another store
+    AddPeer {
+        /// The region's id
+        region: u64,
+        /// The store's id
+        store: u64,
+        /// A peer that gets all data, and does not vote
+        #[arg(long)]
+        learner: bool,
+    },
+    /// Take the peer of a region off a store, with its data
+    RemovePeer {
+        /// The region's id
+        region: u64,
+        /// The store's id
+        store: u64,
+    },
+}
+
+/// Regions know keys of transactions by their encoding.
+#[derive(clap::Args)]
+pub(super) struct KeyKind {
+    /// The keys are those of raw requests
+    #[arg(long, conflicts_with = "txn")]
+    raw: bool,
+    /// The keys are those of transactions
+    #[arg(long)]
+    txn: bool,
+}
+
+impl KeyKind {
+    fn key(&self, text: &str) -> Result<Vec<u8>> {
+        let key = parse(text)?;
+        Ok(if self.txn && !key.is_empty() { kv::codec::encode_key(&key) } else { key })
+    }
+}
+
+pub(super) async fn run<W: Write>(
+    command: RegionCommand,
+    pd: &mut Pd,
+    mut regions: Regions,
+    printer: &mut Printer<W>,
+) -> Result<()> {
+    let changed = match command {
+        RegionCommand::List => {
+            for info in regions.list().await? {
+                printer.region(&info)?;
+            }
+            return Ok(());
+        }
+        RegionCommand::Show { key, kind } => {
+            return Ok(printer.region(&pd.region_at(&kind.key(&key)?).await?)?);
+        }
+        RegionCommand::Split { keys, kind } => {
+            if !kind.raw && !kind.txn {
+                bail!(
+                    "give --txn or --raw. A split at a raw key cannot be undone, and rules out transactions: use --txn if in doubt"
+                );
+            }
+            let keys = keys.iter().map(|key| Ok(kind.key(key)?.into())).collect::<Result<Vec<_>>>()?;
+            let parts = regions.split(&keys).await?;
+            let parts: Vec<String> = parts.iter().map(|part| part.id.to_string()).collect();
+            format!("split into regions {}", parts.join(" and "))
+        }
+        RegionCommand::Transfer { region, store } => {
+            regions.transfer_leader(region, store).await?;
+            format!("region {region} is led by store {store}")
+        }
+        RegionCommand::Scatter { region } => {
+            pd.scatter(region).await?;
+            format!("region {region} moves: `tinykv-ctl operators` shows where")
+        }
+        RegionCommand::AddPeer { region, store, learner } => {
+            regions.add_peer(region, store, learner).await?;
+            format!("region {region} has a peer on store {store}, which gets the data now")
+        }
+        RegionCommand::RemovePeer { region, store } => {
+            regions.remove_peer(region, store).await?;
+            format!("region {region} has no peer on store {store} any more")
+        }
+    };
+    Ok(printer.done(&changed)?)
+}
