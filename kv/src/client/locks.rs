@@ -1,23 +1,65 @@
-//! Locks of others.
+//! Resolves other transactions' locks: those that block a request, and those below the GC safe point.
 
 use bytes::Bytes;
 use proto::kvrpcpb::*;
 
-use super::transaction::{Error, Result, region_end, rest, timestamp};
-use super::{Link, Lost};
+use super::call::Call;
+use super::error::{Error, Result, describe};
+use super::link::{Link, Lost};
+use super::retry::{region_end, rest, timestamp};
 use crate::codec::{encode_key, first_key_from};
 use crate::txn::time::physical_ms;
 
 /// Locks that one request looks for.
 const LOCKS_AT_ONCE: u32 = 256;
 
+/// Repeats [`send_once`] until no lock blocks the request.
+pub(super) async fn send_until_unlocked<C: Call>(
+    link: &mut impl Link,
+    start_ts: u64,
+    key: &[u8],
+    request: C,
+    take_errors: impl Fn(&mut C::Answer) -> Vec<KeyError>,
+) -> Result<C::Answer> {
+    let mut attempts = 0;
+    loop {
+        match send_once(link, start_ts, key, request.clone(), &take_errors).await? {
+            Ok(answer) => return Ok(answer),
+            Err(why) => rest(link, &mut attempts, why).await?,
+        }
+    }
+}
+
+/// Sends a request of the transaction that began at `start_ts`, and tries to resolve the locks that block it.
+/// The inner error is a reason to retry. The outer one ends the transaction.
+pub(super) async fn send_once<C: Call>(
+    link: &mut impl Link,
+    start_ts: u64,
+    key: &[u8],
+    request: C,
+    take_errors: impl Fn(&mut C::Answer) -> Vec<KeyError>,
+) -> Result<std::result::Result<C::Answer, String>> {
+    let mut answer = match link.send(&encode_key(key), request).await {
+        Ok(answer) => answer,
+        Err(Lost { is_refused: true, why, .. }) => return Err(Error::Refused(why)),
+        Err(Lost { why, .. }) => return Ok(Err(why)),
+    };
+    let mut blocked_by = None;
+    for error in take_errors(&mut answer) {
+        let why = describe(&error);
+        let Some(lock) = error.locked else {
+            return Err(if error.abort.is_empty() { Error::Conflict(why) } else { Error::Refused(why) });
+        };
+        // A failure here does no harm, because the next attempt finds the lock again.
+        let _ = resolve(link, &lock, start_ts).await;
+        blocked_by = Some(why);
+    }
+    Ok(blocked_by.map_or(Ok(answer), Err))
+}
+
 /// Brings a lock to the end that its transaction has come to, if it has come to one. Returns whether it has. `caller_ts` is when the
 /// transaction began that has met it.
-pub(super) async fn resolve(
-    link: &mut impl Link,
-    lock: &LockInfo,
-    caller_ts: u64,
-) -> std::result::Result<bool, Lost> {
+async fn resolve(link: &mut impl Link, lock: &LockInfo, caller_ts: u64) -> std::result::Result<bool, Lost> {
     let current_ts = link.timestamp().await?;
     let request = CheckTxnStatusRequest {
         primary_key: lock.primary_lock.clone(),

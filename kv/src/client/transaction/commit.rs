@@ -1,0 +1,145 @@
+//! Two-phase commit: prewrite every key, commit the primary key, and then commit the secondary keys.
+
+use bytes::Bytes;
+use proto::kvrpcpb::*;
+
+use super::Transaction;
+use crate::client::batch::group;
+use crate::client::error::{Error, Result, describe};
+use crate::client::link::Link;
+use crate::client::locks::send_once;
+use crate::client::retry::{region_end, rest, timestamp};
+use crate::codec::encode_key;
+
+/// A transaction that is committed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Committed {
+    /// When: transactions that begin later see all of it, earlier ones see nothing. 0 if it has written nothing.
+    pub commit_ts: u64,
+    /// Keys that are still locked. They are as good as written: whoever meets them brings them to their end.
+    left: Vec<Bytes>,
+    start_ts: u64,
+}
+
+impl<L: Link> Transaction<'_, L> {
+    /// Commits it.
+    ///
+    /// # Errors
+    /// [`Error::Conflict`], [`Error::Timeout`], [`Error::Refused`]: nothing of it has taken effect. [`Error::Unknown`].
+    pub async fn commit(mut self) -> Result<Committed> {
+        let start_ts = self.start_ts;
+        let mut keys: Vec<Bytes> = self.writes.keys().cloned().collect();
+        if keys.is_empty() {
+            return Ok(Committed { commit_ts: 0, left: keys, start_ts });
+        }
+        let locked = match self.prewrite(&keys).await {
+            Ok(()) => timestamp(self.link).await,
+            Err(error) => Err(error),
+        };
+        let commit_ts = match locked {
+            Ok(commit_ts) => commit_ts,
+            Err(error) => {
+                self.roll_back(&keys).await;
+                return Err(error);
+            }
+        };
+        let left = self.commit_primary(&mut keys, commit_ts).await?;
+        Ok(Committed { commit_ts, left, start_ts })
+    }
+
+    async fn prewrite(&mut self, keys: &[Bytes]) -> Result<()> {
+        let (mut left, mut attempts) = (keys, 0);
+        // The age of a lock counts from the start of its transaction.
+        let lock_ttl = self.lock_ttl_ms + self.link.now_ms().saturating_sub(self.began_ms);
+        while let Some(first) = left.first() {
+            let count = self.first_group(left).await?;
+            let mutation = |key: &Bytes| match self.writes.get(key).cloned().flatten() {
+                Some(value) => Mutation { op: Op::Put.into(), key: key.clone(), value },
+                None => Mutation { op: Op::Del.into(), key: key.clone(), value: Bytes::new() },
+            };
+            let request = PrewriteRequest {
+                mutations: left[..count].iter().map(mutation).collect(),
+                primary_lock: keys[0].clone(),
+                start_version: self.start_ts,
+                lock_ttl,
+                ..PrewriteRequest::default()
+            };
+            let errors = |answer: &mut PrewriteResponse| std::mem::take(&mut answer.errors);
+            match send_once(self.link, self.start_ts, first, request, errors).await? {
+                Ok(_) => left = &left[count..],
+                Err(why) => rest(self.link, &mut attempts, why).await?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The moment of the commit: the first of `keys` is the primary one. Those of the same region are committed with it, in one step. Asks until
+    /// there is an answer, since nobody else can tell what has become of it. Returns the keys that are left.
+    async fn commit_primary(&mut self, keys: &mut Vec<Bytes>, commit_version: u64) -> Result<Vec<Bytes>> {
+        let (key, mut attempts, mut may_have_effect) = (encode_key(&keys[0]), 0, false);
+        loop {
+            let count = match self.link.region_end(&key).await {
+                Ok(end) => group(keys, &end, |_| 0),
+                // The primary key decides, wherever the others are.
+                Err(_) => 1,
+            };
+            let request = CommitRequest {
+                start_version: self.start_ts,
+                keys: keys[..count].to_vec(),
+                commit_version,
+                ..CommitRequest::default()
+            };
+            let why = match self.link.send(&key, request).await {
+                Ok(CommitResponse { error: None, .. }) => return Ok(keys.split_off(count)),
+                // Somebody has taken this client for dead, and rolled the transaction back.
+                Ok(CommitResponse { error: Some(error), .. }) => {
+                    return Err(Error::Conflict(describe(&error)));
+                }
+                Err(lost) => {
+                    may_have_effect |= lost.may_have_effect;
+                    lost.why
+                }
+            };
+            if !self.link.rest(attempts).await {
+                return Err(if may_have_effect { Error::Unknown(why) } else { Error::Timeout(why) });
+            }
+            attempts += 1;
+        }
+    }
+
+    /// Takes the locks away, as far as that is possible at once. Others would do it, but only after a while.
+    async fn roll_back(&mut self, keys: &[Bytes]) {
+        let mut left = keys;
+        while let Some(first) = left.first() {
+            let Ok(count) = self.first_group(left).await else { return };
+            let request = BatchRollbackRequest {
+                start_version: self.start_ts,
+                keys: left[..count].to_vec(),
+                ..BatchRollbackRequest::default()
+            };
+            let _ = self.link.send(&encode_key(first), request).await;
+            left = &left[count..];
+        }
+    }
+}
+
+impl Committed {
+    /// Commits the secondary keys, best effort. The transaction is already committed, so this only saves
+    /// later readers from resolving its locks.
+    pub async fn tidy(self, link: &mut impl Link) {
+        let Committed { commit_ts, left, start_ts } = self;
+        let mut left = &left[..];
+        while let Some(first) = left.first() {
+            let Ok(end) = region_end(link, &encode_key(first)).await else { return };
+            let count = group(left, &end, |_| 0);
+            let request = CommitRequest {
+                start_version: start_ts,
+                keys: left[..count].to_vec(),
+                commit_version: commit_ts,
+                ..CommitRequest::default()
+            };
+            let _ = link.send(&encode_key(first), request).await;
+            left = &left[count..];
+        }
+    }
+}
