@@ -1,35 +1,30 @@
-//! A client of a cluster: finds regions and leaders through the scheduler, and tries again where that is safe.
+//! A client of a cluster: it finds regions and leaders through the scheduler, and retries where that is safe.
 //!
-//! | what happens | what the client does |
+//! This module does the I/O. The decisions are made by [`RegionCache`] and [`Retry`], which the simulator runs
+//! under faults too.
+//!
+//! | failure | what the client does |
 //! |---|---|
-//! | *not leader*, with the leader's name | goes there at once |
-//! | any other region error, or a store that cannot be reached | forgets the region, waits a little, asks the scheduler |
-//! | the connection breaks, or no answer comes in time, *after* the request was sent | nobody knows whether a write took effect: repeats it only if told to ([`Options::repeat_unknown`]) |
+//! | a region error that names the leader or the new regions | caches them, and retries |
+//! | any other region error, or an unreachable store | evicts the region, and asks the scheduler again |
+//! | a broken connection or a timeout *after* a write was sent | retries only with [`Options::repeat_unknown`] |
 //!
-//! Region errors are safe: they say that the command had no effect. No other error is, unless it proves it; the table is
-//! `verdict.rs`. A compare-and-swap whose outcome is unknown is never repeated: the second answer would tell of what the first
-//! attempt did.
+//! A region error guarantees that the request had no effect. `verdict.rs` lists the gRPC errors that do. A
+//! compare-and-swap with an unknown outcome is never retried, because the retry would see its own write.
 
 mod store;
-mod transaction;
 mod verdict;
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kv::client::Call;
+use kv::client::{Call, Failure, Link, Lost, RegionCache, Retry, Route, backoff};
 use proto::kvrpcpb::*;
-use proto::{errorpb, metapb};
+use proto::metapb::Region;
 
-use crate::pd::{self, Pd, RegionInfo};
+use crate::pd::{self, Pd};
 use store::Store;
-
-/// First wait before another attempt; each next one is twice as long, …
-const WAIT_MIN: Duration = Duration::from_millis(5);
-/// … up to this.
-const WAIT_MAX: Duration = Duration::from_millis(200);
 
 /// How patient a client is.
 #[derive(Clone, Copy, Debug)]
@@ -79,36 +74,8 @@ pub struct Client {
     /// When the first of several attempts ended.
     first_attempt: Instant,
     options: Options,
-    regions: BTreeMap<Bytes, RegionInfo>,
+    regions: RegionCache,
     stores: BTreeMap<u64, Store>,
-}
-
-/// Why one attempt failed.
-#[derive(Debug)]
-enum Failure {
-    /// Without effect; try again.
-    Again(String),
-    /// The same, and the leader is known.
-    Leader(metapb::Peer),
-    /// The same, as the region has changed: what has become of it, and which store says so.
-    Regions(Vec<metapb::Region>, u64),
-    /// Nobody knows.
-    Unknown(String),
-    /// Trying again does not help.
-    Refused(String),
-}
-
-impl Failure {
-    /// The same, with the name of the store.
-    fn of_store(self, store_id: u64) -> Failure {
-        let name = |why: String| format!("store {store_id}: {why}");
-        match self {
-            Failure::Again(why) => Failure::Again(name(why)),
-            Failure::Unknown(why) => Failure::Unknown(name(why)),
-            Failure::Refused(why) => Failure::Refused(name(why)),
-            Failure::Leader(_) | Failure::Regions(..) => self,
-        }
-    }
 }
 
 impl Client {
@@ -127,7 +94,7 @@ impl Client {
             began: Instant::now(),
             first_attempt: Instant::now(),
             options,
-            regions: BTreeMap::new(),
+            regions: RegionCache::default(),
             stores: BTreeMap::new(),
         }
     }
@@ -222,7 +189,8 @@ impl Client {
             let answer = self.call(&from, request).await?;
             found.extend(answer.kvs.into_iter().map(|pair| (pair.key, pair.value)));
             // The region that answered is still in the cache.
-            let region_end = self.cached(&from).map(|info| info.region.end_key.clone()).unwrap_or_default();
+            let region_end =
+                self.regions.route(&from, 0).map(|route| route.region.end_key).unwrap_or_default();
             let is_last = region_end.is_empty() || (!end.is_empty() && region_end.as_ref() >= end);
             if is_last || found.len() as u32 >= limit {
                 return Ok(found);
@@ -234,130 +202,56 @@ impl Client {
     /// Sends `request` to the leader of the region that holds `key`, again and again until it is answered.
     async fn call<R: Call>(&mut self, key: &[u8], request: R) -> Result<R::Answer, Error> {
         let start = Instant::now();
-        let mut wait = WAIT_MIN;
-        let mut may_have_effect = false;
-        loop {
-            let last = match self.attempt(key, request.clone()).await {
+        let mut retry = Retry::new(R::IS_READ, self.options.repeat_unknown && R::MAY_REPEAT);
+        let lost = loop {
+            let lost = match self.send(key, request.clone()).await {
                 Ok(answer) => return Ok(answer),
-                Err(Failure::Leader(leader)) if self.follow(key, leader) => {
-                    "the leader has changed".to_owned()
-                }
-                Err(Failure::Regions(regions, store_id)) => {
-                    self.forget(key);
-                    self.learn(regions, store_id);
-                    "the region has changed".to_owned()
-                }
-                Err(Failure::Leader(_)) => {
-                    self.forget(key);
-                    "the leader is not one of the peers that the scheduler knows".to_owned()
-                }
-                Err(Failure::Again(why)) => {
-                    self.forget(key);
-                    why
-                }
-                Err(Failure::Unknown(why))
-                    if R::IS_READ || (self.options.repeat_unknown && R::MAY_REPEAT) =>
-                {
-                    self.forget(key);
-                    may_have_effect = !R::IS_READ;
-                    why
-                }
-                Err(Failure::Unknown(why)) => {
-                    self.forget(key);
-                    return Err(Error::Unknown(why));
-                }
-                // Of this attempt; an earlier one may have got through.
-                Err(Failure::Refused(why)) if may_have_effect => return Err(Error::Unknown(why)),
-                Err(Failure::Refused(why)) => return Err(Error::Refused(why)),
+                Err(lost) => lost,
             };
-            if start.elapsed() + wait > self.options.timeout {
-                if may_have_effect {
-                    return Err(Error::Unknown(last));
+            match retry.on_failure(&lost) {
+                Some(wait) if start.elapsed() + wait <= self.options.timeout => {
+                    tokio::time::sleep(wait).await
                 }
-                return Err(Error::Timeout { seconds: start.elapsed().as_secs_f64(), last });
-            }
-            tokio::time::sleep(wait).await;
-            wait = (wait * 2).min(WAIT_MAX);
-        }
-    }
-
-    async fn attempt<R: Call>(&mut self, key: &[u8], mut request: R) -> Result<R::Answer, Failure> {
-        let info = self.region(key).await?;
-        let region = &info.region;
-        let leader =
-            info.leader.ok_or_else(|| Failure::Again(format!("region {} has no leader", region.id)))?;
-        let store = self.store(leader.store_id).await?;
-        request.set_context(Context {
-            region_id: region.id,
-            region_epoch: region.region_epoch,
-            peer: Some(leader),
-            ..Context::default()
-        });
-        let mut answer = match store.send(request, self.options.attempt_timeout).await {
-            Ok(answer) => answer,
-            Err(failure) => {
-                self.stores.remove(&leader.store_id);
-                return Err(failure.of_store(leader.store_id));
+                _ => break lost,
             }
         };
-        match R::take_region_error(&mut answer) {
-            None => Ok(answer),
-            Some(errorpb::Error {
-                not_leader: Some(errorpb::NotLeader { leader: Some(leader), .. }),
-                ..
-            }) => Err(Failure::Leader(leader)),
-            Some(errorpb::Error { epoch_not_match: Some(now), .. }) if !now.current_regions.is_empty() => {
-                Err(Failure::Regions(now.current_regions, leader.store_id))
-            }
-            Some(error) if error.raft_entry_too_large.is_some() => Err(Failure::Refused(error.message)),
-            Some(error) => Err(Failure::Again(format!("store {}: {}", leader.store_id, error.message))),
-        }
+        Err(match lost {
+            Lost { why, .. } if retry.may_have_effect() => Error::Unknown(why),
+            Lost { why, is_refused: true, .. } => Error::Refused(why),
+            Lost { why, .. } => Error::Timeout { seconds: start.elapsed().as_secs_f64(), last: why },
+        })
     }
 
-    async fn region(&mut self, key: &[u8]) -> Result<RegionInfo, Failure> {
-        if let Some(known) = self.cached(key) {
-            return Ok(known.clone());
-        }
-        let info = self.pd.region_at(key).await.map_err(|error| match error {
-            pd::Error::Refused(why) => Failure::Refused(why),
-            _ => Failure::Again(error.to_string()),
+    /// Sends `request` once, to the peer that `route` names.
+    async fn attempt<R: Call>(&mut self, route: &Route, mut request: R) -> Result<R::Answer, Failure> {
+        let store_id = route.peer.store_id;
+        request.set_context(route.context());
+        let sent = self.store(store_id).await?.send(request, self.options.attempt_timeout).await;
+        let mut answer = sent.map_err(|failure| {
+            self.stores.remove(&store_id);
+            failure.of_store(store_id)
         })?;
-        if info.leader.is_some() {
-            self.regions.insert(info.region.start_key.clone(), info.clone());
+        R::take_region_error(&mut answer)
+            .map_or(Ok(answer), |error| Err(Failure::of_region_error(error, store_id)))
+    }
+
+    /// Asks the scheduler for the region that holds `key`, and caches it.
+    async fn look_up(&mut self, key: &[u8]) -> Result<Region, Failure> {
+        let info = self.pd.region_at(key).await.map_err(|error| match error {
+            pd::Error::Refused(why) => Failure::Rejected(why),
+            _ => Failure::NoEffect(error.to_string()),
+        })?;
+        self.regions.insert(info.region.clone(), info.leader);
+        Ok(info.region)
+    }
+
+    /// Returns the route to the leader of the region that holds `key`.
+    async fn route(&mut self, key: &[u8]) -> Result<Route, Failure> {
+        if let Some(route) = self.regions.route(key, 0) {
+            return Ok(route);
         }
-        Ok(info)
-    }
-
-    fn cached(&self, key: &[u8]) -> Option<&RegionInfo> {
-        let (_, info) =
-            self.regions.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()?;
-        let end = &info.region.end_key;
-        (end.is_empty() || key < end.as_ref()).then_some(info)
-    }
-
-    /// Remembers the leader of the region that holds `key`; `false` if that is not one of its peers.
-    fn follow(&mut self, key: &[u8], leader: metapb::Peer) -> bool {
-        let Some(info) = self.cached(key).filter(|info| info.region.peers.contains(&leader)).cloned() else {
-            return false;
-        };
-        self.regions.insert(info.region.start_key.clone(), RegionInfo { leader: Some(leader), ..info });
-        true
-    }
-
-    /// Remembers what a region has become. Whoever leads one part most likely leads them all.
-    fn learn(&mut self, regions: Vec<metapb::Region>, store_id: u64) {
-        for region in regions {
-            let leader = region.peers.iter().find(|peer| peer.store_id == store_id).copied();
-            if leader.is_some() {
-                self.regions.insert(region.start_key.clone(), RegionInfo { region, leader });
-            }
-        }
-    }
-
-    fn forget(&mut self, key: &[u8]) {
-        if let Some(start) = self.cached(key).map(|info| info.region.start_key.clone()) {
-            self.regions.remove(&start);
-        }
+        let id = self.look_up(key).await?.id;
+        self.regions.route(key, 0).ok_or_else(|| Failure::NoEffect(format!("region {id} has no leader")))
     }
 
     /// A connection to a store. It is made before anything is sent: a failure here has no effect.
@@ -365,11 +259,44 @@ impl Client {
         if let Some(known) = self.stores.get(&store_id) {
             return Ok(known.clone());
         }
-        let store = self.pd.store(store_id).await.map_err(|error| Failure::Again(error.to_string()))?;
+        let store = self.pd.store(store_id).await.map_err(|error| Failure::NoEffect(error.to_string()))?;
         let connected = Store::connect(&store.address).await;
         let connected = connected.map_err(|failure| failure.of_store(store_id))?;
         self.stores.insert(store_id, connected.clone());
         Ok(connected)
+    }
+}
+
+impl Link for Client {
+    async fn timestamp(&mut self) -> Result<u64, Lost> {
+        self.pd.timestamp().await.map_err(|error| Failure::NoEffect(error.to_string()).into())
+    }
+
+    async fn region_end(&mut self, key: &[u8]) -> Result<Bytes, Lost> {
+        match self.regions.route(key, 0) {
+            Some(route) => Ok(route.region.end_key),
+            None => Ok(self.look_up(key).await?.end_key),
+        }
+    }
+
+    async fn send<C: Call>(&mut self, key: &[u8], call: C) -> Result<C::Answer, Lost> {
+        let route = self.route(key).await?;
+        let result = self.attempt(&route, call).await;
+        Ok(result.inspect_err(|failure| self.regions.on_failure(&route, failure))?)
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.began.elapsed().as_millis() as u64
+    }
+
+    async fn rest(&mut self, attempts: u32) -> bool {
+        if attempts == 0 {
+            self.first_attempt = Instant::now();
+        }
+        tokio::time::sleep(backoff(attempts)).await;
+        // A nested retry loop resets `first_attempt`, so the sum of the backoffs is a second bound.
+        let waited: Duration = (0..=attempts).map(backoff).sum();
+        waited.max(self.first_attempt.elapsed()) < self.options.timeout
     }
 }
 

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `call.rs` | the table of the requests that go to a region |
 //! | `link.rs` | the interface to the network, the timestamp oracle and the clock |
+//! | `region_cache.rs`, `failure.rs` | routing a request to a leader, and learning from a failed attempt |
 //! | `retry.rs` | when to retry, and the backoff |
 //! | `transaction.rs`, `transaction/commit.rs` | a transaction's reads and writes, and its two-phase commit |
 //! | `batch.rs`, `locks.rs`, `error.rs` | grouping keys into requests, resolving locks, and the errors |
@@ -13,13 +14,18 @@
 mod batch;
 mod call;
 mod error;
+mod failure;
 mod link;
 mod locks;
+mod region_cache;
 mod retry;
 mod transaction;
 
 pub use call::Call;
 pub use error::{Error, Result};
+pub use failure::Failure;
 pub use link::{Link, Lost};
 pub use locks::resolve_locks;
+pub use region_cache::{CachePolicy, RegionCache, Route};
+pub use retry::{Retry, backoff};
 pub use transaction::{Committed, Transaction};

@@ -1,9 +1,52 @@
-//! Retries: each of these functions repeats a step until it succeeds or the link's time is up.
+//! Decides whether a failed request is retried, and after which backoff.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::error::{Error, Result};
 use super::link::{Link, Lost};
+
+/// The backoff before the first retry.
+const BACKOFF_MIN: Duration = Duration::from_millis(5);
+/// The longest backoff.
+const BACKOFF_MAX: Duration = Duration::from_millis(200);
+
+/// Returns the backoff after `retries` earlier retries. It doubles each time, from 5 ms up to 200 ms.
+pub fn backoff(retries: u32) -> Duration {
+    (BACKOFF_MIN * 2u32.saturating_pow(retries)).min(BACKOFF_MAX)
+}
+
+/// The retry state of one raw request. The caller keeps the deadline.
+#[derive(Clone, Copy, Debug)]
+pub struct Retry {
+    is_read: bool,
+    may_repeat: bool,
+    may_have_effect: bool,
+    retries: u32,
+}
+
+impl Retry {
+    /// Starts a request. `may_repeat` allows a write to be retried although it may have taken effect.
+    pub fn new(is_read: bool, may_repeat: bool) -> Retry {
+        Retry { is_read, may_repeat, may_have_effect: false, retries: 0 }
+    }
+
+    /// Records a failed attempt. Returns the backoff before the next one, or `None` if there must be none.
+    pub fn on_failure(&mut self, lost: &Lost) -> Option<Duration> {
+        self.may_have_effect |= lost.may_have_effect && !self.is_read;
+        if lost.is_refused || (self.may_have_effect && !self.may_repeat) {
+            return None;
+        }
+        self.retries += 1;
+        Some(backoff(self.retries - 1))
+    }
+
+    /// Returns whether any of the failed attempts may have changed data.
+    pub fn may_have_effect(&self) -> bool {
+        self.may_have_effect
+    }
+}
 
 /// Gets a timestamp, with retries.
 pub(super) async fn timestamp(link: &mut impl Link) -> Result<u64> {

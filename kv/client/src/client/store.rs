@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use kv::client::Call;
+use kv::client::{Call, Failure};
 use proto::tikvpb::batch_commands_request::{Request as Command, request::Cmd};
 use proto::tikvpb::batch_commands_response::Response as Answer;
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
@@ -22,7 +22,6 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-use super::Failure;
 use super::verdict::verdict;
 
 /// Longest wait for a connection.
@@ -60,19 +59,19 @@ impl Store {
     /// Why there is no connection. Nothing was asked for yet.
     pub(super) async fn connect(address: &str) -> Result<Store, Failure> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .map_err(|error| Failure::Refused(error.to_string()))?
+            .map_err(|error| Failure::Rejected(error.to_string()))?
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .tcp_nodelay(true);
-        let channel = endpoint.connect().await.map_err(|error| Failure::Again(error.to_string()))?;
+        let channel = endpoint.connect().await.map_err(|error| Failure::NoEffect(error.to_string()))?;
         let (commands, queue) = mpsc::unbounded_channel();
         let sent = Sent::default();
         let leaving = Leaving { queue, taken: Vec::new(), sent: sent.clone() };
         let mut client = TikvClient::new(channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
         let answers = tokio::time::timeout(CONNECT_TIMEOUT, client.batch_commands(leaving)).await;
         let answers = answers.unwrap_or_else(|_| Err(Status::unavailable("it is silent")));
-        let answers = answers.map_err(|status| Failure::Again(status.message().to_owned()))?;
+        let answers = answers.map_err(|status| Failure::NoEffect(status.message().to_owned()))?;
         tokio::spawn(sent.hear(answers.into_inner()));
         Ok(Store { calls: Grpc::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX), commands })
     }
@@ -105,7 +104,7 @@ impl Store {
     }
 
     async fn command<R: Call>(&self, command: Cmd) -> Result<R::Answer, Failure> {
-        let not_seen = || Failure::Again("the connection has ended".to_owned());
+        let not_seen = || Failure::NoEffect("the connection has ended".to_owned());
         let (answer, answered) = oneshot::channel();
         self.commands.send(Waiting { command, answer }).map_err(|_| not_seen())?;
         let answer = answered.await.map_err(|_| not_seen())?;

@@ -2,9 +2,8 @@
 
 use std::error::Error as _;
 
+use kv::client::Failure;
 use tonic::{Code, Status};
-
-use super::Failure;
 
 /// How far a request came that failed.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -44,13 +43,13 @@ fn reached(status: &Status) -> Reached {
 pub(super) fn verdict(status: &Status, is_read: bool) -> Failure {
     let why = status.message().to_owned();
     match (reached(status), status.code()) {
-        (Reached::Nothing, _) => Failure::Again(why),
+        (Reached::Nothing, _) => Failure::NoEffect(why),
         (Reached::Wire, _) => Failure::Unknown(why),
         // `OutOfRange` is tonic's for a request that is too long; answers to writes are short.
         (Reached::Store, Code::InvalidArgument | Code::Unimplemented | Code::OutOfRange) => {
-            Failure::Refused(why)
+            Failure::Rejected(why)
         }
-        (Reached::Store, Code::ResourceExhausted) if is_read => Failure::Again(why),
+        (Reached::Store, Code::ResourceExhausted) if is_read => Failure::NoEffect(why),
         (
             Reached::Store,
             Code::Ok
@@ -82,7 +81,7 @@ mod tests {
     const CODES: i32 = 17;
 
     fn is_proven(failure: &Failure) -> bool {
-        matches!(failure, Failure::Again(_) | Failure::Refused(_))
+        matches!(failure, Failure::NoEffect(_) | Failure::Rejected(_))
     }
 
     #[test]
@@ -114,6 +113,6 @@ mod tests {
         drop(listener);
         let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
         let refused = TikvClient::new(channel).raw_put(RawPutRequest::default()).await.unwrap_err();
-        assert!(matches!(verdict(&refused, false), Failure::Again(_)), "{refused:?}");
+        assert!(matches!(verdict(&refused, false), Failure::NoEffect(_)), "{refused:?}");
     }
 }

@@ -71,6 +71,8 @@ const BEYOND: &[Test] = &[
     simulated(SOAK, "lost_store", 0, HANDOUT, "a store is wiped, and an empty one takes its place", &StoreTest::new("soak::lost_store", Profile::REGIONS.regions(Regions::Placed).stores(&[4, 5]).harsh()), 200),
     simulated(SOAK, "restores", 0, HANDOUT, "no acknowledged write is lost when a database is deleted, or a store or the scheduler is restored from a copy", &RESTORES, 200),
     simulated(SOAK, "harsh_transactions", 0, HANDOUT, "no money is made or lost, while the scheduler starts again, too", &StoreTest::new("soak::harsh_transactions", Profile::REGIONS.clients(&[1, 3]).transactions().harsh()), 200),
+    simulated(SOAK, "shipped_routing", 0, HANDOUT, "raw clients with the shipped routing policy are served correctly through splits, leader changes and crashes", &StoreTest::new("soak::shipped_routing", Profile::REGIONS), 200),
+    simulated(SOAK, "shipped_transactions", 0, HANDOUT, "transactions with the shipped routing policy stay isolated while regions move and a store is lost", &StoreTest::new("soak::shipped_transactions", Profile::REGIONS.regions(Regions::Placed).stores(&[4, 5]).clients(&[1, 3]).transactions().harsh()), 200),
     simulated(SOAK, "leases", 0, HANDOUT, "no read is stale, however clocks differ and leaders change", &LEASES, 200),
     simulated(SOAK, "power_sweep", 0, HANDOUT, "a store gets over a power loss at every boundary between two writes", &StoreTest::new("soak::power_sweep", SCRIPTED.story(Story::PowerSweep)), SWEEP),
     simulated(SOAK, "named_places", 0, HANDOUT, "a store gets over a power loss at every named place", &StoreTest::new("soak::named_places", SCRIPTED.story(Story::NamedPlaces)), NAMED),

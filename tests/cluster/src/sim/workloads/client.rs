@@ -5,23 +5,27 @@
 //! took effect, or ever will. It must not try again: it takes a new name, and goes on with the next request.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use harness::rng::Stream;
+use kv::client::{Failure, Retry, Route};
 use kv::raftstore::INIT_EPOCH_VERSION;
 use proto::kvrpcpb::Context;
 use proto::metapb::Peer;
+use scheduler::regions::RegionInfo;
 use verdict::{ClientRequest, Oddity, Operation, Plan, Request};
 
-use super::cache::RegionCache;
 use super::request;
-use super::route::{self, Address};
+use super::routing::Routing;
+use super::scan;
 use crate::check::Violation;
 use crate::check::history::{Answer, Call, History, Operation as Done, Outcome, Range};
 use crate::sim::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::laws;
-use crate::sim::world::reply::{Refusal, Reply};
+use crate::sim::world::reply::Reply;
 use crate::sim::world::stop::Stop;
+use crate::sim::world::word::Word;
 
 /// No region has this id.
 const NO_REGION: u64 = 1 << 40;
@@ -33,6 +37,8 @@ const REST_US: u64 = 10_000;
 const REST_LEAST_US: u64 = 500;
 /// Longest rest of a client that has no patience.
 const IMPATIENT_REST_US: u64 = 1_000;
+/// The wait before a client asks the scheduler again for a region.
+const LOOK_UP_AGAIN_US: u64 = 10_000;
 /// How long a client is told nothing of a broken connection.
 const BREAK_US: u64 = 20_000;
 
@@ -61,7 +67,7 @@ pub struct Client {
     /// Store that it takes for the leader.
     believes: usize,
     /// What it knows of the regions, where there are several.
-    pub regions: RegionCache,
+    routing: Routing,
     /// Values that it saw last, by key.
     seen: BTreeMap<u64, Option<bytes::Bytes>>,
     /// Draws made so far.
@@ -80,6 +86,7 @@ struct Current {
     rest: Option<Range>,
     invoked: u64,
     tries: u64,
+    retry: Retry,
     /// The attempt that is out.
     attempt: Option<usize>,
 }
@@ -92,24 +99,12 @@ struct Attempt {
     life: u64,
     oddity: Oddity,
     /// For whom it is meant, where there are several regions.
-    address: Option<Address>,
+    address: Option<Route>,
     call: Call,
     reply: Option<Reply>,
 }
 
 impl Client {
-    /// What it wants at the moment.
-    pub fn wanted(&self) -> Option<&Call> {
-        self.current.as_ref().map(|current| &current.wanted)
-    }
-
-    /// It asks for a piece of that, and later for the rest.
-    pub fn set_piece(&mut self, call: Call, rest: Option<Range>) {
-        if let Some(current) = &mut self.current {
-            (current.call, current.rest) = (call, rest);
-        }
-    }
-
     /// What is still to be scanned after this answer.
     fn rest_after(&self, answer: &Answer) -> Option<Range> {
         let Answer::Pairs(pairs) = answer else { return None };
@@ -130,7 +125,7 @@ impl Clients {
                 current: None,
                 requests: 0,
                 believes: (at % plan.knobs.nodes) as usize,
-                regions: RegionCache::default(),
+                routing: Routing::new(plan, at),
                 seen: BTreeMap::new(),
                 draws: 0,
             })
@@ -225,8 +220,10 @@ impl World<'_> {
         self.queue.push(timeout, Event::Timeout { client: at, request: number });
         let invoked = self.now;
         let (wanted, rest) = (call.clone(), None);
+        // Other clients write the same keys, so a repeated write would not be linearizable.
+        let retry = Retry::new(!request::writes(&call), false);
         client.current =
-            Some(Current { number, request, wanted, call, rest, invoked, tries: 0, attempt: None });
+            Some(Current { number, request, wanted, call, rest, invoked, tries: 0, retry, attempt: None });
     }
 
     /// Puts the request at hand to a store.
@@ -241,7 +238,7 @@ impl World<'_> {
         let oddity = if current.tries == 0 { current.request.oddity } else { Oddity::None };
         let mut address = None;
         if self.scheduler.is_some() {
-            let Some(found) = self.route(at, current.tries) else { return };
+            let Some(found) = self.route(at) else { return };
             self.clients.all[at].believes = found.peer.store_id as usize - 1;
             address = Some(found);
         }
@@ -261,11 +258,37 @@ impl World<'_> {
         }
     }
 
+    /// Returns the route for a client's request, and limits a scan to that region. On a cache miss, it asks
+    /// the scheduler and returns `None`.
+    fn route(&mut self, at: usize) -> Option<Route> {
+        let Client { current, routing: Routing { cache, .. }, .. } = &mut self.clients.all[at];
+        let current = current.as_mut()?;
+        let (key, below) = scan::first_key(&current.wanted);
+        let route =
+            if below { cache.route_below(&key, current.tries) } else { cache.route(&key, current.tries) };
+        match &route {
+            Some(route) => (current.call, current.rest) = scan::cut_to(&current.wanted, &route.region),
+            None => self.say(Word::Where { client: at, key, below }),
+        }
+        route
+    }
+
+    /// Caches the scheduler's response, and lets the client retry.
+    pub fn learn_place(&mut self, at: usize, info: Option<RegionInfo>) {
+        let routing = &mut self.clients.all[at].routing;
+        // The scheduler learns of the halves of a split one by one, and of their leaders after an election.
+        let is_usable = info.as_ref().is_some_and(|info| info.leader.is_some() || !routing.is_shipped);
+        if let Some(info) = info {
+            routing.cache.insert(info.region, info.leader);
+        }
+        self.queue.push(self.now + if is_usable { 1 } else { LOOK_UP_AGAIN_US }, Event::Ask { client: at });
+    }
+
     /// A request arrives at a store.
     pub fn on_arrive(&mut self, attempt: usize) -> Result<(), Stop> {
         let store = self.clients.attempts[attempt].store;
         if !self.stores[store].is_up() {
-            self.reply(attempt, 0, Reply::Refused(Refusal::Other("nobody listens")));
+            self.reply(attempt, 0, Reply::Unreachable);
             return Ok(());
         }
         self.clients.attempts[attempt].life = self.stores[store].life;
@@ -321,14 +344,25 @@ impl World<'_> {
 
     /// An answer arrives at its client.
     pub fn on_answer(&mut self, attempt: usize) -> Result<(), Stop> {
-        let Attempt { client: at, store, oddity, ref mut reply, .. } = self.clients.attempts[attempt];
+        let Attempt { client: at, store, oddity, ref mut reply, ref address, .. } =
+            self.clients.attempts[attempt];
         let reply = reply.take().unwrap_or(Reply::Broken);
         let client = &mut self.clients.all[at];
         let Some(current) = client.current.as_mut().filter(|current| current.attempt == Some(attempt)) else {
             return Ok(());
         };
         current.attempt = None;
-        if let Reply::Open(why) = &reply
+        if let Reply::Answer(answer) = reply {
+            client.believes = store;
+            self.check_oddity(store, oddity)?;
+            self.end_with(at, answer);
+            return Ok(());
+        }
+        let (node, is_from_store) = (store as u64 + 1, reply != Reply::Broken);
+        let failure =
+            client.routing.on_failure(address.as_ref(), node, reply, !request::writes(&current.call));
+        if let Failure::Unknown(why) = &failure
+            && is_from_store
             && current.invoked >= self.acts.serves_since
             && self.layers.liveness
         {
@@ -336,24 +370,13 @@ impl World<'_> {
                 "all stores run, every message arrives, and yet {} is answered with an error that tells a client nothing: {why:?}",
                 current.call
             );
-            return Err(Violation { rule: &laws::ANSWERS, node: store as u64 + 1, seen }.into());
+            return Err(Violation { rule: &laws::ANSWERS, node, seen }.into());
         }
-        match reply {
-            Reply::Answer(answer) => {
-                self.check_oddity(store, oddity)?;
-                self.clients.all[at].believes = store;
-                self.end_with(at, answer);
-            }
-            Reply::Refused(refusal) => {
-                let tries = current.tries;
-                self.go_elsewhere(attempt, &refusal, tries);
-            }
-            // Asking again for what changes nothing is safe.
-            _ if !request::writes(&current.call) => {
-                let tries = current.tries;
-                self.go_elsewhere(attempt, &Refusal::Other("no answer"), tries);
-            }
-            Reply::Open(_) | Reply::Broken => self.end_request(at, Outcome::Unknown),
+        let tries = current.tries;
+        match current.retry.on_failure(&failure.clone().into()) {
+            Some(backoff) => self.go_elsewhere(attempt, &failure, tries, backoff),
+            None if current.retry.may_have_effect() => self.end_request(at, Outcome::Unknown),
+            None => self.end_request(at, Outcome::Failed),
         }
         Ok(())
     }
@@ -381,16 +404,10 @@ impl World<'_> {
         }
     }
 
-    fn go_elsewhere(&mut self, attempt: usize, refusal: &Refusal, tries: u64) {
-        let Attempt { client: at, store: from, ref address, .. } = self.clients.attempts[attempt];
-        if let Some(asked) = address {
-            // Some official clients believe what the error tells of the regions, others ask the scheduler.
-            route::learn(&mut self.clients.all[at].regions, asked, refusal, at % 2 == 0);
-        }
-        let leader = match refusal {
-            Refusal::NotLeader(leader) => leader.map(|peer| peer.store_id),
-            _ => None,
-        };
+    /// Schedules a retry. In a cluster without a scheduler, it goes to the named leader or to the next store.
+    fn go_elsewhere(&mut self, attempt: usize, failure: &Failure, tries: u64, backoff: Duration) {
+        let Attempt { client: at, store: from, .. } = self.clients.attempts[attempt];
+        let leader = if let Failure::NotLeader(leader) = failure { Some(leader.store_id) } else { None };
         let is_impatient = self.plan.knobs.store.beyond.impatient_ms > 0 && !self.acts.healed();
         let most = if is_impatient { IMPATIENT_REST_US } else { REST_US * tries.clamp(1, 10) };
         let rest = self.client_draw(at, most);
@@ -398,7 +415,9 @@ impl World<'_> {
         let told = leader.map(|id| id as usize).filter(|id| (1..=stores).contains(id)).map(|id| id - 1);
         let client = &mut self.clients.all[at];
         client.believes = told.filter(|to| *to != from).unwrap_or((from + 1) % stores);
-        self.queue.push(self.now + REST_LEAST_US + rest, Event::Ask { client: at });
+        let wait_us =
+            if client.routing.is_shipped { backoff.as_micros() as u64 } else { REST_LEAST_US + rest };
+        self.queue.push(self.now + wait_us, Event::Ask { client: at });
     }
 
     /// A client has waited long enough for this request.
@@ -412,6 +431,11 @@ impl World<'_> {
             self.clients.unanswered.push(call);
         }
         let open = current.attempt.is_some() && request::writes(&current.call);
+        if let Some(route) =
+            current.attempt.and_then(|attempt| self.clients.attempts[attempt].address.as_ref())
+        {
+            self.clients.all[at].routing.on_timeout(route);
+        }
         self.end_request(at, if open { Outcome::Unknown } else { Outcome::Failed });
     }
 

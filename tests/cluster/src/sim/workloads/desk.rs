@@ -12,7 +12,6 @@ use kv::storage;
 use prost::Message as _;
 use proto::kvrpcpb::Context;
 
-use super::request;
 use crate::sim::world::reply::Reply;
 
 /// Attempts of a client before it gives up.
@@ -112,11 +111,10 @@ impl Link for SharedDesk {
             let callback = move |answer: storage::Result<C::Answer>| {
                 told(match answer {
                     Ok(mut answer) => match C::take_region_error(&mut answer) {
-                        Some(error) => Err(request::refusal(&error)),
+                        Some(error) => Err(Reply::RegionError(error.into())),
                         None => Ok(answer.encode_to_vec().into()),
                     },
-                    Err(storage::Error::Region(error)) => Err(request::refusal(&error)),
-                    Err(error) => Err(Reply::Open(error.to_string())),
+                    Err(error) => Err(error.into()),
                 });
             };
             call.serve(service, Box::new(callback));

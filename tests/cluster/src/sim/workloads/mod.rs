@@ -2,19 +2,19 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `client.rs`, `request.rs`, `steady.rs` | clients of the raw API, and their requests |
+//! | `client.rs`, `request.rs`, `scan.rs`, `steady.rs` | clients of the raw API, and their requests |
 //! | `teller.rs`, `desk.rs` | transaction clients, and the simulated link that [`kv::client`] runs on |
 //! | `money.rs`, `garbage.rs` | their programs: transactions and garbage collection |
-//! | `cache.rs`, `route.rs` | how both kinds of clients find a region's leader |
+//! | `routing.rs` | the shipped region cache and retry logic, and how graded runs differ from them |
 //! | `reshape.rs` | splits, membership changes and leader transfers |
 
-mod cache;
 pub(super) mod client;
 mod desk;
 mod garbage;
 pub(super) mod money;
 pub(super) mod request;
 mod reshape;
-mod route;
+mod routing;
+mod scan;
 pub(super) mod steady;
 pub(super) mod teller;

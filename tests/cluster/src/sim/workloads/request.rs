@@ -14,7 +14,7 @@ use proto::kvrpcpb::{
 use verdict::Request;
 
 use crate::check::history::{Answer, Call, DataKey, Range};
-use crate::sim::world::reply::{Refusal, Reply};
+use crate::sim::world::reply::Reply;
 use crate::sim::world::seam::Seam;
 
 /// The key with this number: most are of the default family, every fourth is of another.
@@ -140,33 +140,12 @@ fn answering<R: 'static>(
     Box::new(move |result| {
         let reply = match result {
             Ok(response) => match read(response) {
-                (Some(error), ..) => refusal(&error),
+                (Some(error), ..) => Reply::RegionError(error.into()),
                 (None, error, _) if !error.is_empty() => Reply::Open(error),
                 (None, _, answer) => Reply::Answer(answer),
             },
-            Err(storage::Error::Region(error)) => refusal(&error),
-            Err(error) => Reply::Open(error.to_string()),
+            Err(error) => error.into(),
         };
         seam.answer(attempt, reply);
     })
-}
-
-/// What a region error means to a client.
-pub fn refusal(error: &errorpb::Error) -> Reply {
-    let refused = |why| Reply::Refused(Refusal::Other(why));
-    match error {
-        errorpb::Error { not_leader: Some(not_leader), .. } => {
-            Reply::Refused(Refusal::NotLeader(not_leader.leader))
-        }
-        errorpb::Error { region_not_found: Some(_), .. } => refused("region not found"),
-        errorpb::Error { key_not_in_region: Some(_), .. } => refused("key not in region"),
-        errorpb::Error { epoch_not_match: Some(current), .. } => {
-            Reply::Refused(Refusal::Epoch(current.current_regions.clone()))
-        }
-        errorpb::Error { store_not_match: Some(_), .. } => refused("another store was meant"),
-        errorpb::Error { server_is_busy: Some(_), .. } => Reply::Refused(Refusal::Busy),
-        errorpb::Error { stale_command: Some(_), .. } => refused("stale command"),
-        errorpb::Error { raft_entry_too_large: Some(_), .. } => refused("too large"),
-        _ => Reply::Open(error.message.clone()),
-    }
 }

@@ -8,20 +8,17 @@ use std::task::{Context as Waking, Poll, Waker};
 use bytes::Bytes;
 use harness::rng::Stream;
 use harness::slab::Slab;
-use kv::client::Lost;
-use proto::kvrpcpb::Context;
-use proto::metapb::Peer;
+use kv::client::{Failure, Route, backoff};
 use scheduler::regions::RegionInfo;
 use verdict::{Operation, Plan, TxnAct};
 
-use super::cache::{Known, RegionCache};
 use super::desk::{Got, Serve, SharedDesk, Want};
 use super::garbage::{self, SafePoint};
 use super::money::{self, AUDIT, Notes};
-use super::route::{self, Address};
+use super::routing::Routing;
 use crate::sim::World;
 use crate::sim::world::event::{Bell, Event};
-use crate::sim::world::reply::{Refusal, Reply};
+use crate::sim::world::reply::Reply;
 use crate::sim::world::stop::Stop;
 use crate::sim::world::word::Word;
 
@@ -56,7 +53,9 @@ pub struct Teller {
     wish: u64,
     /// What it waits for, until it knows whom to ask.
     held: Option<Want>,
-    regions: RegionCache,
+    routing: Routing,
+    /// The route of the request that it waits for.
+    sent: Option<Route>,
     tries: u64,
     draws: u64,
 }
@@ -66,7 +65,7 @@ struct Letter {
     teller: usize,
     wish: u64,
     store: usize,
-    address: Address,
+    route: Route,
     serve: Option<Serve>,
     answer: Result<Bytes, Reply>,
 }
@@ -74,7 +73,8 @@ struct Letter {
 impl Tellers {
     /// Those of a plan.
     pub fn new(plan: &Plan) -> Tellers {
-        let mut all: Vec<Teller> = (0..plan.knobs.store.beyond.tellers).map(|_| Teller::default()).collect();
+        let teller = |at| Teller { routing: Routing::new(plan, at), ..Teller::default() };
+        let mut all: Vec<Teller> = (0..plan.knobs.store.beyond.tellers).map(teller).collect();
         for timed in &plan.operations {
             if let Operation::Txn(act) = timed.what
                 && !all.is_empty()
@@ -122,17 +122,29 @@ impl World<'_> {
             Bell::Next => self.begin_transaction(at),
             Bell::SafePoint { store } => self.hear_safe_point(store),
             Bell::Arrive { slot } => self.on_letter(slot),
-            Bell::Answer { slot } => {
-                let Letter { wish, address, answer, .. } = self.tellers.letters.take(slot);
-                let got = self.read_answer(at, wish, &address, answer);
-                self.give(at, wish, got)
-            }
+            Bell::Answer { slot } => match self.tellers.letters.take(slot) {
+                Letter { wish, answer: Ok(answer), .. } => self.give(at, wish, Got::Answer(answer)),
+                Letter { wish, route, answer: Err(reply), .. } => {
+                    let teller = &mut self.tellers.all[at];
+                    let awaited = Some(&route).filter(|_| teller.wish == wish);
+                    let failure = teller.routing.on_failure(awaited, route.peer.store_id, reply, false);
+                    self.fail(at, wish, failure)
+                }
+            },
             Bell::Rested { wish } => self.give(at, wish, Got::Rested),
             Bell::Timeout { wish } => {
-                let why = "no answer".to_owned();
-                self.give(at, wish, Got::Lost(Lost { may_have_effect: true, is_refused: false, why }))
+                let teller = &mut self.tellers.all[at];
+                if let Some(route) = teller.sent.take_if(|_| teller.wish == wish) {
+                    teller.routing.on_timeout(&route);
+                }
+                self.fail(at, wish, Failure::Unknown("no answer".to_owned()))
             }
         }
+    }
+
+    /// Reports to a program that its request has failed.
+    fn fail(&mut self, at: usize, wish: u64, failure: Failure) -> Result<(), Stop> {
+        self.give(at, wish, Got::Lost(failure.into()))
     }
 
     fn begin_transaction(&mut self, at: usize) -> Result<(), Stop> {
@@ -183,6 +195,7 @@ impl World<'_> {
             let teller = &mut self.tellers.all[at];
             teller.desk.lock().now_us = self.now;
             teller.wish += 1;
+            teller.sent = None;
             let Some((program, _)) = &mut teller.program else { return Ok(()) };
             if let Poll::Ready(()) = program.as_mut().poll(&mut Waking::from_waker(Waker::noop())) {
                 teller.program = None;
@@ -201,6 +214,8 @@ impl World<'_> {
         if let Want::Rest(attempts) = want {
             let most = (1_000 << attempts.min(6)).min(REST_US);
             let rest = 500 + self.teller_draw(at, most);
+            let is_shipped = self.tellers.all[at].routing.is_shipped;
+            let rest = if is_shipped { backoff(attempts).as_micros() as u64 } else { rest };
             self.ring(at, rest, Bell::Rested { wish });
             return None;
         }
@@ -212,8 +227,8 @@ impl World<'_> {
         match want {
             Want::Timestamp => self.say(Word::Now { teller: at, wish }),
             Want::RegionEnd(key) => {
-                if let Some(known) = self.tellers.all[at].regions.find(&key, false) {
-                    return Some(Got::RegionEnd(known.region.end_key.clone()));
+                if let Some(route) = self.tellers.all[at].routing.cache.route(&key, 0) {
+                    return Some(Got::RegionEnd(route.region.end_key));
                 }
                 self.say(Word::Find { teller: at, wish, key: key.clone() });
                 self.tellers.all[at].held = Some(Want::RegionEnd(key));
@@ -228,22 +243,15 @@ impl World<'_> {
     fn post(&mut self, at: usize, wish: u64, key: Bytes, serve: Serve) {
         let way = 1 + self.teller_draw(at, WAY_US);
         let teller = &mut self.tellers.all[at];
-        let Some(Known { region, leader }) = teller.regions.find(&key, false).cloned() else {
+        let Some(route) = teller.routing.cache.route(&key, teller.tries + 1) else {
             teller.held = Some(Want::Answer(key.clone(), serve));
             return self.say(Word::Find { teller: at, wish, key });
         };
         teller.tries += 1;
-        let any = region.peers.get(teller.tries as usize % region.peers.len().max(1)).copied();
-        let peer: Peer = leader.or(any).unwrap_or_default();
-        let store = (peer.store_id as usize).saturating_sub(1).min(self.stores.len() - 1);
-        let letter = Letter {
-            teller: at,
-            wish,
-            store,
-            address: Address { region, peer },
-            serve: Some(serve),
-            answer: Err(Reply::Broken),
-        };
+        teller.sent = Some(route.clone());
+        let store = (route.peer.store_id as usize).saturating_sub(1).min(self.stores.len() - 1);
+        let letter =
+            Letter { teller: at, wish, store, route, serve: Some(serve), answer: Err(Reply::Broken) };
         let slot = self.tellers.letters.hold(letter);
         self.ring(at, way, Bell::Arrive { slot });
     }
@@ -261,35 +269,33 @@ impl World<'_> {
         }
         let Some(want) = teller.held.take() else { return Ok(()) };
         let Some(RegionInfo { region, leader, .. }) = info else {
-            let why = "no region is known".to_owned();
-            return self.give(at, wish, Got::Lost(Lost { may_have_effect: false, is_refused: false, why }));
+            return self.fail(at, wish, Failure::NoEffect("no region is known".to_owned()));
         };
         let end = region.end_key.clone();
-        teller.regions.learn(region, leader);
+        teller.routing.cache.insert(region, leader);
         match want {
-            Want::Answer(key, serve) if teller.regions.find(&key, false).is_some() => {
+            Want::Answer(key, serve) if teller.routing.cache.route(&key, 0).is_some() => {
                 self.post(at, wish, key, serve);
                 Ok(())
             }
             Want::RegionEnd(_) => self.give(at, wish, Got::RegionEnd(end)),
-            _ => {
-                let why = "the region is out of date".to_owned();
-                self.give(at, wish, Got::Lost(Lost { may_have_effect: false, is_refused: false, why }))
-            }
+            _ => self.fail(
+                at,
+                wish,
+                Failure::NoEffect("the region is out of date, or has no leader".to_owned()),
+            ),
         }
     }
 
     /// A request arrives at a store, whoever still waits for it.
     fn on_letter(&mut self, slot: usize) -> Result<(), Stop> {
         let letter = self.tellers.letters.get_mut(slot);
-        let (store, Address { region, peer }) = (letter.store, letter.address.clone());
+        let (store, context) = (letter.store, letter.route.context());
         let Some(serve) = letter.serve.take() else { return Ok(()) };
         if !self.stores[store].is_up() {
-            self.on_served(slot, 0, Err(Reply::Refused(Refusal::Other("nobody listens"))));
+            self.on_served(slot, 0, Err(Reply::Unreachable));
             return Ok(());
         }
-        let context =
-            Context { region_id: region.id, region_epoch: region.region_epoch, peer: Some(peer), term: 0 };
         let seam = self.seam(store);
         self.at(store, "a request of a transaction", |running| {
             serve(&running.service, context, Box::new(move |answer| seam.serve(slot, answer)));
@@ -303,22 +309,6 @@ impl World<'_> {
         let at = letter.teller;
         let way = 1 + self.teller_draw(at, WAY_US);
         self.ring(at, stall_us + way, Bell::Answer { slot });
-    }
-
-    /// What an answer means to a client, which learns from a refusal whom to ask next.
-    fn read_answer(&mut self, at: usize, wish: u64, address: &Address, answer: Result<Bytes, Reply>) -> Got {
-        let teller = &mut self.tellers.all[at];
-        let (may_have_effect, why) = match answer {
-            Ok(answer) => return Got::Answer(answer),
-            Err(Reply::Refused(refusal)) => {
-                if teller.wish == wish {
-                    route::learn(&mut teller.regions, address, &refusal, at.is_multiple_of(2));
-                }
-                (false, format!("{refusal:?}"))
-            }
-            Err(other) => (true, format!("{other:?}")),
-        };
-        Got::Lost(Lost { may_have_effect, is_refused: false, why })
     }
 
     /// A number below a limit, by chance.

@@ -11,7 +11,7 @@ use proto::metapb::{Peer, Region};
 use proto::raft_cmdpb::RaftCmdRequest;
 use proto::raft_serverpb::RaftMessage;
 
-use super::reply::{Refusal, Reply};
+use super::reply::Reply;
 use super::word::{Process, Word};
 use crate::check::history::Answer;
 use crate::check::observe::{CommandId, Db, FileEvent, SnapshotFile};
@@ -65,9 +65,8 @@ answers! { OfCluster, enums:
     }
     Db { 0 Raft 1 Kv }
     FileEvent { 0 Opened 1 Closed 2 Deleted }
-    Reply { 0 Answer(answer) 1 Refused(refusal) 2 Open(why) 3 Broken }
+    Reply { 0 Answer(answer) 1 RegionError(error) 2 Unreachable 3 Open(why) 4 Broken }
     Answer { 0 Value(value) 1 Done 2 Swapped { done previous } 3 Pairs(pairs) }
-    Refusal { 0 NotLeader(leader) 1 Epoch(regions) 2 Busy 3 Other(why) }
     Word {
         0 Heartbeat { from info }
         1 Alive { store_id }

@@ -1,6 +1,7 @@
 //! The responses of stores to simulated clients.
 
-use proto::metapb::{Peer, Region};
+use kv::storage;
+use proto::errorpb;
 
 use crate::check::history::Answer;
 
@@ -9,23 +10,21 @@ use crate::check::history::Answer;
 pub enum Reply {
     /// The answer.
     Answer(Answer),
-    /// An error that promises that nothing has happened, and nothing will.
-    Refused(Refusal),
+    /// A region error, which guarantees that the request had no effect.
+    RegionError(Box<errorpb::Error>),
+    /// The store was down, so the request never arrived.
+    Unreachable,
     /// An error that leaves open whether anything happens, now or later.
     Open(String),
     /// The connection broke.
     Broken,
 }
 
-/// Why a request was refused, as far as its client makes something of it.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Refusal {
-    /// Another peer leads; this one, if that is known.
-    NotLeader(Option<Peer>),
-    /// The region has changed: these hold its keys now.
-    Epoch(Vec<Region>),
-    /// It may come again.
-    Busy,
-    /// Anything else, in a few words.
-    Other(&'static str),
+impl From<storage::Error> for Reply {
+    fn from(error: storage::Error) -> Reply {
+        match error {
+            storage::Error::Region(error) => Reply::RegionError(error),
+            error => Reply::Open(error.to_string()),
+        }
+    }
 }

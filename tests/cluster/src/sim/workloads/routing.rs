@@ -1,0 +1,86 @@
+//! Routes simulated requests with the region cache and the retry logic of [`kv::client`].
+//!
+//! Simulations whose names start with `soak::shipped_` use that code as the gRPC client does. All others use
+//! the *graded* policy, which is frozen because it decides the runs of graded tests and of pinned seeds:
+//!
+//! | case | shipped | graded |
+//! |---|---|---|
+//! | [`CachePolicy`] | `AskScheduler` | `ProbePeers` |
+//! | backoff | [`kv::client::backoff`] | random |
+//! | a busy store, or a write or transaction step with an unknown outcome | evicts the region | keeps it |
+//! | the regions in an epoch error | are cached | are cached by every second client |
+//! | an entry that is too large | is not retried | is retried |
+//! | a full disk, or another rare region error | had no effect | has an unknown outcome |
+
+use kv::client::{CachePolicy, Failure, RegionCache, Route};
+use proto::errorpb;
+use verdict::Plan;
+
+use crate::sim::world::reply::Reply;
+
+/// One client's region cache and policy.
+#[derive(Default)]
+pub struct Routing {
+    /// The regions that the client knows.
+    pub cache: RegionCache,
+    /// Whether the client uses the shipped policy.
+    pub is_shipped: bool,
+    caches_epoch_errors: bool,
+}
+
+impl Routing {
+    /// Returns the routing of the client at position `at`.
+    pub fn new(plan: &Plan, at: u64) -> Routing {
+        let is_shipped = plan.test.starts_with("soak::shipped_");
+        let cache =
+            if is_shipped { RegionCache::default() } else { RegionCache::new(CachePolicy::ProbePeers) };
+        Routing { cache, is_shipped, caches_epoch_errors: is_shipped || at.is_multiple_of(2) }
+    }
+
+    /// Classifies the failed attempt at store `store_id`, and updates the cache if the attempt had a route.
+    pub fn on_failure(
+        &mut self,
+        route: Option<&Route>,
+        store_id: u64,
+        reply: Reply,
+        is_read: bool,
+    ) -> Failure {
+        let is_busy = matches!(&reply, Reply::RegionError(error) if error.server_is_busy.is_some());
+        let failure = match reply {
+            Reply::RegionError(error) if !self.is_shipped && is_rare(&error) => {
+                Failure::Unknown(error.message)
+            }
+            Reply::RegionError(error) => match Failure::of_region_error(*error, store_id) {
+                Failure::Rejected(why) if !self.is_shipped => Failure::NoEffect(why),
+                Failure::RegionChanged(_) if !self.caches_epoch_errors => Failure::RegionChanged(Vec::new()),
+                failure => failure,
+            },
+            Reply::Unreachable => Failure::NoEffect("the store is down".to_owned()),
+            Reply::Open(why) => Failure::Unknown(why),
+            Reply::Broken | Reply::Answer(_) => Failure::Unknown("the connection broke".to_owned()),
+        };
+        let keeps_region =
+            !self.is_shipped && (is_busy || (matches!(failure, Failure::Unknown(_)) && !is_read));
+        if let Some(route) = route.filter(|_| !keeps_region) {
+            self.cache.on_failure(route, &failure);
+        }
+        failure
+    }
+
+    /// Updates the cache after an attempt on `route` has timed out.
+    pub fn on_timeout(&mut self, route: &Route) {
+        self.on_failure(Some(route), route.peer.store_id, Reply::Broken, false);
+    }
+}
+
+/// Returns whether `error` is of none of the kinds that the graded policy knows.
+fn is_rare(error: &errorpb::Error) -> bool {
+    error.not_leader.is_none()
+        && error.region_not_found.is_none()
+        && error.key_not_in_region.is_none()
+        && error.epoch_not_match.is_none()
+        && error.store_not_match.is_none()
+        && error.server_is_busy.is_none()
+        && error.stale_command.is_none()
+        && error.raft_entry_too_large.is_none()
+}

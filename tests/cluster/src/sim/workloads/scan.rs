@@ -1,0 +1,72 @@
+//! Splits a raw scan into one request per region.
+//!
+//! Each request is an operation of its own in the history, because only a scan of one region is atomic.
+
+use bytes::Bytes;
+use proto::metapb::Region;
+
+use crate::check::history::{Call, DataKey, Range};
+
+/// The key that decides where a call begins; for one that runs backwards, the keys right below it.
+pub fn first_key(call: &Call) -> (Bytes, bool) {
+    match call {
+        Call::Get { key: DataKey { key, .. } }
+        | Call::Put { key: DataKey { key, .. }, .. }
+        | Call::Delete { key: DataKey { key, .. } }
+        | Call::Cas { key: DataKey { key, .. }, .. } => (key.clone(), false),
+        Call::Scan(Range { start, end, reverse, .. }) => {
+            let backwards = *reverse && start < end;
+            (if backwards { end.clone() } else { start.clone() }, backwards)
+        }
+    }
+}
+
+/// What of a call `region` can answer, and what is left of it for other regions.
+pub fn cut_to(call: &Call, region: &Region) -> (Call, Option<Range>) {
+    let Call::Scan(range) = call else { return (call.clone(), None) };
+    let (mut here, mut rest) = (range.clone(), range.clone());
+    let is_whole = if range.reverse {
+        here.start = range.start.clone().max(region.start_key.clone());
+        rest.end = here.start.clone();
+        here.start == range.start
+    } else if region.end_key.is_empty() || range.end <= region.end_key {
+        true
+    } else {
+        here.end = region.end_key.clone();
+        rest.start = here.end.clone();
+        false
+    };
+    (Call::Scan(here), (!is_whole).then_some(rest))
+}
+
+#[cfg(test)]
+mod tests {
+    use kv::engine::Cf;
+
+    use super::*;
+
+    fn scan(start: &'static str, end: &'static str, reverse: bool) -> Range {
+        Range { cf: Cf::Default, start: start.into(), end: end.into(), limit: 9, reverse }
+    }
+
+    fn region(start: &'static str, end: &'static str) -> Region {
+        Region { start_key: start.into(), end_key: end.into(), ..Region::default() }
+    }
+
+    #[test]
+    fn a_scan_goes_on_where_its_region_ends() {
+        let cut = |range: Range, region: Region| match cut_to(&Call::Scan(range), &region) {
+            (Call::Scan(here), rest) => (here, rest),
+            other => panic!("{other:?}"),
+        };
+        let whole = scan("d", "m", false);
+        assert_eq!(cut(whole.clone(), region("", "")), (whole.clone(), None));
+        assert_eq!(cut(whole.clone(), region("a", "m")), (whole.clone(), None));
+        assert_eq!(cut(whole, region("a", "f")), (scan("d", "f", false), Some(scan("f", "m", false))));
+        assert_eq!(cut(scan("d", "m", true), region("", "m")), (scan("d", "m", true), None));
+        assert_eq!(
+            cut(scan("d", "m", true), region("f", "")),
+            (scan("f", "m", true), Some(scan("d", "f", true)))
+        );
+    }
+}
