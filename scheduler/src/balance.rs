@@ -11,9 +11,10 @@ use proto::metapb::Peer;
 
 use crate::loads::weight;
 use crate::operator::{Kind, Operator, Step, replace};
-use crate::placement::{Placement, View};
 use crate::plans::Plans;
 use crate::regions::RegionInfo;
+use crate::running::Placement;
+use crate::view::View;
 
 /// The maximum number of a store's regions that one call of the balancer examines.
 const LOOKS_MAX: usize = 50;

@@ -21,6 +21,7 @@
 //! | [`liveness`] | who was heard when: a store may move, but not run twice |
 //! | [`tso`], [`clock`] | timestamps that never go back or stand still |
 //! | [`placement`], [`operator`] | where regions are to be, and how they get there, a step at a time |
+//! | [`view`], [`running`] | the inputs of placement decisions: the state of the cluster, and the running operators |
 //! | [`replicas`], [`balance`], [`scatter`] | who wants a region to move |
 //! | [`options`] | how eagerly, and what of that operators can tune |
 //! | [`loads`], [`plans`] | what each store bears, and will bear |
@@ -44,8 +45,10 @@ pub mod placement;
 pub mod plans;
 pub mod regions;
 pub mod replicas;
+pub mod running;
 pub mod scatter;
 pub mod tso;
+pub mod view;
 
 pub use change::Change;
 pub use cluster::Cluster;

@@ -6,8 +6,8 @@
 use proto::eraftpb::ConfChangeType;
 use proto::metapb::Peer;
 
-use crate::placement::View;
 use crate::regions::RegionInfo;
+use crate::view::View;
 
 /// One step. Each can be seen in the region once it is taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

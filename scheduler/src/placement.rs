@@ -1,4 +1,4 @@
-//! Where regions are to be: who checks them, who balances them, and the operators that are under way.
+//! Decides which regions move: asks the checkers and balancers below for operators, and advances the running ones.
 //!
 //! | file | what it wants |
 //! |---|---|
@@ -10,108 +10,12 @@
 //!
 //! A region has one operator at most. A more urgent one takes the place of another.
 
-use std::collections::{BTreeMap, VecDeque};
-
-use proto::metapb::{Store, StoreState};
-use proto::pdpb::StoreStats;
-
-use crate::balance;
-use crate::liveness::Liveness;
-use crate::loads::Load;
 use crate::operator::{Instruction, Kind, Operator, Progress};
 pub use crate::options::Options;
-use crate::plans::Plans;
-use crate::regions::{RegionInfo, Regions};
-use crate::{replicas, scatter};
-
-/// How an operator ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// The region is where it should be.
-    Finished,
-    /// It has changed by itself.
-    Overtaken,
-    /// It took too long.
-    TimedOut,
-    /// Something was more urgent.
-    Replaced,
-}
-
-/// Most ended operators that are remembered.
-const RECORDS_MAX: usize = 1000;
-
-/// What is under way, and what was.
-#[derive(Debug, Default)]
-pub struct Placement {
-    operators: BTreeMap<u64, Operator>,
-    /// The newest last.
-    ended: VecDeque<(Operator, Outcome)>,
-    last_balance_ms: u64,
-}
-
-/// What decisions rest on.
-#[derive(Clone, Copy)]
-pub struct View<'a> {
-    /// Stores, by id.
-    pub stores: &'a BTreeMap<u64, Store>,
-    /// What they have told of themselves.
-    pub stats: &'a BTreeMap<u64, StoreStats>,
-    /// When they were heard.
-    pub liveness: &'a Liveness,
-    /// Regions.
-    pub regions: &'a Regions,
-    /// Peers that a region should have.
-    pub replicas: usize,
-    /// How eager to be.
-    pub options: &'a Options,
-    /// The time.
-    pub now_ms: u64,
-}
-
-/// A store whose disk has less than this share free, `1 / SPACE_SHARE`, gets no more regions.
-const SPACE_SHARE: u64 = 20;
-/// Share of the regions whose leaders must have been heard before anything moves, in percent.
-const HEARD_PERCENT: usize = 80;
-
-impl View<'_> {
-    /// What a store bears.
-    pub fn load(&self, store_id: u64) -> &Load {
-        self.regions.loads().of(store_id)
-    }
-
-    /// Whether a store may keep what it has: it is up, and was heard not too long ago.
-    pub fn is_alive(&self, store_id: u64) -> bool {
-        self.is_heard(store_id, self.options.down_ms)
-    }
-
-    /// Whether a store may lead a region: it is up, was heard lately, and keeps up.
-    pub fn takes_leaders(&self, store_id: u64) -> bool {
-        let keeps_up = self.stats.get(&store_id).is_none_or(|stats| !stats.is_busy);
-        keeps_up && self.is_heard(store_id, self.options.disconnected_ms)
-    }
-
-    /// Whether a store may get a region: it has room as well.
-    pub fn takes_regions(&self, store_id: u64) -> bool {
-        self.has_room(store_id) && self.takes_leaders(store_id)
-    }
-
-    /// Whether a store has room for more than it has.
-    pub fn has_room(&self, store_id: u64) -> bool {
-        let has_room = |stats: &StoreStats| stats.available >= stats.capacity / SPACE_SHARE;
-        self.stats.get(&store_id).is_none_or(has_room)
-    }
-
-    /// Whether enough is known to move regions.
-    pub fn is_warm(&self) -> bool {
-        let (led, all) = (self.regions.loads().led(), self.regions.len());
-        100 * led >= HEARD_PERCENT * all || self.now_ms >= self.options.warm_up_ms
-    }
-
-    fn is_heard(&self, store_id: u64, within_ms: u64) -> bool {
-        let is_up = self.stores.get(&store_id).is_some_and(|store| store.state() == StoreState::Up);
-        is_up && self.liveness.silent_ms(store_id, self.now_ms) < within_ms
-    }
-}
+use crate::regions::RegionInfo;
+pub use crate::running::{Outcome, Placement};
+pub use crate::view::View;
+use crate::{balance, replicas, scatter};
 
 impl Placement {
     /// What the leader of a region is to do, as it has just told of itself. `new_id` gives ids for new peers.
@@ -180,46 +84,5 @@ impl Placement {
             self.begin(Operator::new(info, Kind::Scatter, steps, view.now_ms));
         }
         true
-    }
-
-    /// The operator of a region, if it has one.
-    pub fn operator(&self, region_id: u64) -> Option<&Operator> {
-        self.operators.get(&region_id)
-    }
-
-    /// All that are under way.
-    pub fn operators(&self) -> impl Iterator<Item = &Operator> {
-        self.operators.values()
-    }
-
-    /// Those that have ended, the newest first.
-    pub fn ended(&self) -> impl Iterator<Item = &(Operator, Outcome)> {
-        self.ended.iter().rev()
-    }
-
-    /// What the stores will bear once all is done that is under way.
-    pub fn plans(&self, view: View<'_>) -> Plans {
-        Plans::new(view, self.operators())
-    }
-
-    /// Ends what takes too long: of a region that is gone, or has no leader, nobody may ever tell.
-    fn give_up(&mut self, view: View<'_>) {
-        let is_late = |operator: &&Operator| !operator.is_in_time(view);
-        let late: Vec<u64> = self.operators().filter(is_late).map(|operator| operator.region_id).collect();
-        for region_id in late {
-            self.end(region_id, Outcome::TimedOut);
-        }
-    }
-
-    fn begin(&mut self, operator: Operator) {
-        self.operators.insert(operator.region_id, operator);
-    }
-
-    fn end(&mut self, region_id: u64, outcome: Outcome) {
-        let Some(operator) = self.operators.remove(&region_id) else { return };
-        if self.ended.len() == RECORDS_MAX {
-            self.ended.pop_front();
-        }
-        self.ended.push_back((operator, outcome));
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::loads::weight;
 use crate::operator::{Kind, Operator};
-use crate::placement::View;
+use crate::view::View;
 
 /// One store's share.
 #[derive(Clone, Copy, Debug, Default)]

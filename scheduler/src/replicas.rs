@@ -3,8 +3,9 @@
 use proto::metapb::Peer;
 
 use crate::operator::Step;
-use crate::placement::{Placement, View};
 use crate::regions::RegionInfo;
+use crate::running::Placement;
+use crate::view::View;
 
 /// Whether a peer is on a store that is dead, or leaves.
 pub fn has_lost(view: View<'_>, info: &RegionInfo) -> bool {

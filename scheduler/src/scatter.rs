@@ -4,8 +4,9 @@ use proto::metapb::Peer;
 
 use crate::loads::weight;
 use crate::operator::{Step, replace};
-use crate::placement::{Placement, View};
 use crate::regions::RegionInfo;
+use crate::running::Placement;
+use crate::view::View;
 
 /// Steps that bring the region to the stores that will bear least with it, and have the one lead that will lead least. No steps: it is
 /// there.

@@ -25,6 +25,7 @@ pub mod conformance;
 mod directory;
 mod error;
 mod fjall;
+mod key;
 mod memory;
 #[cfg(test)]
 mod tests;
@@ -33,6 +34,7 @@ mod write_batch;
 pub use cf::Cf;
 pub use error::{AFTER_DAMAGE, Error, Result};
 pub use fjall::{FjallEngine, FjallOptions};
+pub use key::{KEY_BYTES_MAX, check_key};
 pub use memory::MemEngine;
 pub use write_batch::{Op, WriteBatch};
 
@@ -40,9 +42,6 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-/// Longest key that an engine takes, in bytes.
-pub const KEY_BYTES_MAX: usize = 65_535;
 
 /// Pairs of a range in key order; `.rev()` runs backwards.
 pub type Iter<'a> = Box<dyn DoubleEndedIterator<Item = Result<(Bytes, Bytes)>> + Send + 'a>;
@@ -100,17 +99,6 @@ pub struct Engines {
     pub raft: Arc<dyn Engine>,
     /// User data, and what was applied: region and apply states in [`Cf::Raft`].
     pub kv: Arc<dyn Engine>,
-}
-
-/// Checks the length of a key.
-///
-/// # Errors
-/// [`Error::InvalidKey`].
-pub fn check_key(key: &[u8]) -> Result<()> {
-    match key.len() {
-        1..=KEY_BYTES_MAX => Ok(()),
-        bytes => Err(Error::InvalidKey { bytes }),
-    }
 }
 
 /// Whether no key at all lies between the bounds, since they exclude each other.

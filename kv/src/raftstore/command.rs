@@ -7,6 +7,7 @@
 //! In the log, and wherever else it is bytes, a command is kvproto's `RaftCmdRequest`.
 
 mod admin;
+mod check;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -17,9 +18,11 @@ use proto::raft_cmdpb::{
 };
 
 pub use self::admin::{AdminCommand, ChangePeer, Cut, Split};
+pub use self::check::EpochParts;
+use self::check::{check_key, invalid, missing};
 use super::RegionId;
 use super::error::{Error, Result};
-use crate::engine::{Cf, KEY_BYTES_MAX};
+use crate::engine::Cf;
 use crate::modify::Modify;
 
 /// What is asked of a region, and by whom.
@@ -80,26 +83,6 @@ pub enum StatusQuestion {
     RegionLeader,
     /// What is the region?
     RegionDetail,
-}
-
-/// The half of an epoch that a command depends on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EpochParts {
-    /// The range of the region.
-    pub version: bool,
-    /// Its members.
-    pub conf_ver: bool,
-}
-
-impl EpochParts {
-    /// Neither.
-    pub const NONE: EpochParts = EpochParts { version: false, conf_ver: false };
-    /// The range.
-    pub const RANGE: EpochParts = EpochParts { version: true, conf_ver: false };
-    /// The members.
-    pub const MEMBERS: EpochParts = EpochParts { version: false, conf_ver: true };
-    /// Range and members.
-    pub const BOTH: EpochParts = EpochParts { version: true, conf_ver: true };
 }
 
 impl Command {
@@ -232,14 +215,6 @@ fn check_cf(cf: Cf) -> Result<()> {
     if Cf::DATA.contains(&cf) { Ok(()) } else { Err(no_family(cf.name())) }
 }
 
-/// An engine refuses other keys, and would refuse everything else in the same batch with them.
-fn check_key(key: &[u8]) -> Result<()> {
-    match key.len() {
-        1..=KEY_BYTES_MAX => Ok(()),
-        bytes => Err(invalid(&format!("a key of {bytes} bytes: keys are 1 to {KEY_BYTES_MAX} bytes long"))),
-    }
-}
-
 fn parse_requests(requests: Vec<Request>) -> Result<CommandBody> {
     let (mut reads, mut writes) = (Vec::new(), Vec::new());
     for request in requests {
@@ -297,14 +272,6 @@ fn family(name: &str) -> Result<Cf> {
 
 fn no_family(name: &str) -> Error {
     invalid(&format!("there is no column family {name:?}"))
-}
-
-fn missing() -> Error {
-    invalid("the request has no arguments")
-}
-
-fn invalid(why: &str) -> Error {
-    Error::Invalid(why.to_owned())
 }
 
 fn read_request(read: &ReadOp) -> Request {

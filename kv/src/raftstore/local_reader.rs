@@ -1,6 +1,6 @@
 //! Reads under a lease on the caller's own thread: no mailbox, no round, no message.
 //!
-//! A leader whose lease was just confirmed leaves a [`ReadDelegate`] in the store's metadata ([`super::lease`]). Whoever finds one
+//! A leader whose lease was just confirmed leaves a [`ReadDelegate`] in the store's metadata ([`super::peer::lease`]). Whoever finds one
 //! that is valid may read at once.
 //!
 //! # Why the read is not stale

@@ -51,18 +51,11 @@
 //! | `msg.rs`, `task.rs` | everything that FSMs and workers say to each other |
 //! | `context.rs`, `router.rs` | what a store is given: engines, network, clock, workers; its addresses |
 //! | `operation/` | what peers do, one operation a file: start here |
-//! | `peer.rs`, `apply.rs` | the state of a peer, and of its apply side |
-//! | `work.rs`, `life.rs` | what a peer is doing with a `Ready`, and where it is in its life |
+//! | `peer.rs`, `peer/` | the state of a peer, with one file for each of its parts |
+//! | `apply.rs` | the state of an apply FSM |
 //! | `cache_budget.rs` | memory for the ends of all logs |
-//! | `catching_up.rs` | the peers that will need the log behind a snapshot |
 //! | `disk.rs` | room on the disk here, and on those of the others |
-//! | `handed_log.rs` | what a peer has handed to its apply side |
-//! | `heirs.rs`, `silences.rs` | whom a leader has asked to lead instead, and whom it has not heard for long |
-//! | `hibernation.rs` | whether a peer sleeps, as its region is idle |
-//! | `region_size.rs`, `checksums.rs` | how large a region is, and whether its replicas are equal |
-//! | `proposals.rs`, `reads.rs` | commands and reads that wait, and how each is answered exactly once |
-//! | `quorum_probe.rs` | the membership change that waits for proof of a live quorum |
-//! | `lease.rs` | for how long nobody else can lead, by the clock |
+//! | `proposals.rs` | commands that wait to be applied, and how each is answered exactly once |
 //! | `local_reader.rs` | reads under a lease, on the reader's thread |
 //! | `fsm/` | the three FSMs as tables of messages; the round of a poller |
 //! | `peer_storage/` | one peer's log and states on disk, and the snapshot that it makes or installs |
@@ -88,8 +81,6 @@
 pub mod apply;
 pub mod bootstrap;
 pub mod cache_budget;
-pub mod catching_up;
-pub mod checksums;
 pub mod cmd_resp;
 pub mod command;
 pub mod context;
@@ -97,11 +88,6 @@ pub mod disk;
 pub mod error;
 pub mod forced;
 pub mod fsm;
-pub mod handed_log;
-pub mod heirs;
-pub mod hibernation;
-pub mod lease;
-pub mod life;
 pub mod local_reader;
 pub mod meta;
 pub mod msg;
@@ -110,20 +96,22 @@ pub mod peer;
 pub mod peer_message;
 pub mod peer_storage;
 pub mod proposals;
-pub mod quorum_probe;
-pub mod reads;
-pub mod region_size;
 pub mod restore_guard;
 pub mod router;
 pub mod runner;
-pub mod silences;
 pub mod system;
 pub mod task;
 pub mod ticker;
-pub mod work;
 
 pub use context::StoreContext;
 pub use error::{Error, Result};
+
+// The paths of earlier releases.
+#[doc(hidden)]
+pub use peer::{
+    apply_progress as handed_log, catching_up, checksums, down_peers as silences, hibernation, lease,
+    lifecycle as life, quorum_probe, reads, ready_state as work, region_size, transfer_targets as heirs,
+};
 
 /// Id of a region. 0 means none.
 pub type RegionId = u64;

@@ -1,4 +1,32 @@
-//! The raft side of a region's replica: its state, grouped by concern. What it does stands in [`super::operation`].
+//! The state of a region's replica. [`super::operation`] implements its behavior.
+//!
+//! Each part of the state is a type that keeps its own invariants:
+//!
+//! | module | what it tracks |
+//! |---|---|
+//! | [`lifecycle`] | the stages from creation to destruction, and the last contact with the leader |
+//! | [`ready_state`] | the `Ready` that is being processed |
+//! | [`apply_progress`] | the entries that were sent to the apply FSM |
+//! | [`reads`], [`lease`] | reads that wait for a quorum or for the apply FSM, and the leader's lease |
+//! | [`catching_up`] | followers that need the log entries after a snapshot |
+//! | [`down_peers`] | followers that have stopped responding |
+//! | [`transfer_targets`] | followers that were asked to take over the leadership |
+//! | [`quorum_probe`] | the membership change that waits for proof of a live quorum |
+//! | [`hibernation`] | whether the region is idle |
+//! | [`region_size`], [`checksums`] | the region's size, and whether its replicas are equal |
+
+pub mod apply_progress;
+pub mod catching_up;
+pub mod checksums;
+pub mod down_peers;
+pub mod hibernation;
+pub mod lease;
+pub mod lifecycle;
+pub mod quorum_probe;
+pub mod reads;
+pub mod ready_state;
+pub mod region_size;
+pub mod transfer_targets;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,27 +35,27 @@ use proto::metapb;
 use proto::raft_serverpb::RaftMessage;
 use raft::{RawNode, Role};
 
-use super::catching_up::CatchingUp;
-use super::checksums::{CheckRound, Checksums};
+use self::apply_progress::ApplyProgress;
+use self::catching_up::CatchingUp;
+use self::checksums::{CheckRound, Checksums};
+use self::down_peers::DownPeers;
+use self::hibernation::Hibernation;
+use self::lease::Lease;
+use self::lifecycle::{LeaderContact, Lifecycle};
+use self::quorum_probe::QuorumProbes;
+use self::reads::PendingReads;
+use self::ready_state::ReadyState;
+use self::region_size::RegionSize;
+use self::transfer_targets::TransferTargets;
 use super::context::{PeerStatus, StoreContext};
 use super::disk::MateDisks;
 use super::error::{Error, Result};
-use super::handed_log::HandedLog;
-use super::heirs::Heirs;
-use super::hibernation::Hibernation;
-use super::lease::Lease;
-use super::life::{Contact, Life};
 use super::meta::region::{find_peer, find_peer_by_id, is_same_region};
 use super::meta::states;
 use super::meta::store_meta::RangeClaim;
 use super::msg::Proposal;
 use super::peer_storage::PeerStorage;
-use super::quorum_probe::QuorumProbes;
-use super::reads::PendingReads;
-use super::region_size::RegionSize;
-use super::silences::Silences;
 use super::ticker::{PeerTick, Ticker};
-use super::work::Work;
 use super::{RegionId, StoreId};
 use crate::config::{RaftStoreConfig, ReadMode};
 use crate::snap::{Backoff, SnapPin};
@@ -42,7 +70,7 @@ const INFLIGHT_LOST_AFTER: u32 = 10;
 /// Only [`RawNode`] holds what is persisted, by way of [`PeerStorage`]; everything else is volatile. Each concern is a type that
 /// keeps its own invariants; between them hold ([`Peer::check`]):
 /// 1. `truncated ≤ applied ≤ handed ≤ committed`, unless a snapshot is on its way in;
-/// 2. while the storage waits for the data of a snapshot, so does the peer: [`Work`] is *Installing*.
+/// 2. while the storage waits for the data of a snapshot, so does the peer: [`ReadyState`] is *Installing*.
 pub struct Peer {
     // ---- who it is; never changes, but for its role in its region ----
     region_id: RegionId,
@@ -57,12 +85,12 @@ pub struct Peer {
     pub(super) peer_cache: PeerCache,
     /// How full their disks are.
     pub(super) mate_disks: MateDisks,
-    /// Whom of them it has not heard for long, as leader.
-    pub(super) silences: Silences,
+    /// Followers that have been silent for `peer_down_ticks`. Used only while this peer is the leader.
+    pub(super) silences: DownPeers,
 
     // ---- the Ready at hand ----
-    /// What is being done with it.
-    pub(super) work: Work,
+    /// The state of the `Ready` that is being processed.
+    pub(super) work: ReadyState,
     /// The snapshots that Raft has taken.
     pub(super) incoming_snapshots: IncomingSnapshots,
     /// How soon it may make another snapshot.
@@ -79,8 +107,8 @@ pub struct Peer {
     pub(super) quorum_probes: QuorumProbes,
 
     // ---- apply, log compaction ----
-    /// What was handed to the apply side, and whether that is asked how far it has come.
-    pub(super) handed: HandedLog,
+    /// The entries that were sent to the apply FSM, and whether a progress report is outstanding.
+    pub(super) handed: ApplyProgress,
     /// Whom it has sent snapshots, as leader.
     pub(super) catching_up: CatchingUp,
     /// How large the region is.
@@ -99,12 +127,12 @@ pub struct Peer {
     pub(super) hibernation: Hibernation,
 
     // ---- life ----
-    /// Where it is between its start and its end.
-    pub(super) life: Life,
-    /// What it has heard from its region.
-    pub(super) contact: Contact,
+    /// The stage between the peer's creation and its destruction.
+    pub(super) life: Lifecycle,
+    /// The last contact with the leader.
+    pub(super) contact: LeaderContact,
     /// Peers that were asked to lead instead, as the store is about to stop.
-    pub(super) heirs: Heirs,
+    pub(super) heirs: TransferTargets,
     /// What the observer was told last.
     told: Option<PeerStatus>,
 }
@@ -139,15 +167,15 @@ impl Peer {
             raft_group,
             peer_cache: PeerCache::default(),
             mate_disks: MateDisks::default(),
-            silences: Silences::default(),
-            work: Work::at_start(is_installing),
+            silences: DownPeers::default(),
+            work: ReadyState::at_start(is_installing),
             incoming_snapshots: IncomingSnapshots::default(),
             snap_backoff: snap_backoff(&ctx.config, region_id),
             apply_proposals: Vec::new(),
             pending_reads: PendingReads::default(),
             lease: Lease::new(&ctx.config, ctx.clock.now()),
             quorum_probes: QuorumProbes::default(),
-            handed: HandedLog::new(applied, log_bytes),
+            handed: ApplyProgress::new(applied, log_bytes),
             catching_up: CatchingUp::default(),
             size: RegionSize::default(),
             checksums: Checksums::default(),
@@ -155,9 +183,9 @@ impl Peer {
             unreported_halt: None,
             ticker: Ticker::default(),
             hibernation: Hibernation::default(),
-            life: Life::at_start(differs),
-            contact: Contact::default(),
-            heirs: Heirs::default(),
+            life: Lifecycle::at_start(differs),
+            contact: LeaderContact::default(),
+            heirs: TransferTargets::default(),
             told: None,
         })
     }

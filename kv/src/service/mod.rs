@@ -10,6 +10,7 @@
 //! | `pieces.rs`, `delete_range.rs` | how a range is changed, or deleted, in pieces |
 //! | `latches.rs` | how a read and a write of one key become one step |
 //! | `bounded.rs`, `budget.rs` | how large answers may be, each alone and all together |
+//! | `limits.rs` | the memory limits for requests and responses |
 //! | `caller.rs` | what becomes of a request whose client goes away |
 //! | `message.rs` | where errors have a place in an answer |
 //! | this one | how all of that is put together |
@@ -24,6 +25,7 @@ pub mod check;
 mod delete_range;
 mod garbage;
 mod latches;
+mod limits;
 mod message;
 mod pieces;
 pub mod raw;
@@ -35,6 +37,7 @@ pub use bounded::{AnswerLimits, BoundedReader, Kept, Meter};
 pub use budget::{Budget, Charge};
 pub use caller::Caller;
 pub use latches::{CommandId, Full, Held, LatchLimits, Latches, Wanted};
+pub use limits::ServiceLimits;
 pub use message::{Request, Response, TxnResponse, settle};
 
 use std::sync::Arc;
@@ -53,30 +56,6 @@ use delete_range::deletions;
 use garbage::SafePoint;
 use pieces::{PieceMax, Pieces};
 use write::Admitted;
-
-/// How much a store keeps for its clients.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ServiceLimits {
-    /// How large one answer may be.
-    pub answer: AnswerLimits,
-    /// All answers that are under way, in bytes of memory for their pairs.
-    pub answers_bytes_max: u64,
-    /// A longer write is refused, in bytes of keys and values.
-    pub write_bytes_max: u64,
-    /// Writes that have not been answered.
-    pub writes: LatchLimits,
-}
-
-impl Default for ServiceLimits {
-    fn default() -> ServiceLimits {
-        ServiceLimits {
-            answer: AnswerLimits { bytes_max: 8 << 20, pairs_max: 32_768 },
-            answers_bytes_max: 64 << 20,
-            write_bytes_max: 8 << 20,
-            writes: LatchLimits { waiting_max: 4096, bytes_max: 64 << 20 },
-        }
-    }
-}
 
 /// Answers the requests of clients: raw ones, and those of transactions. Shared by all connections of a server; a clone shares the latches.
 ///

@@ -11,7 +11,9 @@
 //! | `key.rs` | which snapshot, and how its files are called |
 //! | `files.rs` | where files live: a directory, or memory |
 //! | `format.rs` | what is in a file, and how it is found out that it is something else |
-//! | `manager.rs` | [`SnapManager`]: which files there are, who uses them, which may go |
+//! | `message.rs` | the description of a file in a Raft message |
+//! | `registry.rs` | which files exist, what uses them, and the limits on transfers and disk space |
+//! | `manager.rs` | [`SnapManager`]: building, opening, pinning and deleting files |
 //! | `pin.rs` | received files that are still needed |
 //! | `transfer.rs` | sending and receiving |
 //! | `backoff.rs` | how long a region waits before it makes another one |
@@ -30,7 +32,9 @@ mod files;
 mod format;
 mod key;
 mod manager;
+mod message;
 mod pin;
+mod registry;
 mod transfer;
 
 pub use backoff::Backoff;
@@ -38,6 +42,7 @@ pub use error::{Error, Result};
 pub use files::{MemFiles, RealFiles, SnapFile, SnapFiles};
 pub use format::{Block, SnapReader};
 pub use key::SnapKey;
-pub use manager::{Built, SnapLimits, SnapManager, SnapStats};
+pub use manager::{Built, SnapManager};
 pub use pin::SnapPin;
+pub use registry::{SnapLimits, SnapStats};
 pub use transfer::{SnapPermit, SnapReceiver, SnapSender};

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use super::key::{Direction, SnapKey};
-use super::manager::Inner;
+use super::registry::Registry;
 
 /// Keeps a received file from being deleted as stale. Dropping it only ends that; a file that is still there after a restart was
 /// either being installed, or goes.
 pub struct SnapPin {
-    inner: Arc<Inner>,
+    inner: Arc<Registry>,
     key: SnapKey,
 }
 
 impl SnapPin {
     /// Its user is registered already.
-    pub(super) fn new(inner: Arc<Inner>, key: SnapKey) -> SnapPin {
+    pub(super) fn new(inner: Arc<Registry>, key: SnapKey) -> SnapPin {
         SnapPin { inner, key }
     }
 

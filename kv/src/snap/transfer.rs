@@ -10,7 +10,7 @@ use proto::raft_serverpb::SnapshotMeta;
 use super::files::SnapFile;
 use super::format::SnapReader;
 use super::key::{Direction, file_name, unfinished_name};
-use super::manager::Inner;
+use super::registry::Registry;
 use super::{Error, Result, SnapKey, SnapManager};
 
 impl SnapManager {
@@ -150,7 +150,7 @@ impl SnapReceiver {
 
 /// Counts a sender, and keeps its file.
 struct SendingSlot {
-    inner: Arc<Inner>,
+    inner: Arc<Registry>,
     key: SnapKey,
 }
 
@@ -162,7 +162,7 @@ impl Drop for SendingSlot {
 
 /// Counts a receiver, and takes away what it leaves unfinished.
 struct ReceivingSlot {
-    inner: Arc<Inner>,
+    inner: Arc<Registry>,
     key: SnapKey,
 }
 

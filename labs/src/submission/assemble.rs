@@ -11,7 +11,7 @@ use super::merge::{AddedFields, Versions};
 use super::scan::{self, MutableTypes};
 use super::seals::Sealable;
 use super::sources::Sources;
-use super::{Effect, Note, modules, others};
+use super::{Effect, Note, layout, modules, others};
 use crate::grade::build::suite_manifest;
 use crate::manifest::{Course, Part};
 use crate::stamp::tree::{Content, Files};
@@ -26,12 +26,13 @@ const STACK_BYTES: usize = 1 << 30;
 const UNSCANNED: &str = "\ncompile_error!(\"the submission rules cannot read this file\");\n";
 
 /// The submission rules of one version of the course.
+#[derive(Clone)]
 pub struct Rules {
     files: Files,
     course: Course,
     /// The source folder of each crate that students edit, by crate name.
     folders: BTreeMap<String, PathBuf>,
-    /// The source files that the course gives.
+    /// The source files that the course gives, or gave in an earlier release.
     given: BTreeSet<PathBuf>,
     sealable: Sealable,
 }
@@ -85,7 +86,9 @@ impl Rules {
             Course::new(manifests(files.iter().map(|(file, content)| (&**file, &*content.bytes))).collect())?;
         let mut folders = crate_folders(&|file| read_toml(&files, file))?;
         folders.retain(|name, _| course.student_crates().contains(name.as_str()));
-        let given = course.parts.iter().flat_map(|part| &part.restore).map(PathBuf::from).collect();
+        let mut given: BTreeSet<_> =
+            course.parts.iter().flat_map(|part| &part.restore).map(PathBuf::from).collect();
+        given.extend(layout::MOVES.iter().map(|(old, _)| PathBuf::from(old)));
         let mut sealable = Sealable::default();
         course.parts.iter().for_each(|part| sealable.add(part));
         if let Some(manifest) = files.get_mut(Path::new("Cargo.toml")) {
@@ -157,17 +160,40 @@ impl Rules {
             roots.extend(self.folders_of(suite)?);
         }
         let assemble = || {
-            let (notes, may_break_build) = others::ignored(self, base, submitted);
-            let assembly = Assembly { files: self.files.clone(), own: Files::new(), notes, may_break_build };
+            let rules = &self.in_layout_of(submitted, base);
+            let (notes, may_break_build) = others::ignored(rules, base, submitted);
+            let assembly = Assembly { files: rules.files.clone(), own: Files::new(), notes, may_break_build };
             let (added_fields, scanned) = Default::default();
             let is_open_level = self.mark().is_open_level();
-            Assembler { rules: self, base, submitted, is_open_level, added_fields, scanned, assembly }
-                .run(&roots)
+            Assembler { rules, base, submitted, is_open_level, added_fields, scanned, assembly }.run(&roots)
         };
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, assemble)?;
             thread.join().map_err(|_| anyhow!("the submission rules panicked"))
         })
+    }
+
+    /// Returns these rules with the paths and names of the student's release in the given files that will be
+    /// merged.
+    fn in_layout_of(&self, submitted: &Sources, base: &Base<'_>) -> Rules {
+        let is_open_level = self.mark().is_open_level();
+        let original = |file: &Path| Some(base.files.get(file)?.bytes.as_slice());
+        let is_merged = |file: &Path| match submitted.get(file) {
+            Some(bytes) => is_open_level || original(file) != Some(bytes),
+            None => is_open_level && base.is_exact && original(file).is_some(),
+        };
+        let has = |file: &Path| submitted.get(file).is_some() || base.is_exact && original(file).is_some();
+        let mut rules = self.clone();
+        for (old, new) in layout::MOVES.iter().filter(|(old, _)| is_merged(Path::new(old))) {
+            for new in new.iter().map(Path::new).filter(|new| !has(new)) {
+                layout::move_back(&mut rules.files, Path::new(old), new);
+            }
+        }
+        for file in self.given.iter().filter(|file| is_merged(file)) {
+            let older = original(file).or(submitted.get(file)).unwrap_or_default();
+            layout::rename_back(&mut rules.files, file, &String::from_utf8_lossy(older));
+        }
+        rules
     }
 }
 
@@ -232,6 +258,7 @@ impl<'a> Assembler<'a> {
             }
         }
         self.scan(&texts);
+        self.report_removed_files(roots);
         let notes = &mut self.assembly.notes;
         notes.sort();
         notes.dedup();
@@ -342,6 +369,24 @@ impl<'a> Assembler<'a> {
         self.assembly.own.insert(given.to_owned(), Content::new(text));
         self.scanned.push((file.to_owned(), text, merged.kept_lines));
         Some(merged.text)
+    }
+
+    /// Reports the student's changes to files that the course has removed.
+    fn report_removed_files(&mut self, roots: &BTreeSet<&Path>) {
+        for (file, bytes) in self.submitted.iter() {
+            let is_changed = self.base.files.get(file).is_some_and(|original| original.bytes != bytes);
+            let is_removed = !self.rules.files.contains_key(file) && !self.assembly.files.contains_key(file);
+            if is_changed
+                && is_removed
+                && !self.is_open_level
+                && roots.iter().any(|root| file.starts_with(root))
+            {
+                let message = "The course no longer has this file, so your changes to it are not used. \
+                               Run `make update`, and move them to another file.";
+                self.assembly.notes.push(Note::new(Effect::Replaced, file, Some(1), message));
+                self.assembly.may_break_build = true;
+            }
+        }
     }
 
     /// Rejects the forbidden constructs and the invalid seals in the student's code.

@@ -19,6 +19,7 @@ mod assemble;
 pub mod handin;
 pub mod handout;
 pub mod home;
+pub mod layout;
 mod merge;
 mod modules;
 mod others;

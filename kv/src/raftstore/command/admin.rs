@@ -11,7 +11,7 @@ use proto::raft_cmdpb::{
 };
 use raft::LogId;
 
-use super::{EpochParts, check_key, invalid, missing};
+use super::check::{EpochParts, check_key, invalid, missing};
 use crate::raftstore::RegionId;
 use crate::raftstore::error::Result;
 

@@ -14,7 +14,7 @@ use proto::raft_serverpb::{PeerState, RaftApplyState, RaftLocalState, RaftTrunca
 use super::PeerStorage;
 use super::cache::EntryCache;
 use super::clear::clear_log;
-use super::round::SnapState;
+use super::snap_state::SnapState;
 use crate::engine::{self, AFTER_DAMAGE, Cf, Engine, Engines, Read, WriteBatch};
 use crate::raftstore::cache_budget::CacheBudget;
 use crate::raftstore::meta::{keys, states};

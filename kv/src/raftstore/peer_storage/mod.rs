@@ -7,7 +7,7 @@
 //! | `cache.rs` | the end of the log, in memory |
 //! | `round.rs` | what a round collects for both databases, and for memory after them |
 //! | `ready.rs` | one `Ready` as part of a round |
-//! | `snapshot.rs` | making a snapshot, and installing one |
+//! | `snapshot.rs`, `snap_state.rs` | making a snapshot, and installing one |
 //! | `clear.rs` | forgetting a peer's log and states, and data outside its region |
 //!
 //! # One round
@@ -29,6 +29,7 @@ mod entries;
 mod init;
 mod ready;
 mod round;
+mod snap_state;
 mod snapshot;
 
 pub use clear::{clear_ended, clear_meta};
@@ -51,7 +52,7 @@ use super::{RAFT_INIT_LOG_TERM, RegionId};
 use crate::engine::Engines;
 use crate::worker::Scheduler;
 use cache::EntryCache;
-use round::SnapState;
+use snap_state::SnapState;
 
 /// One peer's log and states.
 ///

@@ -1,18 +1,17 @@
 //! What a round of the poller collects: writes for both databases, and what memory takes over once they are durable.
 
 use std::sync::Arc;
-use std::sync::mpsc::Receiver;
 
-use proto::eraftpb::Snapshot;
 use proto::metapb::Region;
 use proto::raft_serverpb::{RaftApplyState, RaftLocalState};
 
 use super::PeerStorage;
+#[doc(hidden)]
+#[allow(unused_imports, reason = "solutions of earlier releases import this path")]
+pub(super) use super::snap_state::{Attempt, SnapState};
 use crate::engine::{Cf, WriteBatch};
 use crate::raftstore::RegionId;
 use crate::raftstore::meta::keys;
-use crate::raftstore::msg::GenSnapTask;
-use crate::raftstore::task::Job;
 
 /// Writes of one round, of all its peers. Whoever owns it writes `kv` first, and syncs it, if there is anything in it; then
 /// `raft`, synced if `sync_raft`; and only then acts on any of it.
@@ -88,37 +87,4 @@ pub struct ApplySnapResult {
     pub prev_region: Arc<Region>,
     /// The region now.
     pub region: Arc<Region>,
-}
-
-/// What a peer has to do with snapshots at the moment.
-///
-/// ```text
-///            Raft asks for one                    a Ready brings one           it is in place
-///  Relax ─────────────────────► Generating   any ──────────────────► Applying ───────────────► Relax
-///    ▲          taken           │  ▲    │                                │ cancelled
-///    └──────────────────────────┘  └────┘                                └──► ApplyAborted
-///                            failed: another attempt
-/// ```
-#[derive(Debug, Default)]
-pub(super) enum SnapState {
-    /// Nothing.
-    #[default]
-    Relax,
-    /// It waits for one that it can send.
-    Generating(Attempt),
-    /// It waits until the data of one that it received is in place.
-    Applying(Arc<Job>),
-    /// It was told to stop installing one, because it goes away.
-    ApplyAborted,
-}
-
-/// An attempt at a snapshot to be sent.
-#[derive(Debug)]
-pub(super) struct Attempt {
-    /// 1 for the first since the last one that gave a snapshot.
-    pub(super) number: u32,
-    /// Until the apply side has it: the request.
-    pub(super) request: Option<GenSnapTask>,
-    /// Where the snapshot comes; closed if it will not.
-    pub(super) snapshot: Receiver<Snapshot>,
 }

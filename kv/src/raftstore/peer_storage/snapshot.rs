@@ -8,7 +8,7 @@ use proto::eraftpb::Snapshot;
 use proto::raft_serverpb::{PeerState, RaftSnapshotData, RaftTruncatedState, RegionLocalState};
 use raft::StorageError;
 
-use super::round::{Attempt, SnapState};
+use super::snap_state::{Attempt, SnapState};
 use super::{InvokeContext, PeerStorage, RoundWrites};
 use crate::engine::Cf;
 use crate::raftstore::meta::{keys, states};

@@ -1,5 +1,6 @@
 //! All that is kept of a key: who is about to write it, and who has written what, when.
 
+mod conflict;
 mod lock;
 mod reader;
 mod record;

@@ -5,6 +5,7 @@
 mod agreement;
 mod archives;
 mod code;
+mod moves;
 mod trees;
 
 use std::fs;

@@ -10,7 +10,7 @@
 //! | changed a function that constructs a struct with added fields | the change is kept |
 //! | changed or removed anything else | the current code stays, and the change is reported |
 
-mod outline;
+pub mod outline;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};

@@ -41,8 +41,7 @@ fn no_crate_has_an_import_cycle() {
     let tree = Tree::read();
     let roots = crate_roots(&tree);
     assert!(roots.len() > 20, "found only these crates: {roots:?}");
-    let checked = roots.iter().filter(|root| !is_excepted("cycles", root));
-    complain(checked.flat_map(|root| cycles(root, &|path| tree.text(path))));
+    complain(roots.iter().flat_map(|root| cycles(root, &|path| tree.text(path))));
 }
 
 /// Returns the root files of all libraries, programs, tests, examples and benchmarks.
@@ -72,10 +71,14 @@ fn cycles<'a>(root: &str, read: &dyn Fn(&str) -> Option<&'a str>) -> Vec<String>
     let mut graphs: BTreeMap<&str, Graph<'_>> = BTreeMap::new();
     for used in krate.uses() {
         let (from, to) = (&used.from, &used.to);
+        let file = from[from.len() - 1];
+        if is_excepted("cycles", file) {
+            continue;
+        }
         let shared = from.iter().zip(to).take_while(|(from, to)| from == to).count();
         let parent = from[shared - 1];
         let nodes = (*from.get(shared).unwrap_or(&parent), *to.get(shared).unwrap_or(&parent));
-        let at = format!("{}:{}", from[from.len() - 1], used.line);
+        let at = format!("{file}:{}", used.line);
         let edge = graphs.entry(parent).or_default().entry(nodes);
         edge.or_insert(Edge { at, items: BTreeSet::new() }).items.insert(used.item);
     }

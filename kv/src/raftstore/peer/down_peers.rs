@@ -1,15 +1,15 @@
-//! For how long a leader has not heard from each of the others.
+//! The followers from which a leader has received no message for a long time.
 
 use std::collections::BTreeMap;
 
 /// Members that are *down*: silent for `peer_down_ticks`, whatever their stores tell the scheduler. Volatile: each leader counts anew.
 #[derive(Debug, Default)]
-pub struct Silences {
+pub struct DownPeers {
     /// By peer: base ticks for which it may still be silent.
     patience: BTreeMap<u64, u32>,
 }
 
-impl Silences {
+impl DownPeers {
     /// A base tick has passed in which this peer has led `followers`: nobody, if it does not lead.
     pub fn on_tick(&mut self, followers: impl Iterator<Item = u64> + Clone, down_ticks: u32) {
         self.patience.retain(|id, _| followers.clone().any(|follower| follower == *id));
@@ -29,3 +29,6 @@ impl Silences {
         self.patience.iter().filter(|(_, left)| **left == 0).map(|(id, _)| *id)
     }
 }
+
+#[doc(hidden)]
+pub use self::DownPeers as Silences;

@@ -60,13 +60,13 @@ impl Checksums {
 #[derive(Debug)]
 pub struct CheckRound {
     /// The term in which the leader started the check.
-    pub(super) term: u64,
+    pub(in crate::raftstore) term: u64,
     /// Index of the start entry.
-    pub(super) index: u64,
+    pub(in crate::raftstore) index: u64,
     /// Base tick until which the leader waits for reports; `None` once the round is closed.
-    pub(super) deadline: Option<u64>,
+    pub(in crate::raftstore) deadline: Option<u64>,
     /// Whether the leader has proposed the majority's checksum.
-    pub(super) has_result_entry: bool,
+    pub(in crate::raftstore) has_result_entry: bool,
     /// Checksums by Raft id; empty for a replica that skipped the check.
     reports: BTreeMap<u64, Bytes>,
 }

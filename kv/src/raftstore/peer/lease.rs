@@ -1,7 +1,7 @@
 //! The one owner of a leader's lease: how long it lasts by the clock, and who may read under it.
 //!
 //! Raft says in ticks how old the promise of a quorum is ([`raft::RawNode::lease_age`]). Here that becomes time, and here the
-//! delegate is published under which others read on their own threads ([`super::local_reader`]), and taken back.
+//! delegate is published under which others read on their own threads ([`crate::raftstore::local_reader`]), and taken back.
 //!
 //! # How long it lasts
 //! A peer that has heard a heartbeat elects nobody for `n - 1` of its ticks, where `n` is the election timeout: the first of the
@@ -17,14 +17,14 @@ use std::collections::VecDeque;
 
 use raft::Ticks;
 
-use super::RegionId;
-use super::context::StoreContext;
-use super::meta::store_meta::ReadDelegate;
 use crate::clock::Micros;
 use crate::config::RaftStoreConfig;
+use crate::raftstore::RegionId;
+use crate::raftstore::context::StoreContext;
+use crate::raftstore::meta::store_meta::ReadDelegate;
 
 /// What a peer knows about its lease, if it leads. It alone publishes read delegates, and takes them back; apart from it, they
-/// only go when the region itself changes or goes ([`super::meta::store_meta::StoreMeta`]).
+/// only go when the region itself changes or goes ([`crate::raftstore::meta::store_meta::StoreMeta`]).
 #[derive(Debug)]
 pub struct Lease {
     /// When the last ticks came, the newest last. Before the first tick, when this peer began.

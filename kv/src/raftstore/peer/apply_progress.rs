@@ -1,14 +1,14 @@
-//! The part of a log that the peer has handed to its apply side: how far it goes, and how long it has grown.
+//! The part of the log that a peer has sent to its apply FSM: its last index and its size.
 
 use proto::eraftpb::Entry;
 use raft::LogId;
 
-/// What a peer has handed to its apply side. Volatile.
+/// The entries that a peer has sent to its apply FSM. Volatile.
 ///
 /// Invariants: entries are handed on once, in order and without a gap; `compacting` only moves on; one report at most is asked for
 /// at a time.
 #[derive(Debug, Default)]
-pub struct HandedLog {
+pub struct ApplyProgress {
     /// Last entry that was handed on.
     last_index: u64,
     /// About how many bytes of entries that were handed on the log still holds.
@@ -21,10 +21,10 @@ pub struct HandedLog {
     report_asked: bool,
 }
 
-impl HandedLog {
+impl ApplyProgress {
     /// Of a peer that starts: everything up to `applied_index` has been applied, and the log holds so many bytes of it.
-    pub fn new(applied_index: u64, bytes: u64) -> HandedLog {
-        HandedLog { last_index: applied_index, bytes, ..HandedLog::default() }
+    pub fn new(applied_index: u64, bytes: u64) -> ApplyProgress {
+        ApplyProgress { last_index: applied_index, bytes, ..ApplyProgress::default() }
     }
 
     /// A snapshot has taken the place of the log up to `applied_index`.
@@ -91,6 +91,9 @@ impl HandedLog {
     }
 }
 
+#[doc(hidden)]
+pub use self::ApplyProgress as HandedLog;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -101,7 +104,7 @@ mod tests {
 
     #[test]
     fn bytes_grow_with_what_is_handed_on_and_shrink_with_the_log() {
-        let mut log = HandedLog::new(5, 0);
+        let mut log = ApplyProgress::new(5, 0);
         log.push(&[entry(6, 100), entry(7, 0)]);
         log.push(&[]);
         log.push(&[entry(8, 50), entry(9, 50)]);
@@ -116,7 +119,7 @@ mod tests {
 
     #[test]
     fn what_was_asked_counts_in_its_term_only_and_survives_a_snapshot() {
-        let mut log = HandedLog::new(5, 70);
+        let mut log = ApplyProgress::new(5, 70);
         assert_eq!(log.asked_compaction(6), 0);
         log.ask_compaction(6, 20);
         assert_eq!((log.asked_compaction(6), log.asked_compaction(7)), (20, 0));
@@ -127,6 +130,6 @@ mod tests {
     #[test]
     #[should_panic(expected = "entry 8 is handed on behind 6")]
     fn a_gap_is_a_bug() {
-        HandedLog::new(5, 0).push(&[entry(6, 1), entry(8, 1)]);
+        ApplyProgress::new(5, 0).push(&[entry(6, 1), entry(8, 1)]);
     }
 }

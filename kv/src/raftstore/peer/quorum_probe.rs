@@ -6,7 +6,7 @@ use bytes::Bytes;
 use proto::disk_usage::DiskUsage;
 use proto::metapb;
 
-use super::msg::RaftCommand;
+use crate::raftstore::msg::RaftCommand;
 
 /// Prefix of the context of a probe heartbeat. It distinguishes probes from Raft's own heartbeats.
 const CONTEXT_PREFIX: &[u8] = b"quorum probe ";
@@ -21,34 +21,34 @@ pub fn probe_context(term: u64, number: u64) -> Bytes {
     [CONTEXT_PREFIX, &term.to_be_bytes(), &number.to_be_bytes()].concat().into()
 }
 
-/// A peer's state for [`super::operation::live_quorum`]. Volatile.
+/// A peer's state for [`crate::raftstore::operation::live_quorum`]. Volatile.
 #[derive(Debug, Default)]
 pub struct QuorumProbes {
     /// The probe in progress. There is at most one, as Raft allows one membership change at a time.
-    pub(super) pending: Option<Box<QuorumProbe>>,
+    pub(in crate::raftstore) pending: Option<Box<QuorumProbe>>,
     /// Number of probes that this peer has started.
-    pub(super) started: u64,
+    pub(in crate::raftstore) started: u64,
     /// Last log index after this peer last proposed a membership change.
-    pub(super) last_change_index: u64,
+    pub(in crate::raftstore) last_change_index: u64,
 }
 
 /// A membership change, and the responses that it has collected.
 #[derive(Debug)]
 pub struct QuorumProbe {
     /// The change, which is not proposed yet.
-    pub(super) command: RaftCommand,
+    pub(in crate::raftstore) command: RaftCommand,
     /// The region's voters after the change.
-    pub(super) voters: Vec<metapb::Peer>,
+    pub(in crate::raftstore) voters: Vec<metapb::Peer>,
     /// The leader's term when the change arrived.
-    pub(super) term: u64,
+    pub(in crate::raftstore) term: u64,
     /// The leader's commit index when the change arrived. A voter counts only if it holds the log up to here.
-    pub(super) commit: u64,
+    pub(in crate::raftstore) commit: u64,
     /// Context of the probe's heartbeats.
-    pub(super) context: Bytes,
+    pub(in crate::raftstore) context: Bytes,
     /// Base tick at which the change is rejected.
-    pub(super) deadline: u64,
+    pub(in crate::raftstore) deadline: u64,
     /// By Raft id: the base tick at which the peer was last sent a heartbeat.
-    pub(super) sent_at: BTreeMap<u64, u64>,
+    pub(in crate::raftstore) sent_at: BTreeMap<u64, u64>,
     /// By Raft id: the disk usage of each peer that has responded.
-    pub(super) responses: BTreeMap<u64, DiskUsage>,
+    pub(in crate::raftstore) responses: BTreeMap<u64, DiskUsage>,
 }

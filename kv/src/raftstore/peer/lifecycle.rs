@@ -1,6 +1,6 @@
-//! A peer between its start and its end, and what it has heard of whether it still belongs to its region.
+//! A peer's stages from creation to destruction, and its last contact with the leader.
 
-/// Where a peer is between its start and its end.
+/// The stage between a peer's creation and its destruction.
 ///
 /// ```text
 ///            removed from       its last words       the apply side     its states are       that is
@@ -13,7 +13,7 @@
 ///      its data is wrong
 /// ```
 #[derive(Clone, Copy, Debug)]
-pub struct Life(Stage);
+pub struct Lifecycle(Stage);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
@@ -34,10 +34,10 @@ enum Stage {
     Destroyed,
 }
 
-impl Life {
+impl Lifecycle {
     /// Of a peer that starts; `differs` if its data has been found wrong before.
-    pub fn at_start(differs: bool) -> Life {
-        Life(if differs { Stage::Halted } else { Stage::Alive })
+    pub fn at_start(differs: bool) -> Lifecycle {
+        Lifecycle(if differs { Stage::Halted } else { Stage::Alive })
     }
 
     /// It has applied its own removal.
@@ -122,16 +122,16 @@ impl Life {
     }
 }
 
-/// What a peer has heard from its region. Volatile; both figures only grow.
+/// A peer's last contact with its region. Volatile; both figures only grow.
 #[derive(Debug, Default)]
-pub struct Contact {
+pub struct LeaderContact {
     /// Base tick at which it last led, heard its leader, or asked the scheduler for want of one.
     at: u64,
     /// Before its first snapshot: the latest `conf_ver` as of which somebody has counted it as a member.
     counted_at: u64,
 }
 
-impl Contact {
+impl LeaderContact {
     /// It has been in touch at this base tick.
     pub fn renew(&mut self, now: u64) {
         self.at = self.at.max(now);
@@ -153,6 +153,12 @@ impl Contact {
     }
 }
 
+#[doc(hidden)]
+pub use self::Lifecycle as Life;
+
+#[doc(hidden)]
+pub use self::LeaderContact as Contact;
+
 #[cfg(test)]
 mod tests {
     use super::Stage::{Alive, Destroyed, Ended, Ending, Fading, Halted, Leaving};
@@ -160,20 +166,20 @@ mod tests {
 
     #[test]
     fn there_are_no_ways_but_those_of_the_picture() {
-        let ways = |news: fn(&mut Life)| {
+        let ways = |news: fn(&mut Lifecycle)| {
             let after = |stage| {
-                let mut life = Life(stage);
+                let mut life = Lifecycle(stage);
                 news(&mut life);
                 (stage != life.0).then_some((stage, life.0))
             };
             let all = [Alive, Leaving, Halted, Ending, Ended, Fading, Destroyed];
             all.into_iter().filter_map(after).collect::<Vec<_>>()
         };
-        assert_eq!(ways(Life::leave), [(Alive, Leaving)]);
-        assert_eq!(ways(Life::halt), [(Alive, Halted)]);
-        assert_eq!(ways(Life::begin_end), [(Alive, Ending), (Leaving, Ending), (Halted, Ending)]);
-        assert_eq!(ways(Life::on_apply_ended), [(Ending, Ended)]);
-        assert_eq!(ways(Life::fade), [(Ended, Fading)]);
+        assert_eq!(ways(Lifecycle::leave), [(Alive, Leaving)]);
+        assert_eq!(ways(Lifecycle::halt), [(Alive, Halted)]);
+        assert_eq!(ways(Lifecycle::begin_end), [(Alive, Ending), (Leaving, Ending), (Halted, Ending)]);
+        assert_eq!(ways(Lifecycle::on_apply_ended), [(Ending, Ended)]);
+        assert_eq!(ways(Lifecycle::fade), [(Ended, Fading)]);
         assert_eq!(ways(|life| _ = life.maybe_finish()), [(Fading, Destroyed)]);
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::msg::SizeFound;
+use crate::raftstore::msg::SizeFound;
 
 /// The size of a region's data: what the last look has found, and what was written since. Volatile.
 ///

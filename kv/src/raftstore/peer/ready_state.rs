@@ -1,11 +1,11 @@
-//! What a peer is doing with the `Ready` at hand.
+//! The state of the `Ready` that a peer is processing.
 
 use proto::eraftpb::{Entry, Message};
 use raft::Ready;
 
-use super::peer_storage::InvokeContext;
+use crate::raftstore::peer_storage::InvokeContext;
 
-/// What a peer is doing with a `Ready`. One at most is being worked on, and the next is taken only when it is done.
+/// The state of the current `Ready`. A peer takes the next one only when this one is done.
 ///
 /// ```text
 ///            begin                finish: no snapshot in it
@@ -18,7 +18,7 @@ use super::peer_storage::InvokeContext;
 ///                                 take_held: it is installed
 /// ```
 #[derive(Debug, Default)]
-pub struct Work(State);
+pub struct ReadyState(State);
 
 #[derive(Debug, Default)]
 #[expect(
@@ -55,11 +55,11 @@ pub struct Held {
     pub committed: Vec<Entry>,
 }
 
-impl Work {
+impl ReadyState {
     /// Of a peer that starts: it goes on with the installation that a crash has interrupted, if there was one. What was held back
     /// then is lost, as messages may be, and entries that are still in the log.
-    pub fn at_start(is_installing: bool) -> Work {
-        Work(if is_installing { State::Installing(Held::default()) } else { State::Idle })
+    pub fn at_start(is_installing: bool) -> ReadyState {
+        ReadyState(if is_installing { State::Installing(Held::default()) } else { State::Idle })
     }
 
     /// The writes of a `Ready` are in the batches of the round.
@@ -131,6 +131,9 @@ impl Work {
     }
 }
 
+#[doc(hidden)]
+pub use self::ReadyState as Work;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -148,7 +151,7 @@ mod tests {
 
     #[test]
     fn a_ready_goes_its_way() {
-        let mut work = Work::at_start(false);
+        let mut work = ReadyState::at_start(false);
         assert!(work.finish().is_none() && work.take_postponed().is_none());
         work.postpone(Ready::default());
         assert!(work.is_postponed() && work.finish().is_none() && work.writing_mut().is_none());
@@ -165,7 +168,7 @@ mod tests {
 
     #[test]
     fn an_installation_that_was_interrupted_holds_nothing_back() {
-        let mut work = Work::at_start(true);
+        let mut work = ReadyState::at_start(true);
         assert!(work.is_installing());
         assert!(work.take_held().messages.is_empty());
         work.begin(writing());
@@ -174,13 +177,13 @@ mod tests {
     #[test]
     #[should_panic(expected = "is to follow Installing")]
     fn no_ready_is_taken_while_a_snapshot_is_installed() {
-        Work::at_start(true).begin(writing());
+        ReadyState::at_start(true).begin(writing());
     }
 
     #[test]
     #[should_panic(expected = "is to follow Postponed")]
     fn no_ready_overtakes_one_that_waits() {
-        let mut work = Work::at_start(false);
+        let mut work = ReadyState::at_start(false);
         work.postpone(Ready::default());
         work.begin(writing());
     }
@@ -188,6 +191,6 @@ mod tests {
     #[test]
     #[should_panic(expected = "no snapshot is being installed")]
     fn nothing_is_released_that_was_not_held() {
-        Work::at_start(false).take_held();
+        ReadyState::at_start(false).take_held();
     }
 }

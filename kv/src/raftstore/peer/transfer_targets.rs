@@ -1,11 +1,11 @@
-//! Whom a leader asks to lead instead, as its store is about to stop.
+//! The targets of leadership transfers before a graceful shutdown.
 
-/// The peers that were asked. Nobody is asked again before everybody else has been. Volatile.
+/// The peers that were asked to lead. No peer is asked again before all others were. Volatile.
 #[derive(Debug, Default)]
-pub struct Heirs(Vec<u64>);
+pub struct TransferTargets(Vec<u64>);
 
-impl Heirs {
-    /// Whom of `voters` to ask next: the one of the highest `rank` whose turn it is. `None` if there is nobody.
+impl TransferTargets {
+    /// Picks the next target: the voter of the highest `rank` that was not asked in this turn.
     pub fn ask<R: Ord>(&mut self, voters: &[u64], rank: impl Fn(u64) -> R) -> Option<u64> {
         if voters.iter().all(|id| self.was_asked(*id)) {
             self.0.clear();
@@ -21,13 +21,16 @@ impl Heirs {
     }
 }
 
+#[doc(hidden)]
+pub use self::TransferTargets as Heirs;
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn the_best_is_asked_first_and_again_after_all_others() {
-        let mut heirs = Heirs::default();
+        let mut heirs = TransferTargets::default();
         assert_eq!([(); 4].map(|()| heirs.ask(&[2, 4, 3], |id| id)), [4, 3, 2, 4].map(Some));
         assert_eq!(heirs.ask(&[], |id| id), None);
     }

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use super::command::{CommandHeader, ReadOp};
-use super::msg::Callback;
+use crate::raftstore::command::{CommandHeader, ReadOp};
+use crate::raftstore::msg::Callback;
 
 /// A read that does not go through the log.
 #[derive(Debug)]

@@ -1,0 +1,27 @@
+//! Reads the description of a snapshot file from the Raft message that announces it.
+
+use prost::Message;
+use proto::eraftpb::Snapshot;
+use proto::raft_serverpb::RaftSnapshotData;
+
+use super::{Error, Result, SnapKey};
+
+impl SnapKey {
+    /// The snapshot that a Raft message carries.
+    ///
+    /// # Errors
+    /// [`Error::Malformed`].
+    pub fn of(snapshot: &Snapshot) -> Result<SnapKey> {
+        Ok(SnapKey::with_data(snapshot)?.0)
+    }
+
+    /// The same, and what the message says about the file.
+    pub fn with_data(snapshot: &Snapshot) -> Result<(SnapKey, RaftSnapshotData)> {
+        let malformed = |what: &str| Error::Malformed(what.to_owned());
+        let meta = snapshot.metadata.as_ref().ok_or_else(|| malformed("it has no metadata"))?;
+        let data =
+            RaftSnapshotData::decode(&snapshot.data[..]).map_err(|error| malformed(&error.to_string()))?;
+        let region = data.region.as_ref().ok_or_else(|| malformed("it has no region"))?;
+        Ok((SnapKey { region_id: region.id, term: meta.term, index: meta.index }, data))
+    }
+}
