@@ -8,7 +8,8 @@
 //! | [`syntax`] | from an item path to byte ranges of source text |
 //! | [`stamp`] | a student tree: a copy of this one in which those functions say `todo!` |
 //! | [`grade`] | builds the suites around a tree's code and runs each test in processes of its own |
-//! | [`submission`] | the submission rules, which the instructor's grader applies too; `make handin` |
+//! | [`submission`] | the submission rules, which the instructor's grader applies too |
+//! | [`home`], [`handin`] | the same rules in a student's own tree; `make handin` |
 //! | [`progress`] | the last result of each part, for `make progress` |
 //! | [`report`] | the scorecard, failures in words, and JSON |
 //! | [`trace`] | one run as a picture: an HTML file that opens from disk |
@@ -37,7 +38,9 @@
 
 pub mod config;
 pub mod grade;
+pub mod handin;
 pub mod holes;
+pub mod home;
 pub mod manifest;
 pub mod progress;
 pub mod report;

@@ -16,7 +16,7 @@ use labs::grade::{self, Options};
 use labs::manifest::{Course, Part};
 use labs::report::text::{say, width};
 use labs::report::{costs, explain, json, notes, scorecard};
-use labs::submission::{handin, home};
+use labs::{handin, home};
 
 /// Grades the course's parts. In the reference tree, `lab staff` lists further commands for maintainers.
 #[derive(Parser)]

@@ -24,7 +24,7 @@
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
@@ -215,6 +215,23 @@ impl Course {
 
 fn ids(parts: &[Part]) -> String {
     parts.iter().map(|part| part.id.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+/// What stands between the braces of an open hole. An inert body is marked, or nobody would see that there is something to do.
+pub fn hole_body(part: &Part, hole: &Hole) -> Result<String> {
+    match &hole.stub {
+        None => Ok(format!("todo!({:?})", part.label(&hole.path))),
+        Some(stub) => {
+            syn::parse_str::<syn::Block>(&format!("{{ {stub} }}"))
+                .with_context(|| format!("the stub of `{}` is not Rust: {stub}", hole.path))?;
+            Ok(format!("// {}: yours\n{}", part.id, stub.trim()))
+        }
+    }
+}
+
+/// Returns the path of a suite's Cargo manifest.
+pub fn suite_manifest(suite: &str) -> PathBuf {
+    format!("tests/{suite}/Cargo.toml").into()
 }
 
 #[cfg(test)]

@@ -6,16 +6,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kv::engine::{Cf, Engine, MemEngine, Read, WriteBatch};
 use kv::raftstore::peer_storage::conf_state_of;
-use kv::snap::{SnapKey, SnapManager};
+use kv::snap::{SnapKey, SnapLimits, SnapManager};
 use prost::Message;
 use proto::eraftpb::{Entry, HardState, Snapshot, SnapshotMetadata};
 use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::raft_serverpb::RaftSnapshotData;
 
 use crate::disk::Disk;
-use crate::node::limits;
 
 pub const REGION: u64 = 7;
+
+pub fn limits() -> SnapLimits {
+    SnapLimits { sending_max: 2, receiving_max: 2, bytes_max: 1 << 20, free_bytes_min: 0 }
+}
 
 /// A region from `start` to `end`, with three peers.
 pub fn region(start: &str, end: &str) -> Region {

@@ -10,7 +10,7 @@ use kv::raftstore::peer_storage::{ApplySnapResult, PeerStorage, RoundWrites, app
 use kv::raftstore::runner::{RaftLogGcRunner, RegionRunner, SnapshotRunner};
 use kv::raftstore::task::{RaftLogGcTask, RegionTask, SnapshotTask};
 use kv::raftstore::{Error, Result};
-use kv::snap::{SnapKey, SnapLimits, SnapManager, SnapPin};
+use kv::snap::{SnapKey, SnapManager, SnapPin};
 use kv::worker::manual::ManualWorker;
 use kv::worker::{Runnable, Scheduler};
 use proto::eraftpb::Snapshot;
@@ -19,13 +19,9 @@ use proto::raft_serverpb::RaftTruncatedState;
 use raft::{Ready, Storage};
 
 use crate::disk::Disk;
-use crate::model::{REGION, in_region, unknown_region, write_of};
+use crate::model::{REGION, in_region, limits, unknown_region, write_of};
 
 pub const CACHE_BYTES: u64 = 1000;
-
-pub fn limits() -> SnapLimits {
-    SnapLimits { sending_max: 2, receiving_max: 2, bytes_max: 1 << 20, free_bytes_min: 0 }
-}
 
 /// Remembers what it was told.
 #[derive(Default)]

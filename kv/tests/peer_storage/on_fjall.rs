@@ -15,8 +15,10 @@ use proto::metapb::Region;
 use proto::raft_serverpb::PeerState;
 use raft::{Ready, Storage};
 
-use crate::model::{REGION, data_at, data_of, entries, hard_state, leaders_snapshot, region, unknown_region};
-use crate::node::{Listener, Nowhere, limits};
+use crate::model::{
+    REGION, data_at, data_of, entries, hard_state, leaders_snapshot, limits, region, unknown_region,
+};
+use crate::node::{Listener, Nowhere};
 use crate::snapshot::install;
 
 struct Store {

@@ -16,6 +16,7 @@
 #[cfg(target_os = "linux")]
 mod files;
 mod launch;
+mod level;
 mod rustc_wrapper;
 #[cfg(target_os = "linux")]
 mod syscalls;
@@ -23,11 +24,11 @@ mod syscalls;
 mod unsupported;
 
 use std::ffi::OsString;
-use std::fmt;
 use std::iter::Peekable;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use level::{Level, Role};
 #[cfg(not(target_os = "linux"))]
 use unsupported::{files, syscalls};
 
@@ -47,36 +48,6 @@ pub const LANDLOCK_LEVELS: [u8; 4] = [1, 2, 4, 6];
 pub const ABI_VARIABLE: &str = "TINYKV_LANDLOCK_ABI";
 
 const LEVEL_OPTION: &str = "--level=";
-
-/// The mechanisms in use. Each variant includes those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Level {
-    /// Resource limits and a cleared environment.
-    Limits,
-    /// A seccomp filter.
-    Seccomp,
-    /// Landlock, at one of [`LANDLOCK_LEVELS`].
-    Landlock(u8),
-}
-
-impl fmt::Display for Level {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Level::Limits => f.write_str("limits"),
-            Level::Seccomp => f.write_str("seccomp"),
-            Level::Landlock(abi) => write!(f, "landlock-{abi}"),
-        }
-    }
-}
-
-/// The kind of process that is confined.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Role {
-    /// Runs student code.
-    Worker,
-    /// Reads student code but does not run it: cargo, rustc, the linker and the shell around them.
-    Compiler,
-}
 
 /// The confinement that this machine applies to student code and to the compiler.
 #[derive(Clone, Debug)]

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail};
 use labs::report::text::say;
 
 use crate::class::ledger::Ledger;
 use crate::class::{self, scores::Scores};
+#[doc(hidden)]
+pub use crate::download::by_name as names;
 use crate::download::{Download, Submission};
 use crate::examiner::Examiner;
 use crate::gradebook::{Gradebook, Standing, plain};
@@ -86,21 +88,6 @@ pub fn summarize(scores: &Scores, out: &Path) {
         table.display(),
         page.display()
     ));
-}
-
-/// Returns the submissions by their file names, which are also the names of their results.
-///
-/// # Errors
-/// Two submissions have the same name.
-pub fn names(submissions: &[PathBuf]) -> Result<BTreeMap<String, &Path>> {
-    let mut names = BTreeMap::new();
-    for submission in submissions {
-        let name = submission.file_name().map(crate::download::names::text);
-        let name = name.with_context(|| format!("{} has no name", submission.display()))?;
-        let before = names.insert(name.clone(), submission.as_path());
-        ensure!(before.is_none(), "two submissions are called {name}: rename one of them");
-    }
-    Ok(names)
 }
 
 /// Grades one submission and returns its points as text, or `None` if its stored result is still current.

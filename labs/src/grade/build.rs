@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
+pub use crate::manifest::suite_manifest;
+
 const CARGO: &str = include_str!("../../cargo");
 
 /// Goes before that script: whoever holds its standard input stops all that it has started by closing it, and so by dying.
@@ -188,11 +190,6 @@ pub fn fetch(root: &Path, suite: &str) -> Result<()> {
     let status = cargo.stdout(Stdio::null()).status().context("cannot run cargo")?;
     ensure!(status.success(), "what the tests are built from cannot be fetched, as cargo says above");
     Ok(())
-}
-
-/// Where a suite's manifest stands.
-pub fn suite_manifest(suite: &str) -> PathBuf {
-    format!("tests/{suite}/Cargo.toml").into()
 }
 
 /// The manifest of a suite with another name for its worker, for [`build_copy`].

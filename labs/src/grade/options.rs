@@ -8,10 +8,13 @@ use std::time::{Duration, Instant};
 
 use verdict::{Layers, Plan, TestInfo, TestKind};
 
+use super::TestResult;
 use super::untouched::Untouched;
 use super::worker::Program;
 use crate::config::CourseConfig;
-use crate::report::text::WIDEST;
+
+/// The maximum and default width of a report, in columns. Longer lines are hard to read.
+pub const WIDEST: usize = 108;
 
 /// What was asked for.
 #[derive(Clone, Debug)]
@@ -139,4 +142,25 @@ impl Options {
 
 pub(super) fn is_named(info: &TestInfo, name: &str) -> bool {
     info.name == name || info.name.split_once("::").is_some_and(|(_, short)| short == name)
+}
+
+impl TestResult {
+    /// The command that runs the drawn run again at its full size; `None` if none was drawn.
+    pub fn replay_seed(&self, options: &Options) -> Option<String> {
+        let base =
+            if options.base_seed == 1 { String::new() } else { format!(" BASE={}", options.base_seed) };
+        self.seed.map(|seed| format!("{} SEED={seed}{base}", self.again()))
+    }
+
+    /// The command that runs exactly this again.
+    pub fn replay(&self, options: &Options) -> String {
+        match options.plan_path.as_ref().or(self.plan_file.as_ref()) {
+            // A result holds the runs of several tests.
+            Some(plan) if options.plan_path.is_some() && options.test.is_some() => {
+                format!("{} PLAN={}", self.again(), plan.display())
+            }
+            Some(plan) => format!("make {} PLAN={}", self.target(), plan.display()),
+            None => self.replay_seed(options).unwrap_or_else(|| self.again()),
+        }
+    }
 }

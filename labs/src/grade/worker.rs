@@ -4,12 +4,12 @@
 //! and the exit status matters only if the process ends without [`Record::End`].
 
 mod limits;
+mod program;
 
 use std::io::Read;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::PathBuf;
 use std::process::{Child, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -21,51 +21,9 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use verdict::channel::{Channel, Error, Key};
 use verdict::{Job, Record};
 
+pub use self::limits::Limits;
 use self::limits::{MemoryWatch, Method};
-
-/// The program that runs tests.
-#[derive(Clone, Debug)]
-pub struct Program {
-    /// Path of the executable.
-    pub path: PathBuf,
-    /// Its arguments.
-    pub args: Vec<String>,
-    /// Its environment, the whole of it.
-    pub env: Vec<(String, String)>,
-}
-
-impl Program {
-    /// Returns this program behind the command prefix `starter`, which is expected to execute it.
-    pub fn by(self, starter: &[String]) -> Program {
-        let [first, rest @ ..] = starter else { return self };
-        let path = self.path.display().to_string();
-        let args = rest.iter().cloned().chain([path]).chain(self.args).collect();
-        Program { path: first.into(), args, env: self.env }
-    }
-}
-
-/// What a worker may use.
-#[derive(Clone, Copy, Debug)]
-pub struct Limits {
-    /// CPU time.
-    pub cpu: Duration,
-    /// Wall-clock time: a backstop for code that waits.
-    pub wall: Duration,
-    /// Memory in bytes: address space on Linux, resident memory elsewhere.
-    pub memory: u64,
-    /// Bytes printed.
-    pub output: u64,
-    /// Length of the longest file, in bytes. A database on disk gives its journal 64 MiB at once.
-    pub file: u64,
-}
-
-impl Limits {
-    /// The limits of a process that should be done after `time` on a machine of its own.
-    pub fn lasting(time: Duration) -> Limits {
-        let wall = time * 3 + Duration::from_secs(5);
-        Limits { cpu: time, wall, memory: 4 << 30, output: 16 << 20, file: 128 << 20 }
-    }
-}
+pub use self::program::Program;
 
 /// What became of a worker.
 #[derive(Debug)]

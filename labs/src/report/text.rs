@@ -2,6 +2,8 @@
 
 use anstyle::{AnsiColor, Effects, Style};
 
+pub use crate::grade::WIDEST;
+
 /// Passed.
 pub const GOOD: Style = AnsiColor::Green.on_default();
 /// Failed.
@@ -11,8 +13,6 @@ pub const STRONG: Style = Style::new().effects(Effects::BOLD);
 /// What may be skipped while reading.
 pub const FAINT: Style = Style::new().effects(Effects::DIMMED);
 
-/// Lines are never longer: nobody reads such lines well.
-pub const WIDEST: usize = 108;
 /// Columns of a label.
 const LABEL: usize = 12;
 /// A terminal that does not tell its width, or a narrower one, is written to as if it had so many columns.

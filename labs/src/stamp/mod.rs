@@ -7,6 +7,7 @@
 //! sealed ([`seal`]).
 
 pub mod edit;
+pub mod handout;
 pub mod level;
 pub mod links;
 mod lock;
@@ -21,14 +22,12 @@ use serde::Deserialize;
 
 use crate::config::CourseConfig;
 use crate::holes;
+pub use crate::manifest::hole_body;
 use crate::manifest::{Course, Hole, Part};
-use crate::submission::handout;
 use crate::syntax::Crates;
 use edit::Edit;
 use level::OpenLevel;
-
-/// Marks a stamped tree, and says what is open in it.
-pub const MARK: &str = "labs/stamped.toml";
+pub use tree::MARK;
 
 /// Which parts are open in a stamped tree.
 #[derive(Clone, Debug)]
@@ -356,18 +355,6 @@ impl Stamper {
             !gone.iter().any(|module| file.starts_with(module) || *file == module.with_extension("rs"))
         });
         Ok(())
-    }
-}
-
-/// What stands between the braces of an open hole. An inert body is marked, or nobody would see that there is something to do.
-pub fn hole_body(part: &Part, hole: &Hole) -> Result<String> {
-    match &hole.stub {
-        None => Ok(format!("todo!({:?})", part.label(&hole.path))),
-        Some(stub) => {
-            syn::parse_str::<syn::Block>(&format!("{{ {stub} }}"))
-                .with_context(|| format!("the stub of `{}` is not Rust: {stub}", hole.path))?;
-            Ok(format!("// {}: yours\n{}", part.id, stub.trim()))
-        }
     }
 }
 

@@ -11,6 +11,9 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::syntax::Crates;
 
+/// Marks a stamped tree, and says what is open in it.
+pub const MARK: &str = "labs/stamped.toml";
+
 /// What the top folder of a course holds besides the folders of its crates.
 pub const TOP: [&str; 16] = [
     ".cargo",
@@ -62,7 +65,7 @@ pub fn names(root: &Path, leave_out: &[String]) -> Result<Vec<PathBuf>> {
     };
     let nested: Vec<PathBuf> = names
         .iter()
-        .filter(|name| name.ends_with(super::MARK) && name.as_path() != Path::new(super::MARK))
+        .filter(|name| name.ends_with(MARK) && name.as_path() != Path::new(MARK))
         .filter_map(|name| name.ancestors().nth(2).map(Path::to_path_buf))
         .collect();
     let mut kept: Vec<PathBuf> = names

@@ -12,17 +12,15 @@
 //! The student's code is then checked for the few forbidden constructs ([`scan`]). Everything that is
 //! rejected, replaced or ignored is reported as a [`Note`].
 //!
-//! `make project2aa` applies these rules to the student's own tree ([`home`]), with the [`handout`] that the
+//! `make project2aa` applies these rules to the student's own tree ([`crate::home`]), with the [`handout`] that the
 //! tree contains. The grader applies them to a submission, with the current state of the course.
 
 mod assemble;
-pub mod handin;
-pub mod handout;
-pub mod home;
 pub mod layout;
 mod merge;
 mod modules;
 mod others;
+mod rules;
 pub mod scan;
 mod seals;
 pub mod sources;
@@ -30,8 +28,13 @@ pub mod sources;
 use std::fmt;
 use std::path::Path;
 
-pub use assemble::{Assembly, Base, Rules};
+pub use assemble::Assembly;
+pub use rules::{Base, Rules};
 use serde::Serialize;
+
+pub use crate::stamp::handout;
+#[doc(hidden)]
+pub use crate::{handin, home};
 
 /// What a [`Note`] means for the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

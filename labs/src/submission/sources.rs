@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use super::handout;
+use crate::stamp::MARK;
+use crate::stamp::handout::{self, Mark};
 
 /// Maximum size of a text file. The course's longest source file has a twentieth of this.
 const TEXT_BYTES_MAX: u64 = 1 << 20;
@@ -120,6 +121,13 @@ impl Sources {
     /// Returns the usable files with their contents.
     pub fn iter(&self) -> impl Iterator<Item = (&Path, &[u8])> {
         self.files.iter().filter_map(|(file, content)| Some((file.as_path(), content.as_deref().ok()?)))
+    }
+}
+
+impl Mark {
+    /// Returns the mark of a submission, if it has a readable one.
+    pub fn of(sources: &Sources) -> Option<Mark> {
+        Mark::parse(sources.get(MARK)?)
     }
 }
 

@@ -14,11 +14,11 @@ use verdict::TestKind;
 use crate::grade::build::{self, Build, Effort};
 use crate::grade::untouched::Untouched;
 use crate::grade::{Graded, Options, program, run_part};
+use crate::home;
 use crate::manifest::{Course, Part};
 use crate::report::scorecard::{Scorecard, total};
 use crate::report::text::{FAINT, paint, say};
 use crate::report::{explain, notes};
-use crate::submission::home;
 use edits::Sources;
 
 /// How often the files are looked at.

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use tikv_client::{Transaction, TransactionClient, TransactionOptions};
 
-use super::{AMID_KILLS, Result, change_regions, check, ctl};
+use crate::support::{AMID_KILLS, Result, change_regions, check, ctl};
 
 /// Accounts, with 100 each.
 const ACCOUNTS: u64 = 20;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::plan::Timed;
 use crate::regions::RegionKnobs;
+use crate::timed::Timed;
 
 /// Parameters of a run beyond the course. At its default, nothing is different from a run without them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

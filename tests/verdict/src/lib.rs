@@ -15,16 +15,18 @@ mod failure;
 mod plan;
 mod regions;
 mod store;
+mod timed;
 mod trace;
 mod txn;
 
 pub use beyond::{BeyondKnobs, Demand};
 pub use failure::{Failure, FailureKind, Finding, Strength, tame};
-pub use plan::{Fault, Knobs, Operation, Plan, Step, Timed};
+pub use plan::{Fault, Knobs, Operation, Plan, Step};
 pub use regions::{RegionAct, RegionChange, RegionKnobs, SplitPlace};
 pub use store::{
     ClientRequest, FailPoint, Oddity, Request, RestoreFault, RestoredPart, StoreFault, StoreKnobs,
 };
+pub use timed::Timed;
 pub use trace::{Event, EventKind, Trace};
 pub use txn::TxnAct;
 

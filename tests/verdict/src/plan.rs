@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::regions::RegionAct;
 use crate::store::{ClientRequest, StoreFault, StoreKnobs};
+use crate::timed::Timed;
 use crate::txn::TxnAct;
 
 /// Everything that decides one simulated run. The same plan gives the same run, to the byte, for the same code.
@@ -183,15 +184,6 @@ impl Step {
             | Step::Busy { node, .. } => (node, None),
         }
     }
-}
-
-/// Something that happens at a moment of virtual time.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Timed<T> {
-    /// Virtual microseconds since the start.
-    pub at_us: u64,
-    /// What happens.
-    pub what: T,
 }
 
 /// Parameters drawn for each run ("swarm testing": tiny batches and odd timeouts find more than more faults do).

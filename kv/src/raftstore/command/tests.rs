@@ -8,6 +8,7 @@ use proto::raft_cmdpb::{
 use raft::LogId;
 
 use super::*;
+use crate::engine::KEY_BYTES_MAX;
 
 fn header() -> RaftRequestHeader {
     RaftRequestHeader {

@@ -6,10 +6,12 @@
 //! | `owners` | assigns submissions to students |
 //! | [`scores`] | chooses the submission that counts, and computes the points |
 //! | `export` | formats the CSV files |
+//! | [`page`] | renders the page of a target |
 
 mod export;
 pub mod ledger;
 mod owners;
+pub mod page;
 pub mod scores;
 
 use std::path::Path;
@@ -20,7 +22,6 @@ use labs::manifest::Course;
 
 use crate::formats::put;
 use crate::gradebook::Gradebook;
-use crate::report;
 use crate::roster::Roster;
 use ledger::Ledger;
 use scores::Scores;
@@ -78,8 +79,8 @@ pub fn write(
         put(&out.join(file), &export::csv(&rows).with_context(|| format!("cannot format {file}"))?)?;
     }
     for sheet in &scores.targets {
-        let page = report::render_class(&scores, sheet);
-        put(&out.join(report::page_of(&sheet.target)), &page)?;
+        let page = page::render_class(&scores, sheet);
+        put(&out.join(page::page_of(&sheet.target)), &page)?;
         if sheet.target == ledger.latest {
             put(&out.join("index.html"), &page)?;
         }

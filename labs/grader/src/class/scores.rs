@@ -10,6 +10,9 @@ use super::ledger::{Ledger, Record, Target};
 use super::owners::{self, Assignment, Owners};
 use crate::formats::result::Report;
 use crate::gradebook::{Gradebook, Standing};
+use crate::report::actions::{failure, reviews};
+#[doc(hidden)]
+pub use crate::report::actions_of;
 use crate::report::similar::Alike;
 use crate::report::{Action, Entry, Problem};
 use crate::roster::Student;
@@ -156,21 +159,6 @@ fn points(entry: &Entry) -> Option<Vec<(&str, u32)>> {
     Some(earned.map(|part| (part.part.as_str(), part.points)).collect())
 }
 
-/// Returns the reason why an entry has no points from tests.
-fn failure(entry: &Entry) -> Option<(Problem, String)> {
-    let (grade, report) = match &entry.graded {
-        Ok(graded) => graded,
-        Err(why) => return Some((Problem::NotGraded, why.clone())),
-    };
-    let first =
-        report.errors.first().map(|error| format!("{} {}", error.at, error.message).trim().to_owned());
-    match grade.status {
-        Standing::Refused => Some((Problem::Rejected, first.unwrap_or_default())),
-        Standing::Broken => Some((Problem::DoesNotCompile, first.unwrap_or_default())),
-        Standing::Full | Standing::Partial => None,
-    }
-}
-
 impl Sheet {
     fn load(
         book: &Gradebook,
@@ -283,22 +271,6 @@ impl Sheet {
             }));
         }
     }
-}
-
-fn reviews(entry: &Entry) -> impl Iterator<Item = (Problem, String)> {
-    let notes = entry.grade().into_iter().flat_map(|(_, report)| &report.notes);
-    let reviews = notes.filter(|note| note.effect == "review");
-    reviews.map(|note| (Problem::Review, format!("{} {}", note.at, note.message).trim().to_owned()))
-}
-
-/// Lists the problems of submissions whose students are not known.
-pub fn actions_of(entries: &[Entry]) -> Vec<Action> {
-    let mut actions = Vec::new();
-    for entry in entries {
-        let problems = failure(entry).into_iter().chain(reviews(entry));
-        actions.extend(problems.map(|(problem, what)| Action { problem, who: entry.name.clone(), what }));
-    }
-    actions
 }
 
 /// Returns those of `entries` for which no later one is known. If the orders contradict, it returns all.

@@ -4,76 +4,23 @@ mod gradescope;
 mod group;
 mod layout;
 pub(crate) mod names;
+mod origin;
 mod unpack;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use labs::report::text::say;
-use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use crate::gradebook::plain;
 use layout::Item;
+pub use names::Platform;
+pub use origin::{Origin, Submitter};
 
 /// Maximum number of wrapper folders and archives around the submissions.
 const WRAPPERS_MAX: usize = 4;
-
-/// The source of a submission's name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Platform {
-    /// A file or folder that a person named, or a clone from GitHub Classroom.
-    Plain,
-    /// Canvas.
-    Canvas,
-    /// Moodle.
-    Moodle,
-    /// Blackboard.
-    Blackboard,
-    /// Gradescope.
-    Gradescope,
-}
-
-/// The facts that a download gives about a student. Unknown fields are empty.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Submitter {
-    /// The name, as the platform writes it.
-    pub name: String,
-    /// Canvas's user id, Moodle's participant number, or the student id in Gradescope.
-    pub id: String,
-    /// The username.
-    pub login: String,
-    /// The email address.
-    pub email: String,
-    /// A part of a file name that may be any of the above.
-    pub label: String,
-}
-
-/// The submitters of a submission, and its place among their attempts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
-    /// The source of the name.
-    pub platform: Platform,
-    /// A number that is greater for later attempts on the same platform, if the download gives one.
-    pub position: Option<u64>,
-    /// The submitters.
-    pub submitters: Vec<Submitter>,
-}
-
-impl Origin {
-    /// Returns the origin of a file or folder whose name is all that is known.
-    pub fn plain(name: &str) -> Origin {
-        let label = names::stem(name).to_owned();
-        let position = Some(names::split_copy(&label).1);
-        Origin {
-            platform: Platform::Plain,
-            position,
-            submitters: vec![Submitter { label, ..Submitter::default() }],
-        }
-    }
-}
 
 /// One submission in a download.
 #[derive(Clone, Debug)]
@@ -110,7 +57,7 @@ impl Download {
     /// Two paths have the same file name.
     pub fn of_paths(paths: &[PathBuf]) -> Result<Download> {
         let mut download = Download::default();
-        for (name, path) in crate::many::names(paths)? {
+        for (name, path) in by_name(paths)? {
             let (origin, path) = (Origin::plain(&name), Some(path.to_owned()));
             download.add(Submission { name, path, error: None, remark: String::new(), origin });
         }
@@ -270,4 +217,19 @@ impl Download {
 fn only_candidate(items: &[Item]) -> Option<&Item> {
     let mut candidates = items.iter().filter(|item| item.is_candidate());
     candidates.next().filter(|_| candidates.next().is_none())
+}
+
+/// Returns the submissions by their file names, which are also the names of their results.
+///
+/// # Errors
+/// Two submissions have the same name.
+pub fn by_name(submissions: &[PathBuf]) -> Result<BTreeMap<String, &Path>> {
+    let mut found = BTreeMap::new();
+    for submission in submissions {
+        let name = submission.file_name().map(names::text);
+        let name = name.with_context(|| format!("{} has no name", submission.display()))?;
+        let before = found.insert(name.clone(), submission.as_path());
+        ensure!(before.is_none(), "two submissions are called {name}: rename one of them");
+    }
+    Ok(found)
 }

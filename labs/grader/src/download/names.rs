@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 
-use super::Platform;
+use serde::{Deserialize, Serialize};
 
 /// Maximum length of a submission's name, in bytes. It leaves room for the suffixes of result files.
 const NAME_BYTES_MAX: usize = 243;
@@ -16,6 +16,22 @@ const OTHER_DOCUMENTS: [&str; 20] = [
 /// Extensions that are removed to find the student's name in a file name.
 const ARCHIVES: [&str; 12] =
     ["zip", "tar", "gz", "tgz", "xz", "txz", "bz2", "tbz2", "zst", "rar", "7z", "rs"];
+
+/// The source of a submission's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Platform {
+    /// A file or folder that a person named, or a clone from GitHub Classroom.
+    Plain,
+    /// Canvas.
+    Canvas,
+    /// Moodle.
+    Moodle,
+    /// Blackboard.
+    Blackboard,
+    /// Gradescope.
+    Gradescope,
+}
 
 /// The parts of a file name that a platform generated.
 #[derive(Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::causes::{self, Cause};
-use super::{Entry, cause_id, percent, row_id};
+use super::entry::{Entry, cause_id, percent, row_id};
 use crate::formats::result::{Status, Test};
 use crate::gradebook::file_of;
 
@@ -108,7 +108,7 @@ fn begins(columns: &[Column<'_>], test: &Test) -> bool {
 }
 
 /// Returns the URL of a path relative to the page, with special characters percent-encoded.
-pub(super) fn href(file: &str) -> String {
+pub(crate) fn href(file: &str) -> String {
     let mut address = String::from("./");
     for byte in file.bytes() {
         match byte {

@@ -2,25 +2,28 @@
 //!
 //! | file | what it shows |
 //! |---|---|
-//! | `class` | the problems that need action, and the points of each student |
+//! | `actions` | the problems that need action |
 //! | [`heat`] | the outcome of each test for each submission |
 //! | [`causes`] | the causes of failures, and how many submissions have each |
 //! | [`similar`] | pairs of similar submissions |
 //!
 //! The template escapes all text, because results contain the output of student code.
 
+pub(crate) mod actions;
 pub mod causes;
-mod class;
+pub(crate) mod entry;
 pub mod heat;
 pub mod similar;
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use crate::class::scores::{Scores, Sheet, actions_of};
-use crate::formats::result::Report;
-use crate::gradebook::{Grade, Standing, file_of};
+#[doc(hidden)]
+pub use crate::class::page::{page_of, render_class};
+use crate::gradebook::{Standing, file_of};
+pub use actions::{Action, Problem, actions_of};
 use causes::Cause;
-pub use class::{Action, Problem};
+pub use entry::Entry;
+use entry::{cause_id, row_id};
 use similar::Alike;
 
 const CSS: &str = include_str!("page.css");
@@ -31,56 +34,14 @@ const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'n
 /// Bars of the picture of points.
 const BARS: u32 = 10;
 
-/// A submission.
-pub struct Entry {
-    /// Its name.
-    pub name: String,
-    /// Its line and its result; or why it has none.
-    pub graded: Result<(Grade, Report), String>,
-}
-
-impl Entry {
-    /// Its line and its result, if it has a verdict.
-    pub fn grade(&self) -> Option<&(Grade, Report)> {
-        self.graded.as_ref().ok()
-    }
-
-    /// Share of the points, in percent.
-    fn percent(&self) -> Option<u32> {
-        self.grade().map(|(grade, _)| percent(grade.points, grade.max))
-    }
-}
-
-/// `part` of `whole`, in percent; only all of it is 100.
-fn percent(part: u32, whole: u32) -> u32 {
-    (u64::from(part) * 100).checked_div(u64::from(whole)).unwrap_or(0) as u32
-}
-
 /// Renders a page about submissions, without a gradebook. The same results give the same page.
 pub fn render(entries: &[Entry], alike: &[Alike]) -> String {
     let target = entries.iter().find_map(Entry::grade).map_or("results", |(grade, _)| &grade.target);
-    page(target, entries, alike, &class::actions(&actions_of(entries)), &file_of)
-}
-
-/// Renders the page of the target of `sheet`, with the gradebook of the class.
-pub fn render_class(scores: &Scores, sheet: &Sheet) -> String {
-    let top = html! {
-        (class::links(scores, sheet)) (class::actions(&sheet.actions)) (class::students(scores, sheet))
-    };
-    let file = |name: &str| {
-        let at = sheet.entries.iter().position(|entry| entry.name == name);
-        at.map_or(String::new(), |at| sheet.files[at].clone())
-    };
-    page(&sheet.target, &sheet.entries, &sheet.similar, &top, &file)
-}
-
-/// Returns the file name of the page of `target`.
-pub fn page_of(target: &str) -> String {
-    format!("{}.html", target.replace('/', "_"))
+    page(target, entries, alike, &actions::actions(&actions_of(entries)), &file_of)
 }
 
 /// Renders a page that starts with `top`. `file` returns the path of a submission's result.
-fn page(
+pub(crate) fn page(
     target: &str,
     entries: &[Entry],
     alike: &[Alike],
@@ -209,13 +170,4 @@ fn same(alike: &[Alike]) -> Markup {
             }
         }
     }
-}
-
-fn cause_id(n: usize) -> String {
-    format!("cause-{n}")
-}
-
-/// Names the row of a submission. Names of files may hold anything.
-fn row_id(name: &str) -> String {
-    format!("of-{}", &blake3::hash(name.as_bytes()).to_hex()[..12])
 }

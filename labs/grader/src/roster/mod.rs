@@ -2,6 +2,7 @@
 
 pub mod matching;
 mod sheet;
+mod student;
 
 use std::path::Path;
 
@@ -11,46 +12,10 @@ use serde::{Deserialize, Serialize};
 use crate::gradebook::plain;
 use matching::{same_id, same_text, words};
 use sheet::Row;
+pub use student::Student;
 
 /// Maximum size of a team. A larger group is probably a tutorial group, whose members must not share a grade.
 const TEAM_MAX: usize = 6;
-
-/// A student. Unknown fields are empty.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Student {
-    /// The full name.
-    pub name: String,
-    /// The institution's student id.
-    pub id: String,
-    /// The username.
-    pub login: String,
-    /// The email address.
-    pub email: String,
-    /// The section of the course.
-    pub section: String,
-    /// Canvas's user id.
-    pub canvas_id: String,
-    /// The participant number in a Moodle assignment.
-    pub moodle_id: String,
-    /// The participant numbers in earlier rosters, which belong to other Moodle assignments.
-    pub former_moodle_ids: Vec<String>,
-    /// The GitHub username.
-    pub github: String,
-    /// The name of the team.
-    pub team: String,
-    /// The indices of the other members of the team.
-    pub partners: Vec<usize>,
-}
-
-impl Student {
-    /// Returns the name, or the first identifier if the name is unknown.
-    pub fn title(&self) -> &str {
-        let known =
-            [&self.name, &self.login, &self.email, &self.id, &self.github, &self.canvas_id, &self.moodle_id];
-        known.into_iter().find(|text| !text.is_empty()).map_or("", String::as_str)
-    }
-}
 
 /// The students of a course, in the order of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use labs::home::StudentTree;
 use labs::stamp::tree::{self, Files};
-use labs::submission::home::StudentTree;
 use labs::submission::{Note, handout};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;

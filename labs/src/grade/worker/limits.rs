@@ -5,10 +5,33 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
 
-use super::{Limits, Program};
+use super::Program;
 
 /// The time between two measurements of a worker's resident memory.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// What a worker may use.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// CPU time.
+    pub cpu: Duration,
+    /// Wall-clock time: a backstop for code that waits.
+    pub wall: Duration,
+    /// Memory in bytes: address space on Linux, resident memory elsewhere.
+    pub memory: u64,
+    /// Bytes printed.
+    pub output: u64,
+    /// Length of the longest file, in bytes. A database on disk gives its journal 64 MiB at once.
+    pub file: u64,
+}
+
+impl Limits {
+    /// The limits of a process that should be done after `time` on a machine of its own.
+    pub fn lasting(time: Duration) -> Limits {
+        let wall = time * 3 + Duration::from_secs(5);
+        Limits { cpu: time, wall, memory: 4 << 30, output: 16 << 20, file: 128 << 20 }
+    }
+}
 
 /// The way in which limits are enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

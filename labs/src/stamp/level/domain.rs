@@ -4,14 +4,37 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use serde::Deserialize;
 
 use super::items::{self, Item, Share};
 use super::names::Names;
 use super::remains::Remains;
-use super::{Whole, docs, trim};
+use super::{docs, trim};
 use crate::manifest::Part;
 use crate::stamp::tree::Files;
 use crate::syntax::Crates;
+
+/// Files that are the student's from their first line on.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Whole {
+    pub part: String,
+    pub files: String,
+    #[serde(default)]
+    pub given: Vec<String>,
+    #[serde(default)]
+    pub keep: Vec<String>,
+    #[serde(default)]
+    pub untrue: Vec<Passage>,
+}
+
+/// A passage of the book, or of a doc comment.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Passage {
+    pub file: String,
+    pub start: String,
+}
 
 /// Code that reads source text, and calls none of it.
 const READERS: [&str; 2] = ["labs", "docs"];

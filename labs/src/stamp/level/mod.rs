@@ -41,11 +41,10 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::Deserialize;
 
-use super::hole_body;
 use super::tree::{Content, Files};
-use crate::manifest::{Course, Hole, Part};
+use crate::manifest::{Course, Hole, Part, hole_body};
 use crate::syntax::Crates;
-use domain::Domain;
+use domain::{Domain, Passage, Whole};
 use items::Share;
 use names::Names;
 use remains::Remains;
@@ -74,28 +73,6 @@ pub struct OpenLevel {
     wholes: Vec<Whole>,
     #[serde(default, rename = "stub")]
     stubs: Vec<Stub>,
-}
-
-/// Files that are the student's from their first line on.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Whole {
-    part: String,
-    files: String,
-    #[serde(default)]
-    given: Vec<String>,
-    #[serde(default)]
-    keep: Vec<String>,
-    #[serde(default)]
-    untrue: Vec<Passage>,
-}
-
-/// A passage of the book, or of a doc comment.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Passage {
-    file: String,
-    start: String,
 }
 
 /// An inert body.

@@ -5,87 +5,17 @@
 //! differently in the sandbox, let simulated peers communicate outside the network, or hide a failure from
 //! the tests.
 
+mod forbidden;
 mod limits;
 mod paths;
 mod statics;
+mod tokens;
 
+pub use forbidden::{Forbidden, Found};
 pub use limits::check_text;
-use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
 pub use statics::MutableTypes;
-
-/// A forbidden construct.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Forbidden {
-    /// `unsafe` and assembly.
-    Unsafe,
-    /// Mutable global variables.
-    GlobalState,
-    /// A logger or a log level set by the student.
-    Logger,
-    /// The file system.
-    Files,
-    /// Sockets, child processes and other services of the operating system.
-    System,
-    /// New threads.
-    Threads,
-    /// Catching panics.
-    Panics,
-    /// Reading files or variables at compile time.
-    CompileTimeInput,
-    /// Redefining an assertion macro.
-    Assertions,
-    /// Imports that hide a module from this scan.
-    HiddenImport,
-}
-
-impl Forbidden {
-    /// Returns the reason and the remedy.
-    pub fn message(self) -> &'static str {
-        match self {
-            Forbidden::Unsafe => {
-                "Unsafe code is not allowed, because it can modify the tests that run in the same process. \
-                 Use safe Rust."
-            }
-            Forbidden::GlobalState => {
-                "A mutable global variable is not allowed, because all simulated peers would share it. \
-                 Keep the state in a struct field. An immutable `static` is fine."
-            }
-            Forbidden::Logger => {
-                "Setting the logger or its level is not allowed, because all simulated peers would share it. \
-                 Use only the `log` macros."
-            }
-            Forbidden::Files => {
-                "File access is not allowed, because the grader's sandbox blocks it and a simulated crash would \
-                 not affect it. Use the storage that the function receives."
-            }
-            Forbidden::System => {
-                "Sockets, pipes, child processes and `std::os` are not allowed, because the grader's sandbox \
-                 blocks them. Send messages through the given interfaces."
-            }
-            Forbidden::Threads => {
-                "Starting a thread is not allowed, because the simulation could not replay the run. \
-                 Do the work in the calling thread."
-            }
-            Forbidden::Panics => {
-                "Catching panics or replacing the panic hook is not allowed, because the tests detect failures \
-                 by their panics. Return a `Result` instead."
-            }
-            Forbidden::CompileTimeInput => {
-                "`include!`, `include_str!`, `include_bytes!`, `#[path]` and `env!` are not allowed, because the \
-                 grader has neither your other files nor your environment. Declare a module with `mod`, or use \
-                 `option_env!`."
-            }
-            Forbidden::Assertions => {
-                "A macro with the name of a standard assertion is not allowed, because it would disable the \
-                 checks in given code. Choose another name."
-            }
-            Forbidden::HiddenImport => {
-                "Renaming `std`, `thread` or `process`, or importing them with `*`, is not allowed, because it \
-                 hides forbidden items from this check. Import each item by its name."
-            }
-        }
-    }
-}
+use tokens::Tokens;
 
 /// Identifiers that are forbidden wherever they appear.
 const NAMES: &[(&[&str], Forbidden)] = &[
@@ -114,9 +44,6 @@ const ASSERTIONS: [&str; 9] = [
 /// Attributes whose string arguments a derive macro turns into code.
 const CODE_ATTRIBUTES: [&str; 2] = ["serde", "prost"];
 
-/// Forbidden constructs with their line numbers.
-pub type Found = Vec<(usize, Forbidden)>;
-
 /// Returns the forbidden constructs in the code that a graded build compiles of a file, ordered by line. The
 /// text must have passed [`check_text`].
 pub fn scan_file(text: &str, mutable_types: &MutableTypes<'_>) -> Found {
@@ -130,52 +57,6 @@ pub fn scan(tokens: TokenStream, mutable_types: &MutableTypes<'_>) -> Found {
     scanner.found.sort();
     scanner.found.dedup();
     scanner.found
-}
-
-/// The tokens of one bracket level.
-struct Tokens(Vec<TokenTree>);
-
-impl Tokens {
-    fn new(tokens: TokenStream) -> Tokens {
-        Tokens(tokens.into_iter().collect())
-    }
-
-    /// Returns the identifier at `n` without its `r#` prefix, or an empty string.
-    fn name(&self, n: usize) -> String {
-        match self.0.get(n) {
-            Some(TokenTree::Ident(name)) => name.to_string().trim_start_matches("r#").to_owned(),
-            _ => String::new(),
-        }
-    }
-
-    /// Returns whether the tokens from `n` on are the punctuation characters of `signs`.
-    fn is(&self, n: usize, signs: &str) -> bool {
-        let is_sign = |(n, sign)| matches!(self.0.get(n), Some(TokenTree::Punct(p)) if p.as_char() == sign);
-        (n..).zip(signs.chars()).all(is_sign)
-    }
-
-    /// Returns whether the punctuation characters of `signs` come directly before `n`.
-    fn follows(&self, n: usize, signs: &str) -> bool {
-        n.checked_sub(signs.len()).is_some_and(|start| self.is(start, signs))
-    }
-
-    fn group(&self, n: usize) -> Option<&Group> {
-        match self.0.get(n) {
-            Some(TokenTree::Group(group)) => Some(group),
-            _ => None,
-        }
-    }
-
-    fn line(&self, n: usize) -> usize {
-        self.0[n].span().start().line
-    }
-
-    /// Returns whether the group at `n` holds the arguments or the definition of a macro.
-    fn is_macro_body(&self, n: usize) -> bool {
-        let is_keyword = |name: String| ["", "if", "while", "return", "match", "in"].contains(&name.as_str());
-        n >= 2 && self.follows(n, "!") && !is_keyword(self.name(n - 2))
-            || n >= 3 && self.name(n - 3) == "macro_rules"
-    }
 }
 
 struct Scanner<'a> {

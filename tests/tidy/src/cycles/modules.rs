@@ -36,6 +36,8 @@ struct Module {
     imports: Vec<(String, Path)>,
     /// The paths in the code, each with its line and whether it is a re-export.
     paths: Vec<(Path, usize, bool)>,
+    /// The names of local variables. They may hide an item of the same name.
+    locals: BTreeSet<String>,
     /// The types of the module's `impl` blocks.
     extended: Vec<Path>,
 }
@@ -67,6 +69,9 @@ impl Crate {
                 types.any(|target| matches!(target, Target::Item(defined_in, _) if defined_in == owner))
             };
             for (path, line, is_reexport) in &module.paths {
+                if matches!(&path[..], [name] if module.locals.contains(name)) {
+                    continue;
+                }
                 let Some(Target::Item(owner, item)) = resolve(path) else { continue };
                 let (from, to) = (self.files_to(id), self.files_to(owner));
                 let is_exempt = from == to
@@ -268,6 +273,11 @@ impl<'ast> Visit<'ast> for Module {
             self.extended.push(names(&own.path));
         }
         visit::visit_item_impl(self, block);
+    }
+
+    fn visit_pat_ident(&mut self, pattern: &'ast syn::PatIdent) {
+        self.locals.insert(pattern.ident.to_string());
+        visit::visit_pat_ident(self, pattern);
     }
 
     fn visit_path(&mut self, path: &'ast syn::Path) {

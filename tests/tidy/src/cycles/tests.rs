@@ -43,6 +43,7 @@ fn tests_comments_and_old_names_are_ignored() {
         "#[doc(hidden)] pub use crate::a::A;",
         "#[doc(hidden)] pub type Old = crate::a::A;",
         "use super::*; fn f(a: B) { println!(\"{}\", a.make()); }",
+        "use super::*; fn f(make: u8) -> u8 { make }",
         "use super::*; use other_crate::make; fn f() { make() }",
     ] {
         assert!(!closes_cycle(code), "{code}");

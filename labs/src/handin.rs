@@ -4,15 +4,15 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::home::StudentTree;
-use super::{Note, handout};
 use crate::config::CourseConfig;
 use crate::grade::build::{self, Build};
+use crate::home::StudentTree;
 use crate::manifest::{Course, Part};
 use crate::report::text::{BAD, GOOD, paint, say, width};
 use crate::report::{explain, notes};
 use crate::stamp::MARK;
 use crate::stamp::tree::{Content, Files};
+use crate::submission::{Note, handout};
 
 /// The archive, in the top folder of the tree.
 pub const FILE: &str = "handin.zip";

@@ -11,9 +11,7 @@ use serde::Deserialize;
 use zip::write::SimpleFileOptions;
 use zip::{ZipArchive, ZipWriter};
 
-use super::sources::Sources;
-use crate::stamp::MARK;
-use crate::stamp::tree::{Content, Files};
+use super::tree::{Content, Files};
 
 /// Path of the packed copy in a student tree.
 pub const FILE: &str = "labs/handout.zip";
@@ -42,11 +40,6 @@ impl Mark {
     /// Parses a mark. Returns `None` if the text is not one.
     pub fn parse(bytes: &[u8]) -> Option<Mark> {
         toml::from_slice(bytes).ok()
-    }
-
-    /// Returns the mark of a submission, if it has a readable one.
-    pub fn of(sources: &Sources) -> Option<Mark> {
-        Mark::parse(sources.get(MARK)?)
     }
 
     /// Returns whether the tree is of the open level.

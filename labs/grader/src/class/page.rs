@@ -1,74 +1,32 @@
-//! The sections of the class page that concern students: the problems that need action, and the gradebook.
+//! The page of a class: the report on its submissions, with the gradebook and the links to other targets.
 
 use maud::{Markup, html};
 
-use super::heat::href;
-use super::{page_of, row_id};
-use crate::class::scores::{Scores, Sheet, number};
+use super::scores::{Scores, Sheet, number};
+use crate::report::actions::actions;
+use crate::report::entry::row_id;
+use crate::report::heat::href;
+use crate::report::page;
 
-/// A kind of problem. The page lists them in this order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Problem {
-    /// The grader produced no result.
-    NotGraded,
-    /// The grader rejected the submission.
-    Rejected,
-    /// The submission does not compile.
-    DoesNotCompile,
-    /// A student submitted no code.
-    Missing,
-    /// A submitter matches no student in the roster, or several.
-    Unmatched,
-    /// Several submissions of a student or team differ, and their order is unknown.
-    Conflict,
-    /// The grader found something that the instructor should look at.
-    Review,
+/// Renders the page of the target of `sheet`, with the gradebook of the class.
+pub fn render_class(scores: &Scores, sheet: &Sheet) -> String {
+    let top = html! {
+        (links(scores, sheet)) (actions(&sheet.actions)) (students(scores, sheet))
+    };
+    let file = |name: &str| {
+        let at = sheet.entries.iter().position(|entry| entry.name == name);
+        at.map_or(String::new(), |at| sheet.files[at].clone())
+    };
+    page(&sheet.target, &sheet.entries, &sheet.similar, &top, &file)
 }
 
-impl Problem {
-    /// Returns the heading for this kind.
-    pub fn title(self) -> &'static str {
-        match self {
-            Problem::NotGraded => "Not graded",
-            Problem::Rejected => "Rejected",
-            Problem::DoesNotCompile => "Does not compile",
-            Problem::Missing => "Missing",
-            Problem::Unmatched => "Unmatched",
-            Problem::Conflict => "Conflicting submissions",
-            Problem::Review => "To review",
-        }
-    }
-}
-
-/// A problem that the instructor should look at.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Action {
-    /// The kind of problem.
-    pub problem: Problem,
-    /// The name of the submission or the student.
-    pub who: String,
-    /// The details.
-    pub what: String,
-}
-
-/// Renders the problems, grouped by kind.
-pub fn actions(actions: &[Action]) -> Markup {
-    let mut actions: Vec<&Action> = actions.iter().collect();
-    actions.sort();
-    html! {
-        section.actions.without[!actions.is_empty()] {
-            h2 { "Needs action" }
-            @if actions.is_empty() { p.fine { "Nothing needs action." } }
-            @for group in actions.chunk_by(|one, other| one.problem == other.problem) {
-                h3 { (group[0].problem.title()) " (" (group.len()) ")" }
-                dl { @for action in group { dt { (action.who) } dd { (action.what) } } }
-            }
-        }
-    }
+/// Returns the file name of the page of `target`.
+pub fn page_of(target: &str) -> String {
+    format!("{}.html", target.replace('/', "_"))
 }
 
 /// Renders the links to the pages of all targets and to the CSV files.
-pub fn links(scores: &Scores, current: &Sheet) -> Markup {
+fn links(scores: &Scores, current: &Sheet) -> Markup {
     html! {
         nav {
             @for sheet in &scores.targets {
@@ -81,7 +39,7 @@ pub fn links(scores: &Scores, current: &Sheet) -> Markup {
 }
 
 /// Renders the gradebook, with links to the results for the target of `sheet`.
-pub fn students(scores: &Scores, sheet: &Sheet) -> Markup {
+fn students(scores: &Scores, sheet: &Sheet) -> Markup {
     html! {
         section {
             h2 { "Students" }

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::sources::Sources;
-use super::{Assembly, Base, Effect, Note, Rules, handout};
 use crate::grade::build;
 use crate::report::text::say;
 use crate::stamp::MARK;
 use crate::stamp::tree::{self, Files};
+use crate::submission::sources::Sources;
+use crate::submission::{Assembly, Base, Effect, Note, Rules, handout};
 
 /// Folder in which the tree that the grader would build is compiled.
 const BUILD_FOLDER: &str = "target/submission";

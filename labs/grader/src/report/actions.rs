@@ -1,0 +1,98 @@
+//! The problems that need the instructor's attention.
+
+use maud::{Markup, html};
+
+use super::Entry;
+use crate::gradebook::Standing;
+
+/// A kind of problem. The page lists them in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Problem {
+    /// The grader produced no result.
+    NotGraded,
+    /// The grader rejected the submission.
+    Rejected,
+    /// The submission does not compile.
+    DoesNotCompile,
+    /// A student submitted no code.
+    Missing,
+    /// A submitter matches no student in the roster, or several.
+    Unmatched,
+    /// Several submissions of a student or team differ, and their order is unknown.
+    Conflict,
+    /// The grader found something that the instructor should look at.
+    Review,
+}
+
+impl Problem {
+    /// Returns the heading for this kind.
+    pub fn title(self) -> &'static str {
+        match self {
+            Problem::NotGraded => "Not graded",
+            Problem::Rejected => "Rejected",
+            Problem::DoesNotCompile => "Does not compile",
+            Problem::Missing => "Missing",
+            Problem::Unmatched => "Unmatched",
+            Problem::Conflict => "Conflicting submissions",
+            Problem::Review => "To review",
+        }
+    }
+}
+
+/// A problem that the instructor should look at.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Action {
+    /// The kind of problem.
+    pub problem: Problem,
+    /// The name of the submission or the student.
+    pub who: String,
+    /// The details.
+    pub what: String,
+}
+
+/// Returns the reason why an entry has no points from tests.
+pub fn failure(entry: &Entry) -> Option<(Problem, String)> {
+    let (grade, report) = match &entry.graded {
+        Ok(graded) => graded,
+        Err(why) => return Some((Problem::NotGraded, why.clone())),
+    };
+    let first =
+        report.errors.first().map(|error| format!("{} {}", error.at, error.message).trim().to_owned());
+    match grade.status {
+        Standing::Refused => Some((Problem::Rejected, first.unwrap_or_default())),
+        Standing::Broken => Some((Problem::DoesNotCompile, first.unwrap_or_default())),
+        Standing::Full | Standing::Partial => None,
+    }
+}
+
+pub fn reviews(entry: &Entry) -> impl Iterator<Item = (Problem, String)> {
+    let notes = entry.grade().into_iter().flat_map(|(_, report)| &report.notes);
+    let reviews = notes.filter(|note| note.effect == "review");
+    reviews.map(|note| (Problem::Review, format!("{} {}", note.at, note.message).trim().to_owned()))
+}
+
+/// Lists the problems of submissions whose students are not known.
+pub fn actions_of(entries: &[Entry]) -> Vec<Action> {
+    let mut actions = Vec::new();
+    for entry in entries {
+        let problems = failure(entry).into_iter().chain(reviews(entry));
+        actions.extend(problems.map(|(problem, what)| Action { problem, who: entry.name.clone(), what }));
+    }
+    actions
+}
+
+/// Renders the problems, grouped by kind.
+pub fn actions(actions: &[Action]) -> Markup {
+    let mut actions: Vec<&Action> = actions.iter().collect();
+    actions.sort();
+    html! {
+        section.actions.without[!actions.is_empty()] {
+            h2 { "Needs action" }
+            @if actions.is_empty() { p.fine { "Nothing needs action." } }
+            @for group in actions.chunk_by(|one, other| one.problem == other.problem) {
+                h3 { (group[0].problem.title()) " (" (group.len()) ")" }
+                dl { @for action in group { dt { (action.who) } dd { (action.what) } } }
+            }
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! One student of a roster.
+
+use serde::{Deserialize, Serialize};
+
+/// A student. Unknown fields are empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Student {
+    /// The full name.
+    pub name: String,
+    /// The institution's student id.
+    pub id: String,
+    /// The username.
+    pub login: String,
+    /// The email address.
+    pub email: String,
+    /// The section of the course.
+    pub section: String,
+    /// Canvas's user id.
+    pub canvas_id: String,
+    /// The participant number in a Moodle assignment.
+    pub moodle_id: String,
+    /// The participant numbers in earlier rosters, which belong to other Moodle assignments.
+    pub former_moodle_ids: Vec<String>,
+    /// The GitHub username.
+    pub github: String,
+    /// The name of the team.
+    pub team: String,
+    /// The indices of the other members of the team.
+    pub partners: Vec<usize>,
+}
+
+impl Student {
+    /// Returns the name, or the first identifier if the name is unknown.
+    pub fn title(&self) -> &str {
+        let known =
+            [&self.name, &self.login, &self.email, &self.id, &self.github, &self.canvas_id, &self.moodle_id];
+        known.into_iter().find(|text| !text.is_empty()).map_or("", String::as_str)
+    }
+}

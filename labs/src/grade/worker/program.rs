@@ -1,0 +1,24 @@
+//! The command line of a worker.
+
+use std::path::PathBuf;
+
+/// The program that runs tests.
+#[derive(Clone, Debug)]
+pub struct Program {
+    /// Path of the executable.
+    pub path: PathBuf,
+    /// Its arguments.
+    pub args: Vec<String>,
+    /// Its environment, the whole of it.
+    pub env: Vec<(String, String)>,
+}
+
+impl Program {
+    /// Returns this program behind the command prefix `starter`, which is expected to execute it.
+    pub fn by(self, starter: &[String]) -> Program {
+        let [first, rest @ ..] = starter else { return self };
+        let path = self.path.display().to_string();
+        let args = rest.iter().cloned().chain([path]).chain(self.args).collect();
+        Program { path: first.into(), args, env: self.env }
+    }
+}

@@ -1,0 +1,140 @@
+//! The facts about one version of the course that the submission rules need: its files, and which of them
+//! students write.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use super::layout;
+use super::seals::Sealable;
+use crate::manifest::{Course, Part, suite_manifest};
+use crate::stamp::MARK;
+use crate::stamp::handout::{self, Mark};
+use crate::stamp::tree::Files;
+use crate::syntax::crate_folders;
+
+/// The submission rules of one version of the course.
+#[derive(Clone)]
+pub struct Rules {
+    pub(super) files: Files,
+    course: Course,
+    /// The source folder of each crate that students edit, by crate name.
+    folders: BTreeMap<String, PathBuf>,
+    /// The source files that the course gives, or gave in an earlier release.
+    pub(super) given: BTreeSet<PathBuf>,
+    pub(super) sealable: Sealable,
+}
+
+/// The tree that a student received. Comparing with it separates the student's changes from the course's.
+pub struct Base<'a> {
+    /// The files as they were handed out.
+    pub files: &'a Files,
+    /// Whether this is the student's own handout, and not only the closest known release.
+    pub is_exact: bool,
+}
+
+impl Base<'_> {
+    /// Says that `subject` has changed, without blaming the student unless the base is known exactly.
+    pub(super) fn describe_change(&self, subject: &str) -> String {
+        match self.is_exact {
+            true => format!("You changed {subject}"),
+            false => format!("The course's version of {subject} differs from yours"),
+        }
+    }
+}
+
+impl Rules {
+    /// Derives the rules from the files of an untouched student tree.
+    ///
+    /// # Errors
+    /// The files are not a student tree.
+    pub fn new(mut files: Files) -> Result<Rules> {
+        files.remove(Path::new(handout::FILE));
+        let course =
+            Course::new(manifests(files.iter().map(|(file, content)| (&**file, &*content.bytes))).collect())?;
+        let mut folders = crate_folders(&|file| read_toml(&files, file))?;
+        folders.retain(|name, _| course.student_crates().contains(name.as_str()));
+        let mut given: BTreeSet<_> =
+            course.parts.iter().flat_map(|part| &part.restore).map(PathBuf::from).collect();
+        given.extend(layout::MOVES.iter().map(|(old, _)| PathBuf::from(old)));
+        let mut sealable = Sealable::default();
+        course.parts.iter().for_each(|part| sealable.add(part));
+        if let Some(manifest) = files.get_mut(Path::new("Cargo.toml")) {
+            manifest.bytes = for_grading(std::str::from_utf8(&manifest.bytes)?).into_bytes();
+        }
+        Ok(Rules { files, course, folders, given, sealable })
+    }
+
+    /// Also accepts seals for the functions of `course`. The open level lists fewer functions than can be
+    /// sealed.
+    pub fn with_seals_of(mut self, course: &Course) -> Rules {
+        course.parts.iter().for_each(|part| self.sealable.add(part));
+        self
+    }
+
+    /// Returns the course's files.
+    pub fn files(&self) -> &Files {
+        &self.files
+    }
+
+    /// Returns the parts of this version of the course.
+    pub fn course(&self) -> &Course {
+        &self.course
+    }
+
+    /// Returns how the course's files were stamped.
+    pub fn mark(&self) -> Mark {
+        self.files.get(Path::new(MARK)).and_then(|mark| Mark::parse(&mark.bytes)).unwrap_or_default()
+    }
+
+    /// Returns the source folders of the crates that students edit.
+    pub fn folders(&self) -> impl Iterator<Item = &Path> {
+        self.folders.values().map(PathBuf::as_path)
+    }
+
+    /// Returns whether `file` is Rust source in a crate that students edit.
+    pub fn is_source(&self, file: &Path) -> bool {
+        file.extension().is_some_and(|end| end == "rs")
+            && self.folders().any(|folder| file.starts_with(folder))
+    }
+
+    /// Returns whether the student's version of `file` is used as it is.
+    pub fn is_students(&self, file: &Path) -> bool {
+        self.is_source(file) && !self.given.contains(file)
+    }
+
+    /// Returns the source folders of the students' crates that the tests of `suite` compile.
+    ///
+    /// # Errors
+    /// The suite does not exist.
+    pub fn folders_of(&self, suite: &str) -> Result<Vec<&Path>> {
+        let manifest = read_toml(&self.files, &suite_manifest(suite))?;
+        let is_used = |name: &str| manifest.get("dependencies").is_some_and(|used| used.get(name).is_some());
+        Ok(self
+            .folders
+            .iter()
+            .filter(|(name, _)| is_used(name))
+            .map(|(_, folder)| folder.as_path())
+            .collect())
+    }
+}
+
+/// Parses the part manifests among `files`.
+pub(super) fn manifests<'a>(files: impl Iterator<Item = (&'a Path, &'a [u8])>) -> impl Iterator<Item = Part> {
+    files
+        .filter(|(file, _)| file.starts_with("labs/parts"))
+        .filter_map(|(_, bytes)| toml::from_slice(bytes).ok())
+}
+
+fn read_toml(files: &Files, file: &Path) -> Result<toml::Table> {
+    let content = files.get(file).with_context(|| format!("the course has no {}", file.display()))?;
+    toml::from_slice(&content.bytes).with_context(|| format!("in {}", file.display()))
+}
+
+/// Adapts the workspace manifest to grading. Denied lints are turned off, because style costs no points;
+/// unsafe code stays forbidden. Debug information is turned off, because it slows the build and no debugger
+/// reads it.
+fn for_grading(manifest: &str) -> String {
+    manifest.replace("= \"deny\"", "= \"allow\"").replace("debug = \"line-tables-only\"", "debug = false")
+}

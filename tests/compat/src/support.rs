@@ -1,0 +1,43 @@
+//! The checks and cluster commands that the raw and the transactional scenarios share.
+
+use std::error::Error;
+use std::process::Command;
+use std::time::Duration;
+
+pub type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
+/// So long clients go on while stores are killed.
+pub const AMID_KILLS: Duration = Duration::from_secs(20);
+
+/// Fails with what was found, unless it is what was wanted.
+pub fn check<T: PartialEq + std::fmt::Debug>(what: &str, found: T, wanted: T) -> Result<()> {
+    if found == wanted {
+        println!("  {what}");
+        return Ok(());
+    }
+    Err(format!("{what}: {found:?}, and should be {wanted:?}").into())
+}
+
+/// Runs `tinykv-ctl`, and returns what it prints.
+pub fn ctl(args: &[&str]) -> Result<String> {
+    let output = Command::new(std::env::var("TINYKV_CTL")?).args(args).output()?;
+    if !output.status.success() {
+        return Err(format!("{args:?}: {}", String::from_utf8_lossy(&output.stderr)).into());
+    }
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Splits regions, and has each half led by another store. What `region show` prints first is the region's id, and then a line for each
+/// peer. Keys are those of raw requests, or with `--txn` those of transactions.
+pub fn change_regions(kind: &str, prefix: &str) -> std::result::Result<(), String> {
+    for n in 0..6 {
+        let key = format!("{prefix}{n}");
+        ctl(&["region", "split", kind, &key]).map_err(|error| error.to_string())?;
+        let shown = ctl(&["region", "show", kind, &key]).map_err(|error| error.to_string())?;
+        let region = shown.split_whitespace().nth(1).unwrap_or_default().to_owned();
+        let follower = shown.lines().skip(1).find(|line| !line.contains("leader")).unwrap_or_default();
+        let store = follower.split_whitespace().last().unwrap_or_default();
+        ctl(&["region", "transfer", &region, store]).map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}

@@ -1,0 +1,12 @@
+//! Events at a moment of virtual time.
+
+use serde::{Deserialize, Serialize};
+
+/// Something that happens at a moment of virtual time.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Timed<T> {
+    /// Virtual microseconds since the start.
+    pub at_us: u64,
+    /// What happens.
+    pub what: T,
+}
