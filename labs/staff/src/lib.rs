@@ -109,7 +109,7 @@ pub enum Selftest {
         #[arg(long, default_value = "0/1")]
         shard: Shard,
     },
-    /// Exact tests are judged without any code that students write.
+    /// Unit tests and simulations are judged without any code that students write.
     Judges,
     /// Each hole, open alone, makes its part fail.
     Holes {

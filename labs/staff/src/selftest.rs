@@ -113,7 +113,10 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
             Only::All => vec![TestKind::Unit, TestKind::Simulation, TestKind::Search],
             Only::Random => vec![TestKind::Simulation, TestKind::Search],
         };
-        let options = Options { seeds, kinds, judges: zoo.judges(), ..Options::bare() };
+        // The client is part of the simulation, so a judge without this variant would play a different run.
+        let is_client = zoo::bodies(&stamper, variant)?.keys().any(|path| path.starts_with("kv::client::"));
+        let judges = if is_client { Default::default() } else { zoo.judges() };
+        let options = Options { seeds, kinds, judges, ..Options::bare() };
         for part in stamper.course().parts.iter().filter(|of| part.is_none_or(|part| of.id == part)) {
             if !is_linked(root, &stamper, variant, &part.suite)? {
                 continue;
@@ -135,11 +138,12 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
     Ok(u8::from(failed > 0))
 }
 
-/// Every exact test is judged by evidence alone: none runs code of students behind the judge's back, which would fail them all.
+/// Checks that no unit test or simulation enters a hole outside the recorded calls. A judge has no student code.
 pub fn judges(root: &Path) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let zoo = Zoo::open(root, &stamper)?;
-    let options = Options { kinds: vec![TestKind::Unit], judges: zoo.judges(), ..Options::bare() };
+    let kinds = vec![TestKind::Unit, TestKind::Simulation];
+    let options = Options { kinds, seeds: Some(3), judges: zoo.judges(), ..Options::bare() };
     let mut is_fine = true;
     for part in &stamper.course().parts {
         let verdict = judge(&stamper, part, zoo.reference(part), &options)?;
