@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | [`CachePolicy`] | `AskScheduler` | `ProbePeers` |
 //! | backoff | [`kv::client::backoff`] | random |
-//! | a busy store, or a write or transaction step with an unknown outcome | evicts the region | keeps it |
+//! | a busy store, a timeout, or an unknown outcome of anything but a raw read | evicts the region | keeps it |
 //! | the regions in an epoch error | are cached | are cached by every second client |
 //! | an entry that is too large | is not retried | is retried |
 //! | a full disk, or another rare region error | had no effect | has an unknown outcome |
