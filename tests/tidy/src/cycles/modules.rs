@@ -260,7 +260,9 @@ impl<'ast> Visit<'ast> for Module {
 
     fn visit_item_use(&mut self, item: &'ast syn::ItemUse) {
         let is_reexport = !matches!(item.vis, Visibility::Inherited);
-        for (name, path, line) in Module::flatten(&[], &item.tree) {
+        // A leading `::` names another crate, even if a local module has the same name.
+        let prefix = Vec::from_iter(item.leading_colon.map(|_| "::".to_owned()));
+        for (name, path, line) in Module::flatten(&prefix, &item.tree) {
             if name != "*" && !is_hidden(&item.attrs) {
                 self.paths.push((path.clone(), line, is_reexport));
             }

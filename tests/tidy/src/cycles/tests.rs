@@ -38,6 +38,7 @@ fn tests_comments_and_old_names_are_ignored() {
     for code in [
         "#[cfg(test)] mod tests { use crate::a::A; }",
         "#[cfg(test)] mod in_another_file;",
+        "use super::*; use ::a::A;",
         "impl B { #[cfg(test)] fn f(_: crate::a::A) {} }",
         "/// See [`crate::a::A`].\nconst TEXT: &str = \"crate::a::A\";",
         "#[doc(hidden)] pub use crate::a::A;",
