@@ -1,4 +1,4 @@
-//! What has become of a transaction, as its primary key tells.
+//! The status check: determining a transaction's outcome from its primary key.
 
 use proto::kvrpcpb::{Action, CheckTxnStatusRequest, CheckTxnStatusResponse};
 
@@ -7,22 +7,24 @@ use crate::txn::mvcc::{Kind, MvccTxn};
 use crate::txn::time::physical_ms;
 use crate::txn::{Error, Result};
 
-/// Tells whether the transaction whose primary key `request` names is committed, rolled back, or still under way. One whose client is most
-/// likely dead is rolled back first, at its primary key: from then on nobody can commit it.
+/// Reports whether a transaction is committed, rolled back or still in progress, and rolls it back if it has
+/// been abandoned. The transaction is the one that started at `txn.start_ts`, and `request` names its primary
+/// key.
 ///
-/// | what there is at the primary key | what is done | answer |
-/// |---|---|---|
-/// | its lock, younger than its time to live | nothing | `lock_ttl`, `lock_info` |
-/// | its lock, at least so old | rollback | `TTLExpireRollback` |
-/// | its write record | nothing | `commit_version`: the timestamp at which that stands |
-/// | its rollback record | nothing | nothing: neither `commit_version` nor `lock_ttl` |
-/// | nothing, and `rollback_if_not_exist` | rollback: the prewrite may be on its way still | `LockNotExistRollback` |
-/// | nothing, without that wish | nothing: whoever asks waits until the lock that he has met is too old | an error |
+/// A transaction is abandoned if the age of its primary lock at `current_ts`, in physical milliseconds, has
+/// reached the lock's TTL. With `rollback_if_not_exist`, it is also abandoned if the primary key has neither
+/// its lock nor its write record. Once a transaction has been reported as rolled back, it can never commit.
+/// Nothing is written unless the transaction is abandoned.
 ///
-/// The age of a lock is the time between the timestamps `lock_ts` and `current_ts`, in milliseconds.
+/// The response sets only the fields that apply:
+/// - `commit_version`, if the transaction is committed.
+/// - `lock_ttl` and `lock_info`, if it is in progress.
+/// - `action`, if this call rolled it back: `TtlExpireRollback` or `LockNotExistRollback`.
 ///
 /// # Errors
-/// [`Error::not_found`] in the last case.
+/// - [`Error::not_found`] if the primary key has no trace of the transaction, and `rollback_if_not_exist` is
+///   not set.
+/// - The errors of the reader.
 pub fn check_txn_status(
     txn: &mut MvccTxn<'_>,
     request: &CheckTxnStatusRequest,

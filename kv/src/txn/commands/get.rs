@@ -1,16 +1,18 @@
-//! Reads of one key.
+//! Snapshot reads of a single key.
 
 use bytes::Bytes;
 
 use crate::txn::mvcc::MvccReader;
 use crate::txn::{Error, Result};
 
-/// The value that `key` had at `ts`; `None` if it had none.
+/// Returns the value of `key` in the snapshot at `ts`, or `None` if it has no value there.
 ///
 /// # Errors
-/// [`Error::locked`] while nobody can tell: a transaction that began at `ts` or before it may be committed at a timestamp up to `ts` still.
+/// - [`Error::locked`] if the value is not certain yet, because a transaction that holds a lock on the key
+///   could still change it with a commit timestamp of at most `ts`.
+/// - The errors of the reader.
 pub fn get(reader: MvccReader<'_>, key: &[u8], ts: u64) -> Result<Option<Bytes>> {
-    // One reader for both reads: between two of them the lock could go, and the value come.
+    // Both lookups use the same snapshot. Otherwise a commit between them could be missed.
     if let Some(lock) = reader.get_lock(key)?.filter(|lock| lock.blocks(ts)) {
         return Err(Error::locked(key, &lock));
     }

@@ -1,15 +1,17 @@
-//! The first phase of a commit: all keys are locked, and their values written.
+//! Prewrite, the first phase of two-phase commit: locking the keys and storing their new values.
 
 use proto::kvrpcpb::{Mutation, Op, PrewriteRequest, PrewriteResponse};
 
 use crate::txn::mvcc::{Kind, Lock, MvccTxn, SHORT_VALUE_BYTES_MAX};
 use crate::txn::{Error, Result};
 
-/// Locks all keys that `request` names, with what is to become of them; or none, if anything stands in the way of one. The answer names
-/// all keys in whose way something stands.
+/// Prewrites all mutations of `request`, or none of them.
+///
+/// If any mutation fails with a key error, the result is still `Ok`. The response then lists the error of
+/// every key that failed, and `txn` holds no writes.
 ///
 /// # Errors
-/// Those of [`prewrite_key`] that have no place in the answer.
+/// The storage errors of [`prewrite_key`].
 pub fn prewrite(txn: &mut MvccTxn<'_>, request: &PrewriteRequest) -> Result<PrewriteResponse> {
     let mut errors = Vec::new();
     for mutation in &request.mutations {
@@ -20,26 +22,33 @@ pub fn prewrite(txn: &mut MvccTxn<'_>, request: &PrewriteRequest) -> Result<Prew
         }
     }
     if !errors.is_empty() {
-        // A client that is refused begins anew, and would leave the locks behind.
+        // The client may give up and restart the transaction, which would leave these locks behind.
         txn.clear();
     }
     Ok(PrewriteResponse { errors, ..PrewriteResponse::default() })
 }
 
-/// Locks one key, with what is to become of it. Does nothing if this transaction has locked it already.
+/// Checks one mutation for conflicts, and locks its key for this transaction.
+///
+/// Afterwards the lock, together with the long value if there is one, holds everything that is needed to
+/// commit the key. A `CheckNotExists` mutation is checked like the others, but writes nothing. If this
+/// transaction has already locked the key, the call succeeds and changes nothing.
 ///
 /// # Errors
-/// [`Error::locked`] if another transaction has; [`Error::conflict`] if the key was written since this one began, or if this one was rolled
-/// back; [`Error::already_exists`] if it is to be inserted, or must not be there, and is; [`Error::abort`] for an operation that is none of a
-/// prewrite: `Rollback` and `PessimisticLock`.
+/// - [`Error::locked`] if another transaction holds a lock on the key.
+/// - [`Error::conflict`] if the key has been written since this transaction started, or if this transaction
+///   has been rolled back at the key.
+/// - [`Error::already_exists`] if the operation requires that the key has no value, and it has one.
+/// - [`Error::abort`] if the operation is `Rollback` or `PessimisticLock`, which are not valid in a prewrite.
+/// - The errors of the reader.
 pub fn prewrite_key(txn: &mut MvccTxn<'_>, request: &PrewriteRequest, mutation: &Mutation) -> Result<()> {
     let key = &mutation.key;
     if let Some(lock) = txn.reader.get_lock(key)? {
-        // Whoever gets no answer asks again.
+        // The transaction's own lock means that this request is a retry.
         return if lock.ts == txn.start_ts { Ok(()) } else { Err(Error::locked(key, &lock)) };
     }
     if let Some((ts, write)) = txn.reader.most_recent_write(key)?
-        // Its own start timestamp is where a rollback of this transaction stands.
+        // Equality matters: this transaction's rollback record is stored at its start timestamp.
         && ts >= txn.start_ts
     {
         return Err(Error::conflict(key, &request.primary_lock, txn.start_ts, (ts, &write)));

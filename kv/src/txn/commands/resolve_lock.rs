@@ -1,4 +1,5 @@
-//! Locks that somebody has left behind: who has them, and how they go.
+//! Lock resolution: finding the locks that transactions have left behind, and committing or rolling them
+//! back.
 
 use bytes::Bytes;
 
@@ -9,11 +10,13 @@ use crate::engine::Cf;
 use crate::txn::Result;
 use crate::txn::mvcc::{Lock, MvccReader, MvccTxn};
 
-/// Brings the transaction to its end at `keys`, as its primary key has decided: committed at `commit_ts`, or rolled back if that is 0. A key on
-/// which it has no lock is left as it is.
+/// Applies the outcome of this transaction to its locks on `keys`. `commit_ts` is the commit timestamp of its
+/// primary key, or 0 if it was rolled back.
+///
+/// Afterwards the transaction holds no lock on any of `keys`. A key on which it held no lock is unchanged.
 ///
 /// # Errors
-/// The reader's.
+/// The errors of the reader.
 pub fn resolve_lock(txn: &mut MvccTxn<'_>, keys: &[Bytes], commit_ts: u64) -> Result<()> {
     for key in keys {
         let Some(lock) = txn.reader.get_lock(key)?.filter(|lock| lock.ts == txn.start_ts) else { continue };
@@ -26,11 +29,11 @@ pub fn resolve_lock(txn: &mut MvccTxn<'_>, keys: &[Bytes], commit_ts: u64) -> Re
     Ok(())
 }
 
-/// Keys of `start..end` that are locked, each with its lock, in order, as they are asked for. Keys are those of clients; an empty one is no
-/// bound.
+/// Returns a lazy iterator over the locked keys in `start..end` and their locks, in key order. All keys are
+/// user keys, which are not encoded. An empty bound means that the range is unbounded on that side.
 ///
 /// # Errors
-/// The reader's.
+/// The errors of the reader.
 pub fn scan_lock<'a>(
     reader: MvccReader<'a>,
     start: &[u8],
@@ -40,7 +43,7 @@ pub fn scan_lock<'a>(
     let locks = reader.raw().scan_cf(Cf::Lock, &encode(start), &encode(end))?;
     Ok(locks.map(|pair| {
         let (key, lock) = pair?;
-        // What no transaction has written is told by the lock itself.
+        // Decoding the lock also detects data that no transaction has written.
         let lock = Lock::decode(lock)?;
         Ok((decode_key(&key).unwrap_or_default().into(), lock))
     }))

@@ -1,16 +1,19 @@
-//! The end of a transaction that was given up.
+//! Rollback: aborting a transaction so that it can never commit.
 
 use proto::kvrpcpb::{BatchRollbackRequest, BatchRollbackResponse};
 
 use crate::txn::mvcc::{Kind, Lock, MvccTxn, Write};
 use crate::txn::{Error, Result};
 
-/// Rolls the transaction back at all keys that `request` names, or at none.
+/// Rolls the transaction back at all keys of `request`, or at none of them.
 ///
-/// A key that it has never locked gets a rollback record all the same: a prewrite that is still on its way must find it, and fail.
+/// Afterwards the transaction can neither prewrite nor commit these keys. That includes keys that it has not
+/// locked, because a prewrite for them may still be in flight. The command is idempotent.
 ///
 /// # Errors
-/// [`Error::abort`] if it is committed at one of them.
+/// The caller discards the writes in `txn` after any error.
+/// - [`Error::abort`] if the transaction has committed one of the keys.
+/// - The errors of the reader.
 pub fn batch_rollback(
     txn: &mut MvccTxn<'_>,
     request: &BatchRollbackRequest,
@@ -34,11 +37,15 @@ pub fn batch_rollback(
     Ok(BatchRollbackResponse::default())
 }
 
-/// Rolls this transaction back at `key`, where it has this `lock`, or none: nothing stays of it but a record that says so. If
-/// another transaction's record stands at that very timestamp, that one stays instead.
+/// Rolls this transaction back at `key`, which it must not have committed. `lock` is its lock on the key, if
+/// it has one.
+///
+/// Afterwards a rollback record is all that remains of the transaction at this key. Data of other
+/// transactions is never changed: if one of them has a write record at this transaction's start timestamp,
+/// that record stays and no rollback record is written.
 ///
 /// # Errors
-/// The reader's.
+/// The errors of the reader.
 pub fn rollback_key(txn: &mut MvccTxn<'_>, key: &[u8], lock: Option<&Lock>) -> Result<()> {
     if let Some(lock) = lock {
         if lock.kind == Kind::Put && lock.short_value.is_none() {
@@ -48,7 +55,8 @@ pub fn rollback_key(txn: &mut MvccTxn<'_>, key: &[u8], lock: Option<&Lock>) -> R
     } else if let Some((ts, _)) = txn.reader.writes(key, txn.start_ts)?.next().transpose()?
         && ts == txn.start_ts
     {
-        // A client has made this timestamp up. The record that is there keeps a late prewrite out as well.
+        // The client did not get this start timestamp from the timestamp oracle. The existing record makes a
+        // delayed prewrite fail, just as a rollback record would.
         return Ok(());
     }
     txn.put_write(key, txn.start_ts, &Write::rollback(txn.start_ts));

@@ -1,4 +1,4 @@
-//! Reads of transactions: what is known of a key, at one moment.
+//! The read side of MVCC: the locks, write records and values of a key, in one snapshot of the storage.
 
 use bytes::Bytes;
 
@@ -7,65 +7,72 @@ use crate::codec::{encode_key, encode_version, split_version};
 use crate::engine::Cf;
 use crate::storage::{Error, Reader, Result};
 
-/// Write records of one key, each with the timestamp at which it stands.
+/// An iterator over the write records of one key, each with the timestamp at which it is stored.
 pub type Writes<'a> = Box<dyn Iterator<Item = Result<(u64, Write)>> + 'a>;
 
-/// Reads locks, write records and values. Keys are those of clients, not encoded.
+/// A reader of locks, write records and values. Its methods take user keys, which are not encoded.
 ///
-/// Whoever reads a key of which it does not know that it is in this region reads its lock first: that tells.
+/// A method fails if the underlying reader fails, or if the stored data is malformed.
+///
+/// A caller that is not sure that a key is in this region should read its lock first, because that lookup
+/// fails for a key outside the region.
 #[derive(Clone, Copy)]
 pub struct MvccReader<'a> {
     reader: &'a dyn Reader,
 }
 
 impl<'a> MvccReader<'a> {
-    /// Reads by way of `reader`.
+    /// Creates an MVCC reader on top of `reader`.
     pub fn new(reader: &'a dyn Reader) -> MvccReader<'a> {
         MvccReader { reader }
     }
 
-    /// The reader behind it.
+    /// Returns the underlying reader.
     pub fn raw(&self) -> &'a dyn Reader {
         self.reader
     }
 
-    /// The lock on `key`, if there is one.
+    /// Returns the lock on `key`, or `None` if the key is not locked.
     ///
     /// # Errors
-    /// The reader's, and those of [`Lock::decode`]; so for all of these.
+    /// The errors of the underlying reader and of [`Lock::decode`].
     pub fn get_lock(&self, key: &[u8]) -> Result<Option<Lock>> {
         self.reader.get_cf(Cf::Lock, &encode_key(key))?.map(Lock::decode).transpose()
     }
 
-    /// The value of `key` at `ts`: that of the newest transaction that was committed at `ts` or before it, and has put or removed the key.
-    /// `None` if it has removed it, or if there is none.
+    /// Returns the value of `key` in the snapshot at `ts`, ignoring any lock.
+    ///
+    /// The value is set by the latest transaction that changed the key and committed at or before `ts`.
+    /// Returns `None` if that transaction deleted the key, or if there is no such transaction.
     pub fn get_value(&self, key: &[u8], ts: u64) -> Result<Option<Bytes>> {
         for written in self.writes(key, ts)? {
             let (_, write) = written?;
             match write.kind {
                 Kind::Put => return self.value_of(key, write).map(Some),
                 Kind::Delete => return Ok(None),
-                // Neither has changed the key. What an older one has put is still there.
+                // These records do not change the value, so an older version may be visible.
                 Kind::Lock | Kind::Rollback => {}
             }
         }
         Ok(None)
     }
 
-    /// The newest write record of `key`, with the timestamp at which it stands. Rollbacks count.
+    /// Returns the newest write record of `key` and the timestamp at which it is stored. The record may be of
+    /// any kind, including a rollback.
     pub fn most_recent_write(&self, key: &[u8]) -> Result<Option<(u64, Write)>> {
         self.writes(key, u64::MAX)?.next().transpose()
     }
 
-    /// What has become at `key` of the transaction that began at `start_ts`: its write record, with the timestamp at which that stands.
-    /// `None` if it has none.
+    /// Returns the write record that the transaction with the start timestamp `start_ts` has left on `key`.
+    /// The result includes the timestamp at which the record is stored. Returns `None` if the transaction has
+    /// neither committed nor been rolled back at this key.
     pub fn current_write(&self, key: &[u8], start_ts: u64) -> Result<Option<(u64, Write)>> {
         for written in self.writes(key, u64::MAX)? {
             let (commit_ts, write) = written?;
             if write.start_ts == start_ts {
                 return Ok(Some((commit_ts, write)));
             }
-            // Nobody is committed before it begins.
+            // A transaction cannot commit before it starts, so no older record can match.
             if commit_ts < start_ts {
                 break;
             }
@@ -73,10 +80,10 @@ impl<'a> MvccReader<'a> {
         Ok(None)
     }
 
-    /// The write records of `key` that stand at `ts` or before it, the newest first, each with its timestamp. They are read as they are
-    /// asked for.
+    /// Returns the write records of `key` that are stored at or before `ts`, newest first. Each comes with
+    /// its timestamp. The iterator is lazy: it reads a record only when it is asked for one.
     pub fn writes(&self, key: &[u8], ts: u64) -> Result<Writes<'a>> {
-        // Nothing is ever written at 0.
+        // The end of the range is exclusive, but timestamp 0 is never used.
         let (newest, oldest) = (encode_version(key, ts), encode_version(key, 0));
         let records = self.reader.scan_cf(Cf::Write, &newest, &oldest)?;
         Ok(Box::new(records.map(|record| {
@@ -86,7 +93,10 @@ impl<'a> MvccReader<'a> {
         })))
     }
 
-    /// The value that a transaction has put, as its write record tells.
+    /// Returns the value, short or long, that belongs to the `Put` record `write` of `key`.
+    ///
+    /// # Errors
+    /// The errors of the underlying reader, and an error if the long value is missing.
     pub fn value_of(&self, key: &[u8], write: Write) -> Result<Bytes> {
         if let Some(value) = write.short_value {
             return Ok(value);
@@ -96,7 +106,7 @@ impl<'a> MvccReader<'a> {
     }
 }
 
-/// A key that no transaction has written.
+/// Returns the error for a stored `key` that is not in the format that transactions write.
 pub(in crate::txn) fn not_of_a_transaction(key: &[u8]) -> Error {
     Error::Invalid(format!(
         "{} was not written by a transaction: raw requests and transactions cannot share a column family",

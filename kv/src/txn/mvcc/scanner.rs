@@ -1,4 +1,4 @@
-//! Scans of transactions: a range of keys as it was at a timestamp.
+//! Range scans over the snapshot at a timestamp.
 
 use std::cmp::Ordering;
 use std::iter::Peekable;
@@ -11,28 +11,28 @@ use crate::codec::{decode_key, encode_key, encoded_len, split_version};
 use crate::engine::{self, Cf};
 use crate::txn::{Error, Result};
 
-/// Which way a scan runs.
+/// The direction of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// From the lowest key to the highest.
     Forward,
-    /// The other way.
+    /// From the highest key to the lowest.
     Backward,
 }
 
 type Pairs<'a> = Box<dyn Iterator<Item = engine::Result<(Bytes, Bytes)>> + Send + 'a>;
 
-/// The keys of a range that have a value at a timestamp, in order, each with that value. A key whose lock is in the way comes as
-/// [`Error::Key`], in its place, and the scan can go on behind it.
+/// An iterator over the keys of a range that have a value at a timestamp, with those values. For a key that
+/// is blocked by a lock it yields [`Error::Key`] instead, and the scan can continue with the next key.
 ///
-/// It walks through two column families at once, both in the same order:
+/// The scanner merges two column families, which are sorted in the same key order:
 ///
 /// ```text
-///   lock     a                  c                      for each key the lock comes first,
-///   write    a@9  a@4     b@7   c@8 c@3 c@2     d@5    then, of its write records, the one that counts
+///   lock     a                  c
+///   write    a@9  a@4     b@7   c@8 c@3 c@2     d@5
 /// ```
 ///
-/// Backwards, the write records of a key come in the other order as well: the oldest first.
+/// A backward scan also reverses the write records of each key, so the oldest comes first.
 pub struct Scanner<'a> {
     reader: MvccReader<'a>,
     ts: u64,
@@ -42,10 +42,11 @@ pub struct Scanner<'a> {
 }
 
 impl<'a> Scanner<'a> {
-    /// Scans `start..end` as it was at `ts`. Keys are those of clients, not encoded; an empty one is no bound.
+    /// Creates a scanner for `start..end` in the snapshot at `ts`. The bounds are user keys, which are not
+    /// encoded. An empty bound means that the range is unbounded on that side.
     ///
     /// # Errors
-    /// The reader's.
+    /// The errors of the underlying reader.
     pub fn new(
         reader: MvccReader<'a>,
         (start, end): (&[u8], &[u8]),
@@ -66,12 +67,18 @@ impl<'a> Scanner<'a> {
         Ok(Scanner { reader, ts, direction, locks, writes })
     }
 
-    /// The next key that has a value, with it; `None` behind the last.
+    /// Returns the next user key that has a value at the scan's timestamp, together with that value. Returns
+    /// `None` at the end of the range.
+    ///
+    /// # Errors
+    /// - [`Error::locked`] if a key is blocked by a lock. The next call continues after that key.
+    /// - A storage error if the underlying reader fails or the stored data is malformed.
     fn next_pair(&mut self) -> Result<Option<(Bytes, Bytes)>> {
         while let Some(encoded) = self.next_key()? {
             let key = decode_key(&encoded).ok_or_else(|| not_of_a_transaction(&encoded))?;
             let lock = self.take_lock(&encoded)?;
-            // Its write records are taken in any case: otherwise they would come as the next key.
+            // Consume the write records even if the key is locked, or the next call would return the same
+            // key.
             let visible = self.take_visible(&encoded)?;
             if let Some(lock) = lock.filter(|lock| lock.blocks(self.ts)) {
                 return Err(Error::locked(&key, &lock));
@@ -84,7 +91,8 @@ impl<'a> Scanner<'a> {
         Ok(None)
     }
 
-    /// The nearest key that has a lock or a write record, encoded.
+    /// Returns the next encoded key, in the direction of the scan, that has a lock or a write record.
+    /// Consumes nothing.
     fn next_key(&mut self) -> Result<Option<Bytes>> {
         let next_lock = peek_key(&mut self.locks)?;
         let next_write = peek_key(&mut self.writes)?;
@@ -98,7 +106,7 @@ impl<'a> Scanner<'a> {
         Ok(if lock.cmp(write) == nearer { next_lock } else { next_write })
     }
 
-    /// The lock on a key, if the next one is that.
+    /// Consumes and returns the next lock if it belongs to the encoded `key`.
     fn take_lock(&mut self, key: &Bytes) -> Result<Option<Lock>> {
         if peek_key(&mut self.locks)?.as_ref() != Some(key) {
             return Ok(None);
@@ -107,13 +115,14 @@ impl<'a> Scanner<'a> {
         Ok(Some(Lock::decode(lock)?))
     }
 
-    /// Takes all write records of a key. Returns the one that tells what the key was at the scan's timestamp.
+    /// Consumes all write records of the encoded `key`, and returns the one that determines its value at the
+    /// scan's timestamp. That record is a `Put` or a `Delete`. Returns `None` if there is no such record.
     fn take_visible(&mut self, key: &Bytes) -> Result<Option<Write>> {
         let mut visible = None;
         while peek_key(&mut self.writes)?.as_ref() == Some(key) {
             let Some((version, record)) = self.writes.next().transpose()? else { break };
             let (_, commit_ts) = split_version(&version).ok_or_else(|| not_of_a_transaction(&version))?;
-            // The newest counts: forwards it comes first, backwards last.
+            // The newest candidate wins. It comes first in a forward scan and last in a backward scan.
             let is_decided = self.direction == Direction::Forward && visible.is_some();
             if is_decided || commit_ts > self.ts {
                 continue;
@@ -135,7 +144,7 @@ impl Iterator for Scanner<'_> {
     }
 }
 
-/// The key that comes next, encoded, without a timestamp that may stand behind it.
+/// Returns the encoded key of the next pair, without its timestamp suffix and without consuming the pair.
 fn peek_key(pairs: &mut Peekable<Pairs<'_>>) -> Result<Option<Bytes>> {
     if let Some(Err(error)) = pairs.next_if(|pair| pair.is_err()) {
         return Err(error.into());

@@ -1,4 +1,4 @@
-//! Writes of transactions: what a command changes, gathered until all of it is known.
+//! The write side of MVCC: a buffer for the changes that one command makes.
 
 use bytes::Bytes;
 
@@ -7,54 +7,58 @@ use crate::codec::{encode_key, encode_version};
 use crate::engine::Cf;
 use crate::modify::Modify;
 
-/// A command of one transaction: what it sees, and what it is about to write. Keys are those of clients, not encoded.
+/// The context of one command of a transaction: a snapshot to read from, and a buffer of writes. Its methods
+/// take user keys, which are not encoded.
 ///
-/// Nothing is written before the command has ended, and then all of it at once. So it does not see its own writes.
+/// The buffered writes are applied as one atomic batch after the command returns, so the command does not see
+/// its own writes.
 pub struct MvccTxn<'a> {
-    /// What is there.
+    /// The snapshot that the command reads.
     pub reader: MvccReader<'a>,
-    /// When the transaction began.
+    /// The start timestamp of the transaction.
     pub start_ts: u64,
     modifies: Vec<Modify>,
 }
 
 impl<'a> MvccTxn<'a> {
-    /// A command of the transaction that began at `start_ts`.
+    /// Creates an empty write buffer for the transaction that started at `start_ts`.
     pub fn new(reader: MvccReader<'a>, start_ts: u64) -> MvccTxn<'a> {
         MvccTxn { reader, start_ts, modifies: Vec::new() }
     }
 
-    /// Locks `key`, or replaces its lock.
+    /// Writes `lock` as the lock on `key`, replacing any existing lock.
     pub fn put_lock(&mut self, key: &[u8], lock: &Lock) {
         self.put(Cf::Lock, encode_key(key), lock.encode());
     }
 
-    /// Removes the lock on `key`.
+    /// Deletes the lock on `key`.
     pub fn delete_lock(&mut self, key: &[u8]) {
         self.delete(Cf::Lock, encode_key(key));
     }
 
-    /// Puts the value that `key` is to have, at the start timestamp of the transaction. Nobody sees it before a write record names it.
+    /// Writes `value` as this transaction's version of `key`. Readers do not see it until a write record
+    /// refers to it.
     pub fn put_value(&mut self, key: &[u8], value: Bytes) {
         self.put(Cf::Default, encode_version(key, self.start_ts), value);
     }
 
-    /// Removes that value.
+    /// Deletes this transaction's version of the value of `key`. Other versions are not affected.
     pub fn delete_value(&mut self, key: &[u8]) {
         self.delete(Cf::Default, encode_version(key, self.start_ts));
     }
 
-    /// Writes at `ts` what has become of the transaction at `key`.
+    /// Writes the record `write` for `key` at the timestamp `ts`. That is the commit timestamp, or the start
+    /// timestamp for a rollback record.
     pub fn put_write(&mut self, key: &[u8], ts: u64, write: &Write) {
         self.put(Cf::Write, encode_version(key, ts), write.encode());
     }
 
-    /// Forgets everything that was to be written.
+    /// Discards all buffered writes.
     pub fn clear(&mut self) {
         self.modifies.clear();
     }
 
-    /// Everything that is to be written.
+    /// Returns the buffered writes.
     pub fn into_modifies(self) -> Vec<Modify> {
         self.modifies
     }
