@@ -55,6 +55,10 @@ impl Sensible {
         if self.unit == Unit::Seconds && value.is_multiple_of(1000) && self.range.contains(&(value / 1000)) {
             return Some(self.unit.show(value / 1000));
         }
+        // A value such as `10s` was probably written with that unit, and `10000s` would be a strange guess.
+        if self.unit.suffixes().nth(1).is_some_and(|(_, size)| value.is_multiple_of(size)) {
+            return None;
+        }
         let scaled =
             self.unit.suffixes().filter_map(|(suffix, size)| Some((suffix, value.checked_mul(size)?)));
         let ratio = |scaled: u64| scaled.max(self.default) / scaled.min(self.default).max(1);
@@ -76,6 +80,8 @@ mod tests {
             size.warning("size", 144).unwrap(),
             "size is 144B, outside the sensible range of 1KiB to 1TiB, or 0: did you mean \"144MiB\"?"
         );
+        let large = Sensible { range: 1 << 20..=1 << 40, ..size.clone() };
+        assert!(large.warning("size", 4 << 10).unwrap().ends_with("the default is 144MiB"));
         assert!(size.warning("size", u64::MAX).unwrap().ends_with("the default is 144MiB"));
         assert_eq!([0, 1 << 10, 1 << 40].map(|value| size.warning("size", value)), [None, None, None]);
         let time = Sensible { unit: Unit::Seconds, default: 1800, range: 60..=86_400, allows_zero: false };

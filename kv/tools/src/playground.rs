@@ -1,11 +1,11 @@
 //! `tinykv-ctl playground`: a persistent cluster on this machine that runs until it is interrupted.
 
+mod args;
 mod directory;
 mod ports;
 mod supervisor;
 
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -16,36 +16,15 @@ use serde_json::json;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::local::{LocalCluster, LocalStore, Programs};
+pub use args::Args;
 use directory::Directory;
 use ports::Ports;
+use supervisor::note;
 
 /// The number of replicas of a new playground with at least this many stores.
 const REPLICAS: usize = 3;
 /// The time that the servers of a killed playground get to release their ports.
 const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// The flags of `tinykv-ctl playground`.
-#[derive(clap::Args, Default)]
-pub struct Args {
-    /// Directory for the data and the logs [default: ~/.local/share/tinykv/playground]
-    #[arg(long)]
-    dir: Option<PathBuf>,
-    /// Number of stores; a restart can raise it [default: as in the last run, or 3]
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=20))]
-    stores: Option<u8>,
-    /// Port of the scheduler; 0 picks free ports for all servers [default: as in the last run, or 2379]
-    #[arg(long)]
-    port: Option<u16>,
-    /// Port of the first store; the other stores follow it [default: as in the last run, or 20161]
-    #[arg(long, value_name = "PORT")]
-    store_port: Option<u16>,
-    /// Port of the first store's status page [default: as in the last run, or 20181]
-    #[arg(long, value_name = "PORT")]
-    status_port: Option<u16>,
-    /// Configuration file (TOML) for all stores, for this run
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-}
 
 /// Runs a playground until SIGINT, SIGTERM or SIGHUP. `ctl_scheduler` is the address that `tinykv-ctl` uses
 /// in this environment without `--scheduler`.
@@ -86,12 +65,7 @@ pub async fn run(args: Args, ctl_scheduler: &str, is_json: bool) -> Result<()> {
     Ok(())
 }
 
-/// Prints progress to standard error. Unlike `eprintln!`, it does not panic after the terminal has closed.
-fn note(text: &str) {
-    drop(writeln!(std::io::stderr(), "{text}"));
-}
-
-/// Has the store program check a configuration file, prints its warnings, and returns the flags that pass the
+/// Asks the store program to check a configuration file, prints its warnings, and returns the flags that pass the
 /// file to a store. The other flags stand in for those that each store gets; the check opens nothing.
 fn check_config(programs: &Programs, file: &Path) -> Result<Vec<String>> {
     let flags =

@@ -6,10 +6,10 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
-use super::Args;
+use super::args::Args;
 
 /// The port of the scheduler that `tinykv-ctl` uses by default.
-pub(super) const SCHEDULER_PORT: u16 = 2379;
+const SCHEDULER_PORT: u16 = 2379;
 const FIRST_STORE_PORT: u16 = 20161;
 const FIRST_STATUS_PORT: u16 = 20181;
 const STORES: usize = 3;

@@ -1,7 +1,8 @@
 //! Starts the servers of a playground in order, reports those that exit, and stops them gracefully.
 
 use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
+use std::io::{Read, Seek, SeekFrom, Write};
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -9,8 +10,8 @@ use anyhow::{Result, bail};
 use client::pd::Pd;
 use proto::metapb::Store;
 use runtime::program::SERVING;
+use rustix::process::Signal;
 
-use super::note;
 use crate::local::{Exit, LocalCluster, LocalStore};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -131,10 +132,16 @@ async fn reap(cluster: &mut LocalCluster, is_done: fn(&LocalCluster) -> bool) ->
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         // A server that is still starting has no signal handler, so SIGTERM ends it without an exit code.
-        let is_error = |exit: &Exit| exit.status.code().is_some_and(|code| code != 0);
+        let is_error =
+            |exit: &Exit| !exit.status.success() && exit.status.signal() != Some(Signal::TERM.as_raw());
         failed.extend(cluster.take_exits()?.into_iter().filter(is_error));
     }
     Ok(failed)
+}
+
+/// Prints progress to standard error. Unlike `eprintln!`, it does not panic after the terminal has closed.
+pub(super) fn note(text: &str) {
+    drop(writeln!(std::io::stderr(), "{text}"));
 }
 
 fn running(cluster: &LocalCluster) -> impl Iterator<Item = &LocalStore> {
