@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use maud::{DOCTYPE, PreEscaped, html};
 
 use crate::{generated, links, report};
 
@@ -44,28 +45,40 @@ fn page_of(file: &Path) -> PathBuf {
     PathBuf::from(format!("code/{}.html", file.display()))
 }
 
-/// A source file as a page in the book's colours: numbered lines, each with an anchor.
+/// Renders a source file in the book's colours, with an anchor at each line number.
 fn source_page(file: &Path, text: &str) -> String {
-    let mut numbers = String::new();
-    for number in 1..=text.lines().count() {
-        let _ = write!(numbers, "<a id=\"l{number}\" href=\"#l{number}\">{number}</a>");
-    }
+    let (name, up) = (file.display(), "../".repeat(file.components().count()));
     let language = match file.extension().and_then(|extension| extension.to_str()) {
         Some("rs") => "rust",
         Some("toml") => "ini",
         Some("md") => "markdown",
         _ => "plaintext",
     };
-    include_str!("source.html")
-        .replace("{name}", &escape(&file.display().to_string()))
-        .replace("{up}", &"../".repeat(file.components().count()))
-        .replace("{language}", language)
-        .replace("{numbers}", &numbers)
-        .replace("{text}", &escape(text))
-}
-
-pub fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (name) " · TinyKV in Rust" }
+                link rel="stylesheet" href={ (up) "highlight.css" } media="(prefers-color-scheme: light)";
+                link rel="stylesheet" href={ (up) "tomorrow-night.css" } media="(prefers-color-scheme: dark)";
+                style { (PreEscaped(include_str!("source.css"))) }
+            }
+            body {
+                header { a href={ (up) "index.html" } { "TinyKV in Rust" } " · " b { (name) } }
+                main {
+                    nav aria-label="lines" {
+                        @for n in 1..=text.lines().count() { a id={ "l" (n) } href={ "#l" (n) } { (n) } }
+                    }
+                    pre { code class={ "language-" (language) } { (text) } }
+                }
+                script src={ (up) "highlight.js" } {}
+                script { "hljs.highlightBlock(document.querySelector('code'));" }
+            }
+        }
+    };
+    page.into_string()
 }
 
 /// The text of `page` (a file below `src`, the copy of `docs/src`) as mdBook shall see it. What is wrong with its links
@@ -164,9 +177,6 @@ fn picture(file: &Path, caption: &str) -> Result<String> {
         file.display()
     );
     let svg: Vec<&str> = svg.lines().filter(|line| !line.trim().is_empty()).collect();
-    Ok(format!(
-        "<figure class=\"picture\">\n{}\n<figcaption>{}</figcaption>\n</figure>",
-        svg.join("\n"),
-        escape(caption)
-    ))
+    let svg = PreEscaped(svg.join("\n"));
+    Ok(html! { figure.picture { "\n" (svg) "\n" figcaption { (caption) } "\n" } }.into_string())
 }

@@ -1,9 +1,7 @@
 //! Reports in a page, such as a failure as a terminal shows it. Marked `report`, a block is no longer lines of 80 columns: each of its
 //! paragraphs is as wide as the screen, and hangs as on a terminal.
 
-use std::fmt::Write;
-
-use crate::pages::escape;
+use maud::{PreEscaped, html};
 
 const OPEN: &str = "```text,report\n";
 const CLOSE: &str = "\n```\n";
@@ -16,12 +14,12 @@ pub fn unwrap(text: &str) -> String {
     let mut rest = text;
     while let Some((before, after)) = rest.split_once(OPEN) {
         let (report, after) = after.split_once(CLOSE).unwrap_or((after, ""));
-        done.push_str(before);
-        done.push_str("<div class=\"report\">\n");
-        for (hang, paragraph) in paragraphs(report) {
-            let _ = writeln!(done, "<p style=\"--hang: {hang}ch\">{}</p>", escape(&paragraph));
-        }
-        done.push_str("</div>\n");
+        let lines = html! {
+            @for (hang, paragraph) in paragraphs(report) {
+                p style={ "--hang: " (hang) "ch" } { (paragraph) } "\n"
+            }
+        };
+        done.push_str(&html! { (PreEscaped(before)) div.report { "\n" (lines) } "\n" }.into_string());
         rest = after;
     }
     done.push_str(rest);

@@ -6,7 +6,7 @@
 //! | [`address`], [`hosts`] | validation of `host:port` addresses; the host names that a status page accepts |
 //! | [`connections`], [`descriptors`] | limits on connections and file descriptors |
 //! | [`disk`] | the subdirectories of a store, and disk usage |
-//! | [`numbers`] | process metrics for Prometheus |
+//! | [`metrics`] | the response to `/metrics`, and the metrics of the process |
 //! | [`page`] | the frame, style and formatting of status pages |
 //! | [`units`], [`advice`] | option values with units; suggestions and warnings for likely mistakes |
 //! | [`text`] | keys and values as text, with escapes |
@@ -17,7 +17,7 @@ pub mod connections;
 pub mod descriptors;
 pub mod disk;
 pub mod hosts;
-pub mod numbers;
+pub mod metrics;
 pub mod page;
 pub mod program;
 pub mod text;

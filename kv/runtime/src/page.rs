@@ -1,35 +1,82 @@
-//! What the pages of a store and of the scheduler have in common: their looks, and how they write numbers, times and keys.
+//! The parts that the status pages of the store and the scheduler share. `maud` escapes all text in them.
 
 use std::time::Duration;
+
+use maud::{DOCTYPE, Markup, PreEscaped, Render, html};
 
 use crate::text::readable;
 
 const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = include_str!("page.js");
 
-/// The end of a page.
-pub const END: &str = "<footer><a href=/metrics>metrics</a> · <a href=/healthz>health</a> · renewed every 2 s</footer></body></html>";
+/// Explains the epoch column of a table of regions.
+pub const EPOCH_LEGEND: &str =
+    "epoch: version (raised by splits) and conf_ver (raised by membership changes)";
 
-/// The beginning of a page, up to its first words. It needs no other resource, and renews itself.
-pub fn begin(title: &str) -> String {
-    format!(
-        "<!doctype html><html lang=en><head><meta charset=utf-8><meta name=viewport content='width=device-width, initial-scale=1'>\
-         <link rel=icon href='data:,'><title>{title} · TinyKV</title><style>{STYLE}</style><script>{SCRIPT}</script>\
-         <noscript><meta http-equiv=refresh content=2></noscript></head><body>"
-    )
+/// Wraps `body` in a document that loads no other resource and refreshes itself.
+pub fn document(title: impl Render, body: Markup) -> String {
+    let health = html! { a href="/healthz" { "health" } };
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                link rel="icon" href="data:,";
+                title { (title) " · TinyKV" }
+                style { (PreEscaped(STYLE)) }
+                script { (PreEscaped(SCRIPT)) }
+                noscript { meta http-equiv="refresh" content="2"; }
+            }
+            body {
+                (body)
+                footer { a href="/metrics" { "metrics" } " · " (health) " · refreshed every 2 s" }
+            }
+        }
+    };
+    page.into_string()
 }
 
-/// A key at an end of a region; `end` stands for none.
-pub fn bound(key: &[u8], end: &str) -> String {
-    if key.is_empty() {
-        return format!("<em>{end}</em>");
-    }
+/// Renders pairs of a caption and a figure as tiles.
+pub fn tiles(tiles: &[(&str, String)]) -> Markup {
+    html! { section.tiles { @for (caption, figure) in tiles { div { b { (figure) } span { (caption) } } } } }
+}
+
+/// Renders a heading and a table. `head` holds the header cells.
+pub fn table(title: &str, head: Markup, rows: Markup) -> Markup {
+    html! { h2 { (title) } table { thead { tr { (head) } } tbody { (rows) } } }
+}
+
+/// Renders a row for the `count` regions that a table of `columns` columns leaves out, if there are any.
+pub fn more_regions(count: usize, columns: usize) -> Markup {
+    let text = html! { "and " (count) " more: " code { "tinykv-ctl region list" } };
+    html! { @if count > 0 { tr { td.none colspan=(columns) { (text) } } } }
+}
+
+/// Links `text` to the status page at `address`, unless the address is empty.
+pub fn link(text: &str, address: &str) -> Markup {
+    html! { @if address.is_empty() { span { (text) } } @else { a href={"http://" (address) "/"} { (text) } } }
+}
+
+/// Renders a part of a bar, with a width of `part` out of `whole`.
+pub fn bar_part(class: &str, part: u64, whole: u64) -> Markup {
+    html! { i.(class) style=(format!("width:{:.1}%", 100.0 * part as f64 / whole.max(1) as f64)) {} }
+}
+
+/// Renders the key range of a region.
+pub fn key_range(start: &[u8], end: &[u8]) -> Markup {
+    html! { (key_bound(start, "first")) " … " (key_bound(end, "last")) }
+}
+
+/// Renders the first 24 characters of a region's start or end key, or the word `unbounded` for an empty key.
+pub fn key_bound(key: &[u8], unbounded: &str) -> Markup {
     let text = readable(key);
     let short: String = text.chars().take(24).collect();
-    format!("<code>{}{}</code>", escape(&short), if short.len() < text.len() { "…" } else { "" })
+    let ellipsis = if short.len() < text.len() { "…" } else { "" };
+    html! { @if key.is_empty() { em { (unbounded) } } @else { code { (short) (ellipsis) } } }
 }
 
-/// So many bytes, in words.
+/// Formats a size in kB or MB.
 pub fn size(bytes: u64) -> String {
     match bytes {
         0 => "–".to_owned(),
@@ -38,7 +85,7 @@ pub fn size(bytes: u64) -> String {
     }
 }
 
-/// How long ago, in words.
+/// Formats a duration in its one or two largest units.
 pub fn age(time: Duration) -> String {
     let seconds = time.as_secs();
     match seconds {
@@ -49,7 +96,7 @@ pub fn age(time: Duration) -> String {
     }
 }
 
-/// Digits in groups of three.
+/// Formats a number with its digits in groups of three.
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut grouped = String::new();
@@ -60,15 +107,6 @@ pub fn grouped(number: u64) -> String {
         grouped.push(digit);
     }
     grouped
-}
-
-/// Text that is no markup.
-pub fn escape(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
-        .replace('\'', "&#39;")
-        .replace('"', "&quot;")
 }
 
 #[cfg(test)]
@@ -83,10 +121,10 @@ mod tests {
     }
 
     #[test]
-    fn what_clients_name_is_no_markup() {
-        assert_eq!(bound(b"<b>&'\xff", "first"), "<code>&lt;b&gt;&amp;&#39;\\xff</code>");
-        assert_eq!(bound(b"", "first"), "<em>first</em>");
-        assert_eq!(bound("ключ".as_bytes(), "first"), "<code>ключ</code>");
+    fn keys_and_addresses_are_escaped() {
+        assert_eq!(key_range(b"", b"<b>&\xff").0, "<em>first</em> … <code>&lt;b&gt;&amp;\\xff</code>");
+        assert_eq!(key_bound("ключ".as_bytes(), "first").0, "<code>ключ</code>");
+        assert_eq!(link("<", "\">").0, "<a href=\"http://&quot;&gt;/\">&lt;</a>");
     }
 
     /// The narrowest phones have 320 pixels, which are 20rem: a column that asks for more sticks out.

@@ -1,9 +1,10 @@
-//! Numbers about the process, for Prometheus and for the status page.
+//! The store's counters and histograms, for Prometheus and for the status page. All are plain atomics.
 
-use std::fmt::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+use runtime::metrics::{Labels, Scrape};
 
 /// A number that only grows.
 #[derive(Debug, Default)]
@@ -57,6 +58,12 @@ impl Histogram {
             seen >= rank
         });
         reached.filter(|_| rank > 0).map(|(_, end)| Duration::from_micros(end))
+    }
+
+    fn add_to(&self, scrape: &mut Scrape, name: &str, help: &str, labels: Labels<'_>) {
+        let bounds = BUCKETS.iter().map(|micros| *micros as f64 / 1e6).chain([f64::INFINITY]);
+        let buckets: Vec<_> = bounds.zip(self.buckets.iter().map(Counter::get)).collect();
+        scrape.histogram(name, help, labels, &buckets, self.micros.get() as f64 / 1e6);
     }
 }
 
@@ -192,87 +199,49 @@ impl Metrics {
         found.expect("every service method counts under a name in the list")
     }
 
-    /// Counters that have no label, each with its name and what it counts.
-    fn counters(&self) -> [(&'static str, &'static str, &Counter); 13] {
-        [
-            ("raft_messages_sent_total", "Raft messages handed to a connection", &self.raft_sent),
-            ("raft_messages_received_total", "Raft messages that arrived", &self.raft_received),
-            ("raft_messages_dropped_total", "Raft messages dropped on their way out", &self.raft_dropped),
-            (
-                "raft_connection_breaks_total",
-                "connections that broke or could not be opened",
-                &self.raft_breaks,
-            ),
-            ("snapshots_sent_total", "snapshots sent", &self.snapshots_sent),
-            ("snapshots_failed_total", "snapshots that could not be sent", &self.snapshots_failed),
-            ("snapshots_received_total", "snapshots that arrived whole", &self.snapshots_received),
-            ("snapshot_sent_bytes_total", "bytes of snapshots sent", &self.snapshot_bytes_sent),
-            ("snapshot_received_bytes_total", "bytes of snapshots received", &self.snapshot_bytes_received),
-            ("txn_locked_total", "keys that another transaction had locked", &self.txn.locked),
-            ("txn_conflicts_total", "keys that another transaction had written", &self.txn.conflicts),
-            ("txn_expired_total", "transactions of silent clients rolled back", &self.txn.expired),
-            ("txn_resolved_total", "requests that have ended locks of others", &self.txn.resolved),
-        ]
-    }
-
-    /// All of it in Prometheus' text format.
+    /// Returns the counters and histograms in Prometheus' text format.
     pub fn text(&self) -> String {
-        let mut text = String::new();
-        self.write(&mut text).expect("writing to a string cannot fail");
-        text
+        self.scrape().encode()
     }
 
-    fn write(&self, text: &mut String) -> std::fmt::Result {
-        for (name, help, counter) in self.counters() {
-            writeln!(text, "# HELP tinykv_{name} {help}\n# TYPE tinykv_{name} counter")?;
-            writeln!(text, "tinykv_{name} {}", counter.get())?;
+    /// Reads the current value of every counter and histogram.
+    pub(crate) fn scrape(&self) -> Scrape {
+        let mut scrape = Scrape::default();
+        for (name, help, counter) in [
+            ("raft_messages_sent_total", "Raft messages queued for sending.", &self.raft_sent),
+            ("raft_messages_received_total", "Raft messages received.", &self.raft_received),
+            ("raft_messages_dropped_total", "Raft messages that this store dropped.", &self.raft_dropped),
+            ("raft_connection_breaks_total", "Failed or broken Raft connections.", &self.raft_breaks),
+            ("snapshots_sent_total", "Snapshots sent.", &self.snapshots_sent),
+            ("snapshots_failed_total", "Snapshots that could not be sent.", &self.snapshots_failed),
+            ("snapshots_received_total", "Snapshots received completely.", &self.snapshots_received),
+            ("snapshot_sent_bytes_total", "Snapshot bytes sent.", &self.snapshot_bytes_sent),
+            ("snapshot_received_bytes_total", "Snapshot bytes received.", &self.snapshot_bytes_received),
+            ("txn_locked_total", "Keys found locked by another transaction.", &self.txn.locked),
+            ("txn_conflicts_total", "Keys that had a write conflict.", &self.txn.conflicts),
+            ("txn_expired_total", "Transactions rolled back because their TTL expired.", &self.txn.expired),
+            ("txn_resolved_total", "Successful requests to resolve locks.", &self.txn.resolved),
+        ] {
+            scrape.counter(&format!("tinykv_{name}"), help, &[], counter.get() as f64);
         }
-        writeln!(
-            text,
-            "# HELP tinykv_request_errors_total requests refused\n# TYPE tinykv_request_errors_total counter"
-        )?;
-        for requests in &self.requests {
-            let (region, invalid) = (&requests.region_errors, &requests.invalid);
-            for (kind, count) in [("region", region), ("invalid", invalid), ("other", &requests.errors)] {
-                let labels = format!("rpc=\"{}\",kind=\"{kind}\"", requests.name);
-                writeln!(text, "tinykv_request_errors_total{{{labels}}} {}", count.get())?;
+        for Requests { name: rpc, took, region_errors, invalid, errors } in &self.requests {
+            for (kind, count) in [("region", region_errors), ("invalid", invalid), ("other", errors)] {
+                let (help, labels) = ("Requests that returned an error.", [("rpc", *rpc), ("kind", kind)]);
+                scrape.counter("tinykv_request_errors_total", help, &labels, count.get() as f64);
+            }
+            let help = "Time from a request to its response, including errors.";
+            took.add_to(&mut scrape, "tinykv_request_seconds", help, &[("rpc", rpc)]);
+        }
+        for (database, times) in [("raft", &self.databases.raft), ("kv", &self.databases.kv)] {
+            for (name, help, histogram) in [
+                ("tinykv_database_write_seconds", "Time to write a batch to a database.", &times.writes),
+                ("tinykv_database_sync_seconds", "Time to sync a database to disk.", &times.syncs),
+            ] {
+                histogram.add_to(&mut scrape, name, help, &[("database", database)]);
             }
         }
-        let name = "tinykv_request_seconds";
-        writeln!(text, "# HELP {name} time from request to answer\n# TYPE {name} histogram")?;
-        for requests in &self.requests {
-            write_histogram(text, name, ("rpc", requests.name), &requests.took)?;
-        }
-        let databases = [("raft", &self.databases.raft), ("kv", &self.databases.kv)];
-        let name = "tinykv_database_write_seconds";
-        writeln!(text, "# HELP {name} time of a write to a database\n# TYPE {name} histogram")?;
-        for (database, times) in databases {
-            write_histogram(text, name, ("database", database), &times.writes)?;
-        }
-        let name = "tinykv_database_sync_seconds";
-        writeln!(text, "# HELP {name} time until a database is safe on disk\n# TYPE {name} histogram")?;
-        for (database, times) in databases {
-            write_histogram(text, name, ("database", database), &times.syncs)?;
-        }
-        Ok(())
+        scrape
     }
-}
-
-fn write_histogram(
-    text: &mut String,
-    name: &str,
-    (label, value): (&str, &str),
-    histogram: &Histogram,
-) -> std::fmt::Result {
-    let (label, mut seen) = (format!("{label}=\"{value}\""), 0);
-    for (bucket, end) in histogram.buckets.iter().zip(BUCKETS) {
-        seen += bucket.get();
-        writeln!(text, "{name}_bucket{{{label},le=\"{}\"}} {seen}", end as f64 / 1e6)?;
-    }
-    let count = histogram.count().max(seen);
-    writeln!(text, "{name}_bucket{{{label},le=\"+Inf\"}} {count}")?;
-    writeln!(text, "{name}_sum{{{label}}} {}", histogram.micros.get() as f64 / 1e6)?;
-    writeln!(text, "{name}_count{{{label}}} {count}")
 }
 
 #[cfg(test)]
@@ -297,6 +266,7 @@ mod tests {
         metrics.of("RawPut").took.observe(Duration::from_micros(300));
         metrics.of("RawPut").region_errors.add(2);
         metrics.raft_sent.add(5);
+        metrics.databases.raft.syncs.observe(Duration::from_secs(6));
         metrics.databases.raft.syncs.observe(Duration::from_millis(2));
         let text = metrics.text();
         for line in [
@@ -306,6 +276,8 @@ mod tests {
             "tinykv_request_seconds_bucket{rpc=\"RawPut\",le=\"0.0004\"} 1",
             "tinykv_request_seconds_count{rpc=\"RawPut\"} 1",
             "tinykv_database_sync_seconds_bucket{database=\"raft\",le=\"0.0032\"} 1",
+            "tinykv_database_sync_seconds_bucket{database=\"raft\",le=\"+Inf\"} 2",
+            "tinykv_database_sync_seconds_sum{database=\"raft\"} 6.002",
         ] {
             assert!(text.lines().any(|found| found == line), "{line} is missing in\n{text}");
         }

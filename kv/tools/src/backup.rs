@@ -10,7 +10,6 @@
 //! | `cluster.rs` | requests with retries, scans in pages of bounded size, the rate limit |
 //! | `directory.rs` | locking, writing and verifying a backup directory |
 //! | `manifest.rs`, `chunk.rs` | the two file formats |
-//! | `progress.rs` | the progress bar |
 
 mod chunk;
 mod cluster;
@@ -19,7 +18,6 @@ mod export;
 mod import;
 mod manifest;
 mod mvcc;
-mod progress;
 mod snapshot;
 
 use std::num::NonZeroU64;

@@ -58,6 +58,8 @@ pub fn grade_download(
             ledger.save(out)?;
         }
     }
+    let (graded, rate) = progress.rate();
+    drop(progress);
     let pairs = &mut ledger.targets.entry(target.clone()).or_default().similar;
     // Pairs from earlier downloads stay, because this run cannot compare them again.
     pairs
@@ -66,7 +68,6 @@ pub fn grade_download(
     pairs.sort_by_key(|pair| std::cmp::Reverse(pair.percent));
     ledger.save(out)?;
     let scores = class::write(out, &book, &ledger, &examiner.course, &examiner.config)?;
-    let (graded, rate) = progress.rate();
     say(format!("{graded} graded, {rate:.0} an hour; {failed} without a verdict"));
     summarize(&scores, out);
     Ok(if failed == 0 { 0 } else { 3 })

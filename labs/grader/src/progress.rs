@@ -1,110 +1,68 @@
-//! How far a long grading is: a line for each submission that is done, and on a terminal one that moves.
+//! The progress of grading a class: a progress bar, and a permanent line for each finished submission.
 
-use std::io::IsTerminal as _;
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use labs::grade::Watch;
 use labs::report::text::say;
 
-/// Tells how far it is. Watches whatever is graded.
+/// Shows which submission and which test are being graded.
 pub struct Progress {
-    all: usize,
+    all: u64,
     began: Instant,
-    live: bool,
+    bar: progress::Progress,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// Submissions that were looked at, the one that is graded now included.
-    begun: usize,
-    /// Those of them that were really graded.
+    /// Finished submissions, including those that had a result already.
+    done: u64,
+    /// Submissions that this run has graded.
     graded: u32,
-    /// When the first of these was done: it has built what all have in common.
+    /// When the first of those was finished. It builds the shared libraries, so estimates leave it out.
     first: Option<Instant>,
     name: String,
 }
 
 impl Progress {
-    /// So many submissions are to come.
+    /// Starts the display for `all` submissions.
     pub fn new(all: usize) -> Progress {
-        let live = std::io::stderr().is_terminal();
-        Progress { all, began: Instant::now(), live, state: Mutex::default() }
+        let bar = progress::Progress::new("grading", all as u64).without_timer();
+        Progress { all: all as u64, began: Instant::now(), bar, state: Mutex::default() }
     }
 
-    /// The next submission.
+    /// Starts the submission `name`.
     pub fn begin(&self, name: &str) {
-        self.with(|state| {
-            state.begun += 1;
-            state.name = name.to_owned();
-        });
+        self.state().name = name.to_owned();
         self.progress("reading", 0, 0);
     }
 
-    /// The submission is done; `graded`: it took the time that the others will take.
+    /// Prints the outcome `what` of the current submission. Only `graded` submissions count for estimates.
     pub fn end(&self, what: &str, graded: bool) {
-        let line = self.with(|state| {
-            state.graded += u32::from(graded);
-            let since = state.first.map_or(Duration::ZERO, |first| first.elapsed());
-            let left = left(since, state.graded.saturating_sub(1), self.all - state.begun);
-            state.first = state.first.or(graded.then(Instant::now));
-            format!("{}/{}  {}: {what}{left}", state.begun, self.all, state.name)
-        });
-        self.clear();
-        say(line);
+        let mut state = self.state();
+        (state.done, state.graded) = (state.done + 1, state.graded + u32::from(graded));
+        let since = state.first.map_or(Duration::ZERO, |first| first.elapsed());
+        let left = progress::time_left(since, state.graded.saturating_sub(1).into(), self.all - state.done);
+        state.first = state.first.or(graded.then(Instant::now));
+        self.bar.suspend(|| say(format!("{}/{}  {}: {what}{left}", state.done, self.all, state.name)));
     }
 
-    /// Submissions that were graded, and how many an hour.
+    /// Returns the number of graded submissions, and their rate per hour.
     pub fn rate(&self) -> (u32, f64) {
-        let graded = self.with(|state| state.graded);
+        let graded = self.state().graded;
         (graded, f64::from(graded) / self.began.elapsed().as_secs_f64().max(0.001) * 3600.0)
     }
 
-    fn with<T>(&self, look: impl FnOnce(&mut State) -> T) -> T {
-        look(&mut self.state.lock().unwrap_or_else(|e| e.into_inner()))
-    }
-
-    fn clear(&self) {
-        if self.live {
-            eprint!("\r\x1b[K");
-        }
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Watch for Progress {
     fn progress(&self, test: &str, done: u64, of: u64) {
-        if !self.live {
-            return;
-        }
-        let seeds = if of > 0 { format!("  {done} of {of}") } else { String::new() };
-        let (begun, name) = self.with(|state| (state.begun, state.name.clone()));
-        eprint!("\r\x1b[K{begun}/{}  {name}  … {test}{seeds}", self.all);
-    }
-}
-
-/// How long it will take yet, if that can be told: as long for each as it took so far.
-fn left(elapsed: Duration, graded: u32, to_come: usize) -> String {
-    let Some(each) = elapsed.checked_div(graded).filter(|_| to_come > 0) else { return String::new() };
-    let minutes = (each.as_secs_f64() * to_come as f64 / 60.0).round() as u64;
-    match (minutes / 60, minutes % 60) {
-        (0, 0) => "   (less than a minute to go)".to_owned(),
-        (0, minutes) => format!("   ({minutes} min to go)"),
-        (hours, minutes) => format!("   ({hours} h {minutes} min to go)"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn time_left_is_that_of_the_others() {
-        let told = |seconds, graded, to_come| left(Duration::from_secs(seconds), graded, to_come);
-        assert_eq!(told(60, 2, 10), "   (5 min to go)");
-        assert_eq!(told(600, 1, 12), "   (2 h 0 min to go)");
-        assert_eq!(told(10, 10, 10), "   (less than a minute to go)");
-        assert_eq!(told(60, 0, 10), "", "nothing was graded yet");
-        assert_eq!(told(60, 2, 0), "", "nothing is left");
+        let seeds = if of > 0 { format!(", {done} of {of}") } else { String::new() };
+        let state = self.state();
+        self.bar.update(state.done, format!("{}: {test}{seeds}", state.name));
     }
 }

@@ -36,15 +36,13 @@ const EVENTS_AFTER: usize = 500;
 /// The page that shows `trace`. The same trace gives the same page. Of a run of more than 10,000 events it shows 10,000,
 /// with the first broken promise among them, and says so.
 pub fn render(trace: &Trace) -> String {
-    let title = escape(&trace.title);
-    let body = HTML.replace("<!--title-->", &title);
     let data = json(trace);
     let scripts = SCRIPTS.concat();
     format!(
         "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
          <meta http-equiv=\"Content-Security-Policy\" content=\"{POLICY}\">\n\
-         <title>{title}</title>\n<style>\n{CSS}</style>\n</head>\n<body>\n{body}\
+         <title>TinyKV trace</title>\n<style>\n{CSS}</style>\n</head>\n<body>\n{HTML}\
          <script type=\"application/json\" id=\"trace\">{data}</script>\n\
          <script>\n{scripts}</script>\n</body>\n</html>\n"
     )
@@ -82,13 +80,4 @@ fn window(trace: &Trace) -> std::ops::Range<usize> {
     let broken = trace.events.iter().position(|event| matches!(event.kind, EventKind::Violation(_)));
     let end = broken.map_or(all, |at| (at + EVENTS_AFTER).max(EVENTS_MAX).min(all));
     end.saturating_sub(EVENTS_MAX)..end
-}
-
-/// Text as HTML: what has a meaning there loses it.
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
-        .replace('"', "&quot;")
-        .replace('\'', "&#39;")
 }

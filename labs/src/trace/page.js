@@ -352,6 +352,7 @@ function showRegions() {
 }
 
 function start() {
+  document.title = document.querySelector("h1").textContent = trace.title;
   showRegions();
   byId("replay").textContent = trace.replay;
   byId("replay").parentElement.hidden = trace.replay === "";

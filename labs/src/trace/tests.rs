@@ -3,7 +3,7 @@
 use verdict::{Event, EventKind, Trace};
 
 use super::fixture::{Teller, figure_8, long};
-use super::{CSS, EVENTS_MAX, HTML, SCRIPTS, render};
+use super::{CSS, EVENTS_MAX, SCRIPTS, render};
 
 /// The trace as it stands in the page.
 fn embedded(page: &str) -> serde_json::Value {
@@ -80,7 +80,6 @@ fn scripts_write_text_never_markup() {
             assert!(!script.contains(sink), "a script uses {sink}");
         }
     }
-    assert_eq!(HTML.matches("<!--").count(), 1, "the title is the only place to fill");
     assert!(!CSS.contains("</style"));
 }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result};
+use progress::Progress;
 use serde::{Deserialize, Serialize};
 use verdict::{Layers, TestKind};
 
@@ -128,13 +129,14 @@ fn all_rows(root: &Path, stamper: &Stamper, zoo: &Zoo, bugs: &[&Animal], sure: b
     let done = Mutex::new(Done::load(&file, format!("{} {sure}", zoo.digest()?)));
     let open = |bug: &Animal| !lock(&done).rows.contains_key(&bug.id);
     let left = Mutex::new(bugs.iter().copied().filter(|bug| open(bug)).collect::<VecDeque<_>>());
+    let progress = Progress::new("planted bugs", bugs.len() as u64);
     let work = || -> Result<()> {
         while let Some(bug) = { lock(&left).pop_front() } {
             let row = row(stamper, zoo, bug, sure).with_context(|| bug.id.clone())?;
             let mut done = lock(&done);
             done.rows.insert(bug.id.clone(), row);
             done.save(&file)?;
-            eprintln!("  {}  {} to go", bug.id, lock(&left).len());
+            progress.update(bugs.len().saturating_sub(lock(&left).len()) as u64, &bug.id);
         }
         Ok(())
     };

@@ -1,9 +1,9 @@
 //! Random runs of the reference for as long as it takes: resumable, counted for each build.
 
-use std::io::{IsTerminal, Write};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
+use progress::{Progress, time_left};
 use serde::{Deserialize, Serialize};
 use verdict::{TestInfo, TestKind};
 
@@ -55,13 +55,16 @@ pub fn soak(root: &Path, suite: &str, runs: u64, test: Option<&str>) -> Result<u
         !simulations.is_empty(),
         "no simulation of `{suite}` is called so: leave TEST out to run them all"
     );
+    let progress = Progress::new("soak", runs);
+    progress.update(state.runs, "");
     while state.runs < runs {
         let info = &simulations[state.done];
         let seeds = (!info.name.starts_with(BEYOND)).then_some(ROUND);
         let options = Options { seeds, base_seed: state.round, ..Options::bare() };
         let result = Runner::new(program.clone(), &course, &options, &|_, _, _| {}).test(info)?;
         if result.status != Status::Passed {
-            anstream::println!("\n{}", explain::failure(&result, &options));
+            progress.finish();
+            anstream::println!("{}", explain::failure(&result, &options));
             return Ok(1);
         }
         state.runs += result.cost.runs;
@@ -70,8 +73,13 @@ pub fn soak(root: &Path, suite: &str, runs: u64, test: Option<&str>) -> Result<u
         std::fs::write(&file, serde_json::to_vec(&state)?)
             .context("cannot write how far the soak has come")?;
         ticks += result.cost.ticks;
-        tell(state.runs, runs, state.runs - started.1, ticks, started.0.elapsed().as_secs_f64())?;
+        let (elapsed, done) = (started.0.elapsed(), state.runs - started.1);
+        let rate = done as f64 / elapsed.as_secs_f64();
+        let speed = ticks as f64 / 100.0 / elapsed.as_secs_f64() / Options::default().jobs as f64;
+        let left = time_left(elapsed, done, runs.saturating_sub(state.runs));
+        progress.update(state.runs, format!("{rate:.0} runs/s, {speed:.0} virtual s/s per core{left}"));
     }
+    progress.finish();
     println!("soak: {} runs of this build, none failed", state.runs);
     Ok(0)
 }
@@ -84,16 +92,4 @@ fn simulations(course: &Course, suite: &str, program: &Program, wanted: &str) ->
     let mut tests = parts.chain([BEYOND]).map(|part| runner.list(part)).collect::<Result<Vec<_>>>()?.concat();
     tests.retain(|test| test.kind == TestKind::Simulation && test.name.contains(wanted));
     Ok(tests)
-}
-
-/// Tells how far it has come: `done` of `all` runs, `lately` of them in so many seconds of this call.
-fn tell(done: u64, all: u64, lately: u64, ticks: u64, seconds: f64) -> Result<()> {
-    let rate = lately as f64 / seconds;
-    let speed = ticks as f64 / 100.0 / seconds / Options::default().jobs as f64;
-    let left = all.saturating_sub(done) as f64 / rate / 60.0;
-    let end = if std::io::stdout().is_terminal() { "\r" } else { "\n" };
-    print!(
-        "  {done} of {all} runs, {rate:.0} a second, {speed:.0} virtual seconds a second and core, {left:.0} min to go   {end}"
-    );
-    std::io::stdout().flush().context("cannot tell how far it has come")
 }

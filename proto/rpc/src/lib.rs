@@ -15,10 +15,13 @@
 //!
 //! Names are kvproto's, so that official clients find them; the handouts' words *tinykvpb* and *schedulerpb* are aliases.
 
+mod released;
 pub mod streams;
 
 #[doc(hidden)]
-pub use runtime::{address, connections, descriptors, hosts, numbers, page, program, text};
+pub use released::{numbers, page};
+#[doc(hidden)]
+pub use runtime::{address, connections, descriptors, hosts, program, text};
 
 /// The store's service: `Tikv`.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]

@@ -3,7 +3,7 @@
 //! | path | what |
 //! |---|---|
 //! | `/` | stores and what they bear, regions, what is being moved; renews itself |
-//! | `/metrics` | all numbers in Prometheus' text format |
+//! | `/metrics` | all metrics in Prometheus' text format |
 //! | `/healthz` | 200 while the scheduler answers, 503 while it waits for the stores' reports, and once it has to stop |
 //!
 //! One that does not lead sends people to the page of the one that does, and is healthy as long as there is one.
@@ -13,7 +13,6 @@ mod page;
 
 pub use overview::{Overview, StoreView};
 
-use std::fmt::Write;
 use std::time::Duration;
 
 use axum::Router;
@@ -22,7 +21,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
 use proto::metapb::Store;
-use runtime::numbers::write_process;
+use runtime::metrics::{CONTENT_TYPE, Scrape};
 use scheduler::Cluster;
 use tonic::Status;
 use tonic::service::Routes;
@@ -53,7 +52,7 @@ async fn show_page(State(service): State<Service>) -> Response {
 
 async fn show_metrics(State(service): State<Service>) -> Response {
     let text = look(&service).await.map(|overview| metrics(&overview));
-    answer(text.map(|text| ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text)))
+    answer(text.map(|text| ([(header::CONTENT_TYPE, CONTENT_TYPE)], text)))
 }
 
 async fn show_health(State(service): State<Service>) -> Response {
@@ -106,36 +105,26 @@ fn view(cluster: &Cluster, store: &Store, now_ms: u64, dead_after_ms: u64) -> St
 }
 
 fn metrics(overview: &Overview) -> String {
-    let mut text = String::new();
-    let mut gauge = |name: &str, help: &str, values: Vec<(String, f64)>| {
-        let name = format!("tinykv_scheduler_{name}");
-        writeln!(text, "# HELP {name} {help}\n# TYPE {name} gauge")?;
-        values.iter().try_for_each(|(labels, value)| writeln!(text, "{name}{labels} {value}"))
-    };
-    let one = |value: usize| vec![(String::new(), value as f64)];
-    let each = |value: &dyn Fn(&StoreView) -> f64| {
-        let line = |view: &StoreView| (format!("{{store=\"{}\"}}", view.store.id), value(view));
-        overview.stores.iter().map(line).collect::<Vec<_>>()
-    };
-    let written = gauge("regions", "regions", one(overview.region_count))
-        .and_then(|()| gauge("regions_led", "regions whose leader was heard", one(overview.led)))
-        .and_then(|()| {
-            gauge("operators", "regions that are being moved", one(overview.operators.under_way.len()))
-        })
-        .and_then(|()| {
-            let is_up = |view: &StoreView| f64::from(u8::from(view.state() == "up"));
-            gauge("store_up", "1 for a store that is heard, and stays", each(&is_up))
-        })
-        .and_then(|()| {
-            let silent = |view: &StoreView| view.silent_ms as f64 / 1000.0;
-            gauge("store_silent_seconds", "time since a store was heard", each(&silent))
-        })
-        .and_then(|()| gauge("store_regions", "peers on a store", each(&|view| view.regions as f64)))
-        .and_then(|()| gauge("store_leaders", "regions led from a store", each(&|view| view.leaders as f64)))
-        .and_then(|()| {
-            gauge("store_weight_bytes", "what placement evens out", each(&|view| view.weight as f64))
-        });
-    let written = written.and_then(|()| write_process(&mut text, Duration::from_millis(overview.up_ms)));
-    written.expect("writing to a string cannot fail");
-    text
+    let mut scrape = Scrape::default();
+    for (name, help, value) in [
+        ("regions", "Regions in the cluster.", overview.region_count),
+        ("regions_led", "Regions with a known leader.", overview.led),
+        ("operators", "Operators in progress.", overview.operators.under_way.len()),
+    ] {
+        scrape.gauge(&format!("tinykv_scheduler_{name}"), help, &[], value as f64);
+    }
+    for view in &overview.stores {
+        let labels = [("store", &*view.store.id.to_string())];
+        for (name, help, value) in [
+            ("up", "1 if the store sends heartbeats and is not leaving.", f64::from(view.state() == "up")),
+            ("silent_seconds", "Time since the store's last heartbeat.", view.silent_ms as f64 / 1000.0),
+            ("regions", "Regions with a peer on the store.", view.regions as f64),
+            ("leaders", "Regions whose leader is on the store.", view.leaders as f64),
+            ("weight_bytes", "Data on the store, as the balancer counts it.", view.weight as f64),
+        ] {
+            scrape.gauge(&format!("tinykv_scheduler_store_{name}"), help, &labels, value);
+        }
+    }
+    scrape.process(Duration::from_millis(overview.up_ms));
+    scrape.encode()
 }

@@ -7,13 +7,13 @@ use anyhow::{Context, Result, bail};
 use client::pd::Pd;
 use client::{Client, Options};
 use launcher::usage::Growth;
+use progress::Progress;
 use tempfile::TempDir;
 use tools::local::{LocalCluster, LocalStore, Programs};
 
 use crate::direct::Direct;
 use crate::figures::megabytes;
 use crate::logs::{Logs, Saved};
-use crate::progress::Progress;
 
 /// Stores of a cluster.
 pub const STORES: usize = 3;

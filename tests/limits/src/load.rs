@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use bytes::Bytes;
+use progress::Progress;
 use proto::kvrpcpb::{KvPair, RawScanRequest};
 use tokio::task::JoinSet;
 
 use crate::bench::Cluster;
 use crate::direct::{Direct, Failure};
 use crate::figures::megabytes;
-use crate::progress::Progress;
 
 /// Bytes of values in one request of the filling.
 const BATCH_BYTES: u64 = 1 << 20;

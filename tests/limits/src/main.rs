@@ -36,7 +36,6 @@
 //! | `paced.rs` | clients that send by the clock |
 //! | `writers.rs` | clients that write as fast as they are answered, and keep account of every outcome |
 //! | `logs.rs` | the servers' own words, kept if a row does not hold |
-//! | `progress.rs` | what is going on, every few seconds |
 //! | `figures.rs` | quantiles and gaps |
 //! | `table.rs` | rows, and how they are printed |
 
@@ -46,7 +45,6 @@ mod figures;
 mod load;
 mod logs;
 mod paced;
-mod progress;
 mod scenario;
 mod table;
 mod writers;
@@ -56,12 +54,12 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Parser;
+use progress::Progress;
 use tokio::signal::unix::{SignalKind, signal};
 use tools::local::Programs;
 
 use bench::Bench;
 use logs::Logs;
-use progress::Progress;
 use scenario::Scenario;
 use table::Rows;
 
@@ -115,7 +113,7 @@ async fn run(flags: Flags) -> Result<bool> {
     ensure!(flags.scale > 0.0 && flags.scale <= 1.0, "--scale is above 0, and at most 1");
     let data = flags.data.unwrap_or_else(std::env::temp_dir);
     let data = data.canonicalize().with_context(|| format!("there is no {}", data.display()))?;
-    let (programs, progress) = (Programs::beside()?, Progress::start());
+    let (programs, progress) = (Programs::beside()?, Progress::new("starting", 0));
     let scenarios = if flags.only.is_empty() { Scenario::by_default() } else { flags.only };
     let (mut rows, mut kept) = (Rows::default(), Vec::new());
     for scenario in scenarios {
@@ -135,7 +133,7 @@ async fn run(flags: Flags) -> Result<bool> {
             kept.push(format!("the logs of {} are in {}", scenario.name(), bench.logs.keep().display()));
         }
     }
-    progress.quiet();
+    progress.finish();
     println!("\n{rows}");
     kept.iter().for_each(|place| println!("{place}"));
     if flags.scale < 1.0 {

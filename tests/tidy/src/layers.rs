@@ -10,11 +10,12 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("proto/rpc", &["proto", "runtime"]),
     // Opens functions of student trees that are sealed.
     ("labs/sealed", &[]),
+    ("labs/progress", &[]),
     ("raft", &["proto", "sealed-body"]),
     ("kv", &["proto", "raft", "sealed-body"]),
     ("kv/client", &["proto", "rpc", "kv"]),
     ("kv/launcher", &[]),
-    ("kv/tools", &["proto", "rpc", "runtime", "kv", "client", "launcher", "scheduler"]),
+    ("kv/tools", &["proto", "rpc", "runtime", "kv", "client", "launcher", "scheduler", "progress"]),
     // Needs `tools` only for the programs in `src/bin`, and for re-exports.
     ("kv/server", &["proto", "rpc", "runtime", "raft", "kv", "client", "tools"]),
     ("scheduler", &["proto", "sealed-body"]),
@@ -26,11 +27,11 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("tests/cluster", &["proto", "raft", "kv", "scheduler", "verdict", "harness", "raft-tests"]),
     ("tests/tidy", &[]),
     // Sees processes from outside.
-    ("tests/limits", &["proto", "rpc", "runtime", "kv", "client", "launcher", "tools"]),
+    ("tests/limits", &["proto", "rpc", "runtime", "kv", "client", "launcher", "tools", "progress"]),
     // Reads source text and runs programs: shares the records with the workers, and nothing else.
     ("labs", &["verdict"]),
-    ("labs/grader", &["labs"]),
-    ("labs/staff", &["labs", "verdict"]),
+    ("labs/grader", &["labs", "progress"]),
+    ("labs/staff", &["labs", "verdict", "progress"]),
     // The table of a part's functions is the stamper's.
     ("docs/builder", &["labs"]),
 ];
@@ -51,6 +52,7 @@ const INTERNAL: &[&str] = &[
     "harness",
     "raft-tests",
     "labs",
+    "progress",
     "book",
     "tidy",
     "sealed-body",

@@ -3,11 +3,11 @@
 //! | path | what |
 //! |---|---|
 //! | `/` | the status page: roles, terms, log positions, requests, events; renews itself |
-//! | `/metrics` | all numbers in Prometheus' text format |
+//! | `/metrics` | all metrics in Prometheus' text format |
 //! | `/healthz` | 200 while the store serves, 503 while it starts or stops |
 
 mod board;
-mod numbers;
+mod metrics;
 mod page;
 mod sources;
 
@@ -73,8 +73,8 @@ async fn page(State(status): State<Status>) -> Html<String> {
 }
 
 async fn metrics(State(status): State<Status>) -> impl IntoResponse {
-    let text = tokio::task::block_in_place(|| numbers::render(&status));
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text)
+    let text = tokio::task::block_in_place(|| metrics::render(&status));
+    ([(header::CONTENT_TYPE, runtime::metrics::CONTENT_TYPE)], text)
 }
 
 async fn health(State(status): State<Status>) -> (StatusCode, String) {

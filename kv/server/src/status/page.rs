@@ -1,217 +1,157 @@
-//! The status page: one HTML document without any other resource.
+//! The store's status page.
 
-use std::fmt::Write;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use kv::raftstore::context::PeerStatus;
+use maud::{Markup, html};
 use proto::metapb::Store;
-use runtime::page::{self, age, bound, escape, grouped, size};
+use runtime::page::{self, age, grouped, key_range, size};
 
 use super::{SERVING, Status};
-use crate::metrics::Requests;
+use crate::metrics::Metrics;
 
-/// Most regions shown.
+/// Maximum number of regions on the page.
 const REGIONS_SHOWN: usize = 100;
-/// Most events shown.
+/// Maximum number of events on the page.
 const EVENTS_SHOWN: usize = 40;
 
-/// The page as it is now.
+/// Renders the current state of the store.
 pub fn render(status: &Status) -> String {
-    let mut html = String::with_capacity(16 << 10);
-    write_page(&mut html, status).expect("writing to a string cannot fail");
-    html
-}
-
-fn write_page(html: &mut String, status: &Status) -> std::fmt::Result {
-    let (identity, phase, peers) = (status.board.identity(), status.board.phase(), status.board.peers());
+    let (identity, phase, mut peers) = (status.board.identity(), status.board.phase(), status.board.peers());
+    peers.sort_by(|a, b| a.region.start_key.cmp(&b.region.start_key));
     let title = match identity.store.id {
         0 => "Store".to_owned(),
         id => format!("Store {id}"),
     };
-    html.push_str(&page::begin(&title));
-    let class = if phase == SERVING { "good" } else { "warn" };
-    write!(html, "<header><h1>{title}</h1><span class='pill {class}'>{}</span>", escape(&phase))?;
-    let up = age(status.started.elapsed());
-    write!(
-        html,
-        "<p>{} · cluster {} · up {up}</p></header>",
-        escape(&identity.store.address),
-        identity.cluster_id
-    )?;
-    write_tiles(html, status, &peers)?;
-    write_stores(html, &status.board.stores(), identity.store.id)?;
-    write_regions(html, &peers)?;
-    html.push_str("<div class=columns>");
-    write_requests(html, status)?;
-    write_events(html, status)?;
-    html.push_str("</div>");
-    html.push_str(page::END);
-    Ok(())
+    let uptime = age(status.started.elapsed());
+    let body = html! {
+        header {
+            h1 { (title) }
+            span.pill.(if phase == SERVING { "good" } else { "warn" }) { (phase) }
+            p { (identity.store.address) " · cluster " (identity.cluster_id) " · up " (uptime) }
+        }
+        (tiles(&status.metrics, &peers))
+        (stores(&status.board.stores(), identity.store.id))
+        (regions(&peers))
+        div.columns { (requests(&status.metrics)) (events(status)) }
+    };
+    page::document(&title, body)
 }
 
-fn write_tiles(html: &mut String, status: &Status, peers: &[PeerStatus]) -> std::fmt::Result {
-    let leads = peers.iter().filter(|peer| peer.raft.role == raft::Role::Leader).count();
-    let behind =
-        peers.iter().map(|peer| peer.raft.commit.saturating_sub(peer.apply_state.applied_index)).sum::<u64>();
-    let served = status.metrics.requests.iter().map(|requests| requests.took.count()).sum::<u64>();
-    let metrics = &status.metrics;
-    let tiles = [
-        ("regions", peers.len() as u64),
-        ("led from here", leads as u64),
-        ("to be applied", behind),
-        ("requests", served),
-        ("raft messages out", metrics.raft_sent.get()),
-        ("raft messages in", metrics.raft_received.get()),
-        ("messages dropped", metrics.raft_dropped.get()),
-        ("snapshots out / in", metrics.snapshots_sent.get()),
-        ("keys found locked", metrics.txn.locked.get()),
-        ("write conflicts", metrics.txn.conflicts.get()),
-        ("transactions expired", metrics.txn.expired.get()),
-        ("lock resolutions", metrics.txn.resolved.get()),
-    ];
-    html.push_str("<section class=tiles>");
-    for (name, value) in tiles {
-        let value = if name.starts_with("snapshots") {
-            format!("{value} / {}", metrics.snapshots_received.get())
-        } else {
-            grouped(value)
-        };
-        write!(html, "<div><b>{value}</b><span>{name}</span></div>")?;
-    }
-    html.push_str("</section>");
-    Ok(())
+fn tiles(metrics: &Metrics, peers: &[PeerStatus]) -> Markup {
+    let leaders = peers.iter().filter(|peer| peer.raft.role == raft::Role::Leader).count();
+    let unapplied = peers.iter().map(|peer| peer.raft.commit.saturating_sub(peer.apply_state.applied_index));
+    let snapshots = format!("{} / {}", metrics.snapshots_sent.get(), metrics.snapshots_received.get());
+    page::tiles(&[
+        ("regions", grouped(peers.len() as u64)),
+        ("led from here", grouped(leaders as u64)),
+        ("to be applied", grouped(unapplied.sum())),
+        ("requests", grouped(metrics.requests.iter().map(|requests| requests.took.count()).sum())),
+        ("raft messages out", grouped(metrics.raft_sent.get())),
+        ("raft messages in", grouped(metrics.raft_received.get())),
+        ("messages dropped", grouped(metrics.raft_dropped.get())),
+        ("snapshots out / in", snapshots),
+        ("keys found locked", grouped(metrics.txn.locked.get())),
+        ("write conflicts", grouped(metrics.txn.conflicts.get())),
+        ("transactions expired", grouped(metrics.txn.expired.get())),
+        ("lock resolutions", grouped(metrics.txn.resolved.get())),
+    ])
 }
 
-fn write_stores(html: &mut String, stores: &[Store], own: u64) -> std::fmt::Result {
-    if stores.is_empty() {
-        return Ok(());
-    }
-    html.push_str("<nav>stores: ");
-    for store in stores {
-        let address = escape(&store.address);
-        if store.id == own {
-            write!(html, "<b>{} ({address})</b> ", store.id)?;
-        } else if store.status_address.is_empty() {
-            write!(html, "<span>{} ({address})</span> ", store.id)?;
-        } else {
-            write!(
-                html,
-                "<a href='http://{}/'>{} ({address})</a> ",
-                escape(&store.status_address),
-                store.id
-            )?;
+fn stores(stores: &[Store], own: u64) -> Markup {
+    html! {
+        @if !stores.is_empty() {
+            nav {
+                "stores: "
+                @for store in stores {
+                    @let name = format!("{} ({})", store.id, store.address);
+                    @if store.id == own { b { (name) } } @else { (page::link(&name, &store.status_address)) }
+                }
+            }
         }
     }
-    html.push_str("</nav>");
-    Ok(())
 }
 
-fn write_regions(html: &mut String, peers: &[PeerStatus]) -> std::fmt::Result {
-    html.push_str(
-        "<section><h2>Regions</h2><table><thead><tr><th class=n>region<th>keys<th class=n>size<th>role<th>leader<th class=n>term\
-         <th class=n>epoch<th class=n>first<th class=n>applied<th class=n>committed<th class=n>last<th>log</thead><tbody>",
-    );
-    let mut by_key: Vec<&PeerStatus> = peers.iter().collect();
-    by_key.sort_by(|a, b| a.region.start_key.cmp(&b.region.start_key));
-    for peer in by_key.iter().take(REGIONS_SHOWN) {
-        write_region(html, peer)?;
-    }
-    match peers.len() {
-        0 => html.push_str("<tr><td colspan=12 class=none>no region yet</tr>"),
-        more if more > REGIONS_SHOWN => write!(
-            html,
-            "<tr><td colspan=12 class=none>and {} more: <code>tinykv-ctl region list</code></tr>",
-            more - REGIONS_SHOWN
-        )?,
-        _ => {}
-    }
-    html.push_str("</tbody></table><p>epoch: counts splits, and changes of members</p></section>");
-    Ok(())
-}
-
-fn write_region(html: &mut String, peer: &PeerStatus) -> std::fmt::Result {
-    let (raft, applied) = (&peer.raft, peer.apply_state.applied_index);
-    let role = if peer.applying_snapshot {
-        "installing".to_owned()
-    } else {
-        format!("{:?}", raft.role).to_lowercase()
+fn regions(peers: &[PeerStatus]) -> Markup {
+    let head = html! {
+        th.n { "region" } th { "keys" } th.n { "size" } th { "role" } th { "leader" }
+        @for name in ["term", "epoch", "first", "applied", "committed", "last"] { th.n { (name) } }
+        th { "log" }
     };
-    let leader = peer.region.peers.iter().find(|other| other.id == raft.leader_id);
-    let leader = leader.map_or_else(|| "none".to_owned(), |leader| format!("store {}", leader.store_id));
-    let epoch = peer.region.region_epoch.unwrap_or_default();
-    write!(
-        html,
-        "<tr><td class=n>{}<td class=keys>{} … {}<td class=n>{}<td><span class='pill {role}'>{role}</span><td>{leader}<td class=n>{}\
-         <td class=n>{}.{}<td class=n>{}<td class=n>{}<td class=n>{}<td class=n>{}<td>",
-        peer.region.id,
-        bound(&peer.region.start_key, "first"),
-        bound(&peer.region.end_key, "last"),
-        size(peer.approximate_bytes),
-        raft.term,
-        epoch.version,
-        epoch.conf_ver,
-        raft.first_index,
-        grouped(applied),
-        grouped(raft.commit),
-        grouped(raft.last.index),
-    )?;
-    write_log(html, raft.first_index, applied, raft.commit, raft.last.index)
+    let rows = html! {
+        @for peer in peers.iter().take(REGIONS_SHOWN) { (region(peer)) }
+        @if peers.is_empty() { tr { td.none colspan="12" { "no region yet" } } }
+        (page::more_regions(peers.len().saturating_sub(REGIONS_SHOWN), 12))
+    };
+    html! { section { (page::table("Regions", head, rows)) p { (page::EPOCH_LEGEND) } } }
 }
 
-/// The log as a bar: what is applied, committed, and only appended.
-fn write_log(html: &mut String, first: u64, applied: u64, commit: u64, last: u64) -> std::fmt::Result {
-    let length = (last + 1).saturating_sub(first).max(1) as f64;
-    let share = |from: u64, to: u64| 100.0 * to.saturating_sub(from) as f64 / length;
-    let before = first.saturating_sub(1);
-    write!(
-        html,
-        "<div class=log title='applied, committed, appended'><i class=applied style='width:{:.1}%'></i>\
-         <i class=committed style='width:{:.1}%'></i><i class=appended style='width:{:.1}%'></i></div>",
-        share(before, applied.max(before)),
-        share(applied.max(before), commit),
-        share(commit.max(before), last),
-    )
-}
-
-fn write_requests(html: &mut String, status: &Status) -> std::fmt::Result {
-    html.push_str(
-        "<section><h2>Requests since start</h2><table><thead><tr><th>rpc<th class=n>answered<th class=n>try elsewhere\
-         <th class=n>refused<th class=n>p50 ≤<th class=n>p99 ≤</thead><tbody>",
-    );
-    let mut is_empty = true;
-    for requests in status.metrics.requests.iter().filter(|requests| requests.took.count() > 0) {
-        is_empty = false;
-        write_request(html, requests)?;
+fn region(peer: &PeerStatus) -> Markup {
+    let (region, raft, applied) = (&peer.region, &peer.raft, peer.apply_state.applied_index);
+    let role = format!("{:?}", raft.role).to_lowercase();
+    let role = if peer.applying_snapshot { "installing" } else { &role };
+    let leader = region.peers.iter().find(|other| other.id == raft.leader_id);
+    let epoch = region.region_epoch.unwrap_or_default();
+    html! {
+        tr {
+            td.n { (region.id) }
+            td.keys { (key_range(&region.start_key, &region.end_key)) }
+            td.n { (size(peer.approximate_bytes)) }
+            td { span.pill.(role) { (role) } }
+            td { @if let Some(leader) = leader { "store " (leader.store_id) } @else { "none" } }
+            td.n { (raft.term) }
+            td.n { (epoch.version) "." (epoch.conf_ver) }
+            td.n { (raft.first_index) }
+            @for index in [applied, raft.commit, raft.last.index] { td.n { (grouped(index)) } }
+            td { (log_bar(raft.first_index, applied, raft.commit, raft.last.index)) }
+        }
     }
-    if is_empty {
-        html.push_str("<tr><td colspan=6 class=none>none yet</tr>");
-    }
-    html.push_str("</tbody></table></section>");
-    Ok(())
 }
 
-fn write_request(html: &mut String, requests: &Requests) -> std::fmt::Result {
-    write!(
-        html,
-        "<tr><td>{}<td class=n>{}<td class=n>{}<td class=n>{}<td class=n>{}<td class=n>{}",
-        requests.name,
-        grouped(requests.took.count()),
-        grouped(requests.region_errors.get()),
-        grouped(requests.invalid.get() + requests.errors.get()),
-        latency(requests.took.quantile(0.5)),
-        latency(requests.took.quantile(0.99)),
-    )
+/// Draws the log as a bar of three parts: applied, committed and only appended entries.
+fn log_bar(first: u64, applied: u64, commit: u64, last: u64) -> Markup {
+    let (length, before) = ((last + 1).saturating_sub(first), first.saturating_sub(1));
+    html! {
+        div.log title="applied, committed, appended" {
+            (page::bar_part("applied", applied.saturating_sub(before), length))
+            (page::bar_part("committed", commit.saturating_sub(applied.max(before)), length))
+            (page::bar_part("appended", last.saturating_sub(commit.max(before)), length))
+        }
+    }
 }
 
-fn write_events(html: &mut String, status: &Status) -> std::fmt::Result {
-    html.push_str("<section><h2>Recent events</h2><ol>");
-    let now = SystemTime::now();
-    for event in status.board.events().into_iter().take(EVENTS_SHOWN) {
-        let ago = now.duration_since(event.at).unwrap_or_default();
-        write!(html, "<li><time>{} ago</time>{}", age(ago), escape(&event.text))?;
+fn requests(metrics: &Metrics) -> Markup {
+    let used: Vec<_> = metrics.requests.iter().filter(|requests| requests.took.count() > 0).collect();
+    let head = html! {
+        th { "rpc" }
+        @for name in ["responses", "region errors", "rejected", "p50 ≤", "p99 ≤"] { th.n { (name) } }
+    };
+    let rows = html! {
+        @for requests in &used {
+            tr {
+                td { (requests.name) }
+                td.n { (grouped(requests.took.count())) }
+                td.n { (grouped(requests.region_errors.get())) }
+                td.n { (grouped(requests.invalid.get() + requests.errors.get())) }
+                @for quantile in [0.5, 0.99] { td.n { (latency(requests.took.quantile(quantile))) } }
+            }
+        }
+        @if used.is_empty() { tr { td.none colspan="6" { "none yet" } } }
+    };
+    html! { section { (page::table("Requests since start", head, rows)) } }
+}
+
+fn events(status: &Status) -> Markup {
+    html! {
+        section {
+            h2 { "Recent events" }
+            ol {
+                @for event in status.board.events().iter().take(EVENTS_SHOWN) {
+                    li { time { (age(event.at.elapsed().unwrap_or_default())) " ago" } (event.text) }
+                }
+            }
+        }
     }
-    html.push_str("</ol></section>");
-    Ok(())
 }
 
 fn latency(time: Option<Duration>) -> String {

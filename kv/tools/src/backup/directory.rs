@@ -9,10 +9,10 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use progress::Progress;
 
 use super::chunk::{self, Record};
 use super::manifest::{ADVICE, Manifest, chain};
-use super::progress::Progress;
 
 const MANIFEST: &str = "backup.manifest";
 const NEW_MANIFEST: &str = "backup.manifest.tmp";
@@ -109,7 +109,7 @@ impl Directory {
 
     /// Reads every chunk that `manifest` counts, and checks that together they match its digest.
     pub async fn verify(&self, manifest: &Manifest) -> Result<()> {
-        let mut progress = Progress::new("verifying", manifest.chunks);
+        let progress = Progress::new("verifying", manifest.chunks);
         let mut digest = String::new();
         for number in 0..manifest.chunks {
             digest = chain(&digest, &self.read_chunk(manifest, number)?.1);

@@ -21,6 +21,7 @@ use bytes::Bytes;
 use indicatif::HumanBytes;
 use kv::codec::{encode_key, split_version};
 use kv::engine::Cf;
+use progress::{Progress, note};
 use proto::kvrpcpb::{BatchGetRequest, KeyError, KvPair};
 use proto::recoverypb::KeyFormat;
 
@@ -29,7 +30,6 @@ use super::cluster::{Cluster, PageSize, RESTORE_MARKER, Rejected, Scan};
 use super::directory::Directory;
 use super::manifest::{Manifest, Pass, Position};
 use super::mvcc;
-use super::progress::{Progress, note};
 use super::snapshot::Snapshot;
 use crate::regions::Regions;
 
@@ -166,15 +166,15 @@ impl Export {
             Pass::Write => Cf::Write,
             Pass::Default => Cf::Default,
         };
-        let mut progress = Progress::new("backing up", PASSES * self.regions());
-        self.report(&mut progress);
+        let progress = Progress::new("backing up", PASSES * self.regions());
+        self.report(&progress);
         let mut scan = Scan::after(cf, &self.position.last_key);
         while let Some(mut page) = scan.next(&mut self.cluster).await? {
             let last_key = page.last().map(|pair| pair.key.to_vec()).unwrap_or_default();
             match pass {
                 _ if self.manifest.raw_only => self.push_raw(cf, &page)?,
                 Pass::Lock => self.copy_locks(page).await?,
-                Pass::Write => self.copy_writes(&page, &mut progress).await?,
+                Pass::Write => self.copy_writes(&page, &progress).await?,
                 Pass::Default => {
                     mvcc::retain_raw(&mut self.cluster, &mut page).await?;
                     self.push_raw(cf, &page)?;
@@ -185,7 +185,7 @@ impl Export {
             if self.pages_since_checkpoint >= PAGES_PER_CHECKPOINT {
                 self.checkpoint()?;
             }
-            self.report(&mut progress);
+            self.report(&progress);
         }
         Ok(())
     }
@@ -199,7 +199,7 @@ impl Export {
     }
 
     /// Copies the raw pairs and the keys of a page of `write`, in the order of the page.
-    async fn copy_writes(&mut self, page: &[KvPair], progress: &mut Progress) -> Result<()> {
+    async fn copy_writes(&mut self, page: &[KvPair], progress: &Progress) -> Result<()> {
         // The versions of one key can span pages. The key is copied with the first of them.
         let mut previous = Bytes::from(self.position.last_txn_key.clone());
         let mut keys = Vec::new();
@@ -221,7 +221,7 @@ impl Export {
 
     /// Copies the values that `keys` have in the snapshot. Each client's key comes with its position in
     /// `write`.
-    async fn copy_values(&mut self, mut keys: &[(Bytes, Bytes)], progress: &mut Progress) -> Result<()> {
+    async fn copy_values(&mut self, mut keys: &[(Bytes, Bytes)], progress: &Progress) -> Result<()> {
         let version = self.manifest.snapshot_ts;
         let request = |keys: &[(Bytes, Bytes)]| {
             let keys = keys.iter().map(|(key, _)| key.clone()).collect();
@@ -287,7 +287,7 @@ impl Export {
         self.region_starts.len().max(1) as u64
     }
 
-    fn report(&self, progress: &mut Progress) {
+    fn report(&self, progress: &Progress) {
         let started = self.region_starts.partition_point(|start| *start <= self.position.last_key);
         let steps = self.position.pass as u64 * self.regions() + started.saturating_sub(1) as u64;
         let keys = self.manifest.txn_keys + self.manifest.raw_keys;

@@ -12,6 +12,7 @@ use futures_util::future::try_join_all;
 use indicatif::HumanBytes;
 use kv::client::Transaction;
 use kv::engine::Cf;
+use progress::{Progress, note};
 use proto::kvrpcpb::{KvPair, RawBatchPutRequest};
 use proto::recoverypb::KeyFormat;
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,6 @@ use super::cluster::{Backoff, Cluster, RESTORE_MARKER, Rejected, Scan};
 use super::directory::Directory;
 use super::manifest::Manifest;
 use super::mvcc;
-use super::progress::{Progress, note};
 
 /// The number of batches in flight.
 const WORKERS: usize = 4;
@@ -59,7 +59,7 @@ pub(super) async fn run(mut cluster: Cluster, directory: &Directory, manifest: &
     }
     let mut stored = replace_marker(&mut cluster, found.map(|(_, stored)| stored), marker).await?;
     let mut workers = vec![cluster.clone(); WORKERS];
-    let mut progress = Progress::new("restoring", manifest.chunks);
+    let progress = Progress::new("restoring", manifest.chunks);
     while marker.chunks < manifest.chunks {
         let detail =
             format!("{} of {} chunks ({})", marker.chunks, manifest.chunks, HumanBytes(manifest.bytes));

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, IsTerminal as _, Read};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use progress::Progress;
 use zip::ZipArchive;
 
 use super::names::{is_document, is_hidden, shorten};
@@ -54,11 +55,9 @@ fn unpack_within(archive: &Path, into: &Path, student_bytes_max: u64) -> Result<
     ensure!(files.len() <= TOTAL_FILES_MAX, "it has more than {TOTAL_FILES_MAX} files");
     let depth = wrapper_depth(&files);
     let (mut used, mut total) = (BTreeMap::<&str, (u64, usize)>::new(), 0);
-    let is_live = io::stderr().is_terminal();
+    let progress = Progress::new("unpacking", files.len() as u64);
     for (done, (index, path)) in files.iter().enumerate() {
-        if is_live && done % 100 == 0 {
-            eprint!("\r\x1b[Kunpacking file {done} of {}\r", files.len());
-        }
+        progress.update(done as u64, format!("{done} of {} files", files.len()));
         let (bytes, count) = used.entry(&path[depth]).or_default();
         let file = into.join(path.iter().collect::<PathBuf>());
         *count += 1;
@@ -79,9 +78,6 @@ fn unpack_within(archive: &Path, into: &Path, student_bytes_max: u64) -> Result<
             }
         }
         ensure!(total <= TOTAL_BYTES_MAX, "it unpacks to more than {} GiB", TOTAL_BYTES_MAX >> 30);
-    }
-    if is_live {
-        eprint!("\x1b[K");
     }
     Ok(losses)
 }

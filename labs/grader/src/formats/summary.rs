@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use maud::{PreEscaped, html};
+
 use super::result::{Report, Status, Test, cut};
 
 /// GitHub shows no page of more than a mebibyte.
@@ -41,11 +43,9 @@ pub fn render(report: &Report) -> String {
     let failed: Vec<&Test> =
         report.tests.iter().filter(|test| test.failure.is_some() || test.died.is_some()).collect();
     for (n, test) in failed.iter().enumerate() {
-        let more = format!(
-            "\n<details><summary><code>{}</code></summary>\n\n{}\n\n</details>\n",
-            html(&test.name),
-            block(&test.explanation(report.base))
-        );
+        let body = PreEscaped(block(&test.explanation(report.base)));
+        let more = html! { "\n" details { summary { code { (test.name) } } "\n\n" (body) "\n\n" } "\n" };
+        let more = more.into_string();
         if page.len() + more.len() > BYTES_MAX - RESERVE {
             let _ = writeln!(page, "\n{} more did not fit on this page.", failed.len() - n);
             break;
@@ -70,12 +70,7 @@ fn code(text: &str) -> String {
     if text.is_empty() { text } else { format!("`{text}`") }
 }
 
-/// Lines as they are. Only `</pre>` would end them.
+/// Renders preformatted text. Markdown has no meaning inside a `<pre>` element.
 fn block(text: &str) -> String {
-    format!("<pre>{}</pre>", html(text.trim_end()))
-}
-
-/// Text as HTML.
-fn html(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+    html! { pre { (text.trim_end()) } }.into_string()
 }

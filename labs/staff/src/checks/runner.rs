@@ -6,9 +6,10 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use progress::Progress;
 
-/// The interval at which a running step prints its latest line of output.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
+/// The interval at which the progress display reads the latest line of a running step.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of lines at the end of a failed step's log that the summary repeats.
 const LINES_SHOWN: usize = 60;
 
@@ -63,17 +64,18 @@ impl Runner {
         let mut child = shell.spawn().with_context(|| format!("cannot start the step {}", step.name))?;
         println!("  … {}: {}", step.name, step.command);
         let (began, mut next_report) = (Instant::now(), PROGRESS_INTERVAL);
+        let progress = Progress::new(&format!("    {}", step.name), 0);
         let status = loop {
             if let Some(status) = child.try_wait()? {
                 break status;
             }
             if began.elapsed() >= next_report {
                 next_report += PROGRESS_INTERVAL;
-                let line: String = self.last_lines(step, 1).trim().chars().take(70).collect();
-                println!("    {}, {}: {line}", step.name, minutes(began.elapsed()));
+                progress.detail(self.last_lines(step, 1).trim().chars().take(70).collect::<String>());
             }
             std::thread::sleep(Duration::from_millis(50));
         };
+        progress.finish();
         let mark = if status.success() { '✔' } else { '✘' };
         println!("  {mark} {}, {}", step.name, minutes(began.elapsed()));
         Ok(Outcome { step: step.clone(), passed: status.success() })

@@ -22,12 +22,12 @@ pub mod owned;
 pub mod table;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io::{IsTerminal, Write};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Result, bail};
+use progress::{Progress, time_left};
 
 use super::planted;
 use super::shard::Shard;
@@ -254,15 +254,18 @@ impl<'a> Trial<'a> {
     /// Has all mutants judged of which something is still to be learnt, two at a time.
     fn judge_all(&self, worker: &Path, mutants: &[Mutant], fates: &mut Fates) -> Result<()> {
         let open: VecDeque<&Mutant> = mutants.iter().filter(|mutant| self.is_open(fates, mutant)).collect();
-        let progress = Progress::new(self.suite, open.len());
-        let (open, shared) = (Mutex::new(open), Mutex::new((fates, progress)));
+        let (all, began) = (open.len() as u64, Instant::now());
+        let progress = Progress::new(self.suite, all);
+        let (open, shared) = (Mutex::new(open), Mutex::new((fates, 0, 0)));
         let work = || -> Result<()> {
             while let Some(mutant) = { lock(&open).pop_front() } {
                 let known = lock(&shared).0.get(mutant).cloned();
                 let alive = planted::alive(program(worker.into()), mutant.number);
                 let fate = self.judge(mutant)?.run(&alive, known.as_ref())?;
-                let (fates, progress) = &mut *lock(&shared);
-                progress.tell(fate.killed.is_none());
+                let (fates, done, survivors) = &mut *lock(&shared);
+                (*done, *survivors) = (*done + 1, *survivors + u64::from(fate.killed.is_none()));
+                let left = time_left(began.elapsed(), *done, all - *done);
+                progress.update(*done, format!("{done} of {all} mutants, {survivors} alive{left}"));
                 fates.set(mutant, fate)?;
             }
             Ok(())
@@ -285,35 +288,4 @@ fn digest(root: &Path, suite: &str) -> Result<String> {
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Says every few seconds how far it is.
-struct Progress {
-    suite: String,
-    of: usize,
-    done: usize,
-    alive: usize,
-    began: Instant,
-    said: Instant,
-}
-
-impl Progress {
-    fn new(suite: &str, of: usize) -> Progress {
-        Progress { suite: suite.into(), of, done: 0, alive: 0, began: Instant::now(), said: Instant::now() }
-    }
-
-    fn tell(&mut self, alive: bool) {
-        self.done += 1;
-        self.alive += usize::from(alive);
-        let loud = std::io::stderr().is_terminal();
-        if self.said.elapsed() < Duration::from_secs(if loud { 1 } else { 10 }) && self.done < self.of {
-            return;
-        }
-        self.said = Instant::now();
-        let left = self.began.elapsed().as_secs_f64() / self.done as f64 * (self.of - self.done) as f64;
-        let end = if loud && self.done < self.of { "\r" } else { "\n" };
-        let (suite, done, of, alive) = (&self.suite, self.done, self.of, self.alive);
-        eprint!("  {suite}: {done} of {of}, {alive} alive, {:.0} min to go   {end}", left / 60.0);
-        let _ = std::io::stderr().flush();
-    }
 }

@@ -1,0 +1,118 @@
+//! Progress on standard error: a bar on a terminal, and plain lines elsewhere, such as in a CI log.
+
+use std::io::Write;
+use std::time::Duration;
+
+use indicatif::{ProgressBar, ProgressStyle};
+
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The progress of one activity. Clones share the display, and dropping the last clone removes it.
+#[derive(Clone)]
+pub struct Progress(ProgressBar);
+
+impl Progress {
+    /// Starts an activity of `steps` steps. Pass 0 if the number is unknown, to show only the elapsed time.
+    pub fn new(activity: &str, steps: u64) -> Progress {
+        let share = if steps > 0 { " [{bar:20}] {percent:>3}%" } else { "" };
+        let style = ProgressStyle::with_template(&["{prefix}", share, " ({elapsed}) {wide_msg}"].concat());
+        let style = style.expect("the template is valid").progress_chars("=> ");
+        let bar = ProgressBar::new(steps).with_style(style).with_prefix(activity.to_owned());
+        if bar.is_hidden() {
+            let weak = bar.downgrade();
+            std::thread::spawn(move || {
+                // A line every 5 seconds for a minute, then every 30 seconds, so that logs stay short.
+                for seconds in [5; 12].into_iter().chain(std::iter::repeat(30)) {
+                    std::thread::sleep(Duration::from_secs(seconds));
+                    let Some(bar) = weak.upgrade().filter(|bar| !bar.is_finished()) else { return };
+                    note(&plain_line(&bar));
+                }
+            });
+        } else {
+            bar.enable_steady_tick(REDRAW_INTERVAL);
+        }
+        Progress(bar)
+    }
+
+    /// Redraws the bar only when it changes, so that a child process can use the same line in between.
+    pub fn without_timer(self) -> Progress {
+        self.0.disable_steady_tick();
+        self
+    }
+
+    /// Reports that `steps` steps are done in total, and replaces the detail text.
+    pub fn update(&self, steps: u64, detail: impl Into<String>) {
+        self.0.set_position(steps);
+        self.detail(detail);
+    }
+
+    /// Replaces the detail text, which follows the activity's name.
+    pub fn detail(&self, detail: impl Into<String>) {
+        self.0.set_message(detail.into());
+    }
+
+    /// Renames the activity, and prints the new name on a permanent line.
+    pub fn step(&self, activity: impl Into<String>) {
+        self.0.set_prefix(activity.into());
+        self.detail("");
+        self.suspend(|| note(&plain_line(&self.0)));
+    }
+
+    /// Hides the bar while `print` writes to the terminal.
+    pub fn suspend(&self, print: impl FnOnce()) {
+        self.0.suspend(print);
+    }
+
+    /// Removes the display, even if clones remain.
+    pub fn finish(&self) {
+        self.0.finish_and_clear();
+    }
+}
+
+fn plain_line(bar: &ProgressBar) -> String {
+    let percent = (100 * bar.position()).checked_div(bar.length().unwrap_or(0));
+    let share = percent.map(|percent| format!(" {}%", percent.min(100))).unwrap_or_default();
+    let line = format!("{}{share} ({}s) {}", bar.prefix(), bar.elapsed().as_secs(), bar.message());
+    line.trim_end().to_owned()
+}
+
+/// Prints a line on standard error. A closed standard error does not stop the command.
+pub fn note(line: &str) {
+    let _ = writeln!(std::io::stderr(), "{line}");
+}
+
+/// Estimates the time for `remaining` steps, given that `done` steps took `elapsed`. The text starts with a
+/// comma, to end a line, and is empty if either count is 0.
+pub fn time_left(elapsed: Duration, done: u64, remaining: u64) -> String {
+    let minutes = (elapsed.as_secs_f64() / done as f64 * remaining as f64 / 60.0).round() as u64;
+    match (minutes / 60, minutes % 60) {
+        _ if done == 0 || remaining == 0 => String::new(),
+        (0, 0) => ", less than a minute to go".to_owned(),
+        (0, minutes) => format!(", {minutes} min to go"),
+        (hours, minutes) => format!(", {hours} h {minutes} min to go"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plain_line_has_a_percentage_only_if_the_total_is_known() {
+        for (steps, start) in [(8, "copying 25% ("), (1, "copying 100% ("), (0, "copying (")] {
+            let progress = Progress::new("copying", steps);
+            progress.update(2, "2 files");
+            let line = plain_line(&progress.0);
+            assert!(line.starts_with(start) && line.ends_with("s) 2 files"), "{line}");
+        }
+    }
+
+    #[test]
+    fn time_left_assumes_a_constant_rate() {
+        let left = |seconds, done, remaining| time_left(Duration::from_secs(seconds), done, remaining);
+        assert_eq!(left(60, 2, 10), ", 5 min to go");
+        assert_eq!(left(600, 1, 12), ", 2 h 0 min to go");
+        assert_eq!(left(10, 10, 10), ", less than a minute to go");
+        assert_eq!(left(60, 0, 10) + &left(60, 2, 0), "");
+    }
+}
