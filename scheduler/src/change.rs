@@ -35,7 +35,7 @@ pub const CLUSTER: &[u8] = b"cluster";
 /// The version of this format.
 pub const FORMAT_VERSION: u64 = 2;
 /// Key of the format's version.
-pub(crate) const FORMAT: &[u8] = b"format";
+pub const FORMAT: &[u8] = b"format";
 /// Key of the revision. It sorts last, so a write that is split into several stores it after the decisions.
 pub(crate) const REVISION: &[u8] = b"updates";
 /// Key that is present if the cluster must not be bootstrapped again.

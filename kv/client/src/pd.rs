@@ -158,6 +158,19 @@ impl Pd {
         Ok(answer.ids)
     }
 
+    /// Returns whether the scheduler is of the first release, which is the only one without `BatchScanRegions`.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn is_first_release(&mut self) -> Result<bool> {
+        let request = BatchScanRegionsRequest { header: Some(self.header), ..Default::default() };
+        match self.client().await.batch_scan_regions(request).await {
+            Ok(_) => Ok(false),
+            Err(status) if status.code() == tonic::Code::Unimplemented => Ok(true),
+            Err(status) => Err(self.unavailable(&status)),
+        }
+    }
+
     /// The region with this id.
     ///
     /// # Errors

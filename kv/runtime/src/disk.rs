@@ -1,9 +1,11 @@
-//! What a store has on its disk: directories, and room.
+//! The layout and the format version of a store's directory, and its disk space.
 
 use std::fs::{self, DirEntry};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+
+use anyhow::{Result, ensure};
 
 /// Directory of the engine that holds users' data.
 pub const KV_DIR: &str = "kv";
@@ -11,6 +13,27 @@ pub const KV_DIR: &str = "kv";
 pub const RAFT_DIR: &str = "raft";
 /// Directory of snapshot files.
 pub const SNAP_DIR: &str = "snap";
+
+/// A text file that says what the directory is for, and ends with its format version.
+pub const PURPOSE_FILE: &str = "purpose";
+/// The version of the directory as a whole. It rises whenever anything in the directory gets a new format.
+/// Opening a database changes its files, so programs check this version first.
+pub const DIRECTORY_FORMAT: u32 = 2;
+
+/// Rejects the directory of a store if a newer release wrote it. Directories of format 1 may lack the file.
+///
+/// # Errors
+/// The version in [`PURPOSE_FILE`] is above [`DIRECTORY_FORMAT`].
+pub fn check_format(path: &Path) -> Result<()> {
+    let text = fs::read_to_string(path.join(PURPOSE_FILE)).unwrap_or_default();
+    let format = text.split_whitespace().last().and_then(|version| version.parse().ok()).unwrap_or(1u32);
+    ensure!(
+        format <= DIRECTORY_FORMAT,
+        "{} has format {format}, and this program knows formats up to {DIRECTORY_FORMAT}: use a newer one",
+        path.display()
+    );
+    Ok(())
+}
 
 /// Bytes of the file system of `path`: all of them, and those that are free.
 ///
@@ -30,7 +53,7 @@ pub fn used(dir: &Path) -> u64 {
         Ok(meta) => meta.blocks() * 512,
         Err(_) => 0,
     };
-    entries.filter_map(Result::ok).map(size).sum()
+    entries.flatten().map(size).sum()
 }
 
 #[cfg(test)]

@@ -56,6 +56,7 @@ impl Backend {
             let times = metrics.databases.kv.clone();
             let database = Database::open(&path, &Cf::ALL, files, board.clone(), times).await?;
             directory::check_standalone(&config.server.path, &*database.engine())?;
+            directory::record(&config.server.path, true)?;
             let (address, status_address) = (addresses.store.clone(), addresses.status.clone());
             let store = Store { address, status_address, ..Store::default() };
             board.set_identity(Identity { store, cluster_id: 0 });

@@ -1,31 +1,32 @@
 //! What a store's directory is for: a store of a cluster, or a standalone store.
 //!
 //! A standalone store in a replica's directory would change that replica behind Raft's back. So the file `purpose`
-//! records the use, and is checked before any database is opened or created.
+//! records the use and the format version, and is checked before any database is opened or created.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use kv::engine::Engine;
+use kv::raftstore::bootstrap::FORMAT_VERSION;
 use kv::raftstore::meta::states;
+use runtime::disk::{DIRECTORY_FORMAT, KV_DIR, PURPOSE_FILE, RAFT_DIR, SNAP_DIR, check_format};
 
-use runtime::disk::{KV_DIR, RAFT_DIR, SNAP_DIR};
+/// The text of [`PURPOSE_FILE`] before the version, for a store of a cluster.
+const CLUSTER: &str = "tinykv store of a cluster, directory format ";
+/// The same for a standalone store.
+const STANDALONE: &str = "tinykv standalone store, directory format ";
 
-/// The file that records the purpose.
-const FILE: &str = "purpose";
-/// Its content for a store of a cluster.
-const CLUSTER: &str = "tinykv store of a cluster, directory format 1\n";
-/// Its content for a standalone store.
-const STANDALONE: &str = "tinykv standalone store, directory format 1\n";
+const _: () = assert!(DIRECTORY_FORMAT >= FORMAT_VERSION, "a new raftstore format is a new directory format");
 
 /// Checks that `path` may be used with or without `--standalone`, and records that use.
 ///
 /// # Errors
-/// The directory is for something else, and nothing has changed; or the file system's.
+/// The directory is for something else or has a newer format, and nothing has changed; or the file system's.
 pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
-    let (file, shown) = (path.join(FILE), path.display());
+    check_format(path)?;
+    let (file, shown) = (path.join(PURPOSE_FILE), path.display());
     if path.join("scheduler.lock").exists() && path.join("version").exists() {
         bail!("{shown} belongs to a scheduler: give the store a directory of its own");
     }
@@ -36,18 +37,19 @@ pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
         Err(error) if [ErrorKind::NotFound, ErrorKind::NotADirectory].contains(&error.kind()) => None,
         read => Some(read.with_context(|| format!("cannot read {}", file.display()))?),
     };
-    match recorded.as_deref().map(String::from_utf8_lossy).as_deref() {
+    let recorded = recorded.as_deref().map(String::from_utf8_lossy);
+    match recorded.as_deref().map(|text| text.trim_end_matches(|c: char| c.is_ascii_digit() || c == '\n')) {
         Some(CLUSTER) if is_standalone => bail!(in_replica(path)),
         Some(STANDALONE) if !is_standalone => {
             bail!("{shown} belongs to a standalone store: add --standalone, or choose another --path")
         }
         Some(CLUSTER | STANDALONE) => Ok(()),
-        Some(_) => bail!("{} is damaged, or a newer version wrote it", file.display()),
+        Some(_) => bail!("{} is damaged: delete it, and start again", file.display()),
         // Earlier versions wrote no such file. Only a store of a cluster has snapshots, and otherwise the identity
         // in kvdb decides.
         None if is_standalone && path.join(SNAP_DIR).exists() => bail!(in_replica(path)),
         None if path.join(KV_DIR).exists() || path.join(RAFT_DIR).exists() => Ok(()),
-        None => record(path, is_standalone).with_context(|| format!("cannot use the directory {shown}")),
+        None => record(path, is_standalone),
     }
 }
 
@@ -70,12 +72,20 @@ fn in_replica(path: &Path) -> String {
     )
 }
 
-fn record(path: &Path, is_standalone: bool) -> std::io::Result<()> {
-    fs::create_dir_all(path)?;
-    let temporary = path.join(FILE).with_extension("tmp");
-    let mut file = File::create(&temporary)?;
-    file.write_all(if is_standalone { STANDALONE } else { CLUSTER }.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(temporary, path.join(FILE))?;
-    File::open(path)?.sync_all()
+/// Records the purpose of `path` with today's format version, unless the file says so already.
+pub(crate) fn record(path: &Path, is_standalone: bool) -> Result<()> {
+    let file = path.join(PURPOSE_FILE);
+    let text = format!("{}{DIRECTORY_FORMAT}\n", if is_standalone { STANDALONE } else { CLUSTER });
+    if fs::read(&file).is_ok_and(|recorded| recorded == text.as_bytes()) {
+        return Ok(());
+    }
+    let write = || {
+        let temporary = file.with_extension("tmp");
+        fs::create_dir_all(path)?;
+        fs::write(&temporary, text)?;
+        File::open(&temporary)?.sync_all()?;
+        fs::rename(temporary, &file)?;
+        File::open(path)?.sync_all()
+    };
+    write().with_context(|| format!("cannot use the directory {}", path.display()))
 }

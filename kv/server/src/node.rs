@@ -39,6 +39,7 @@ use crate::clock::SystemClock;
 use crate::config::{Addresses, Config};
 use crate::control::{Asking, Control};
 use crate::databases::Database;
+use crate::directory;
 use crate::heartbeat;
 use crate::metrics::{DatabaseTimes, Metrics};
 use crate::recovery::RecoveryService;
@@ -46,8 +47,8 @@ use crate::reporter::Reporter;
 use crate::resolver::Resolver;
 use crate::service::RaftStreams;
 use crate::status::{Board, Identity};
-use crate::stopping::Stopping;
-use crate::transport::{RaftInbox, ServerTransport};
+use crate::stopping::{self, Stopping};
+use crate::transport::{FirstReleaseGate, RaftInbox, ServerTransport, close_after_upgrade};
 
 /// Wait between questions to a scheduler that does not answer, or has no region yet.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
@@ -82,11 +83,8 @@ impl Node {
         metrics: Arc<Metrics>,
         stopping: Stopping,
     ) -> Result<Node> {
-        let path = &config.server.path;
-        let (raft, kv) = (path.join(RAFT_DIR), path.join(KV_DIR));
-        let times = &metrics.databases;
-        let raft = Database::open(&raft, &[Cf::Raft], open_files, board.clone(), times.raft.clone()).await?;
-        let kv = Database::open(&kv, &Cf::ALL, open_files, board.clone(), times.kv.clone()).await?;
+        let (path, times) = (&config.server.path, &metrics.databases);
+        let (raft, kv) = open_databases(config, open_files, &board, &metrics).await?;
         let engines = Engines { raft: raft.engine(), kv: kv.engine() };
         let mut pd = find_scheduler(&config.server.scheduler, &board).await?;
         let (store, reporter, safe_point) = join(&engines, addresses, &pd, &board, times.raft.clone())
@@ -95,13 +93,10 @@ impl Node {
         let store_id = store.id;
         create_first_region(&engines, store_id, &mut pd, &board).await?;
 
-        let cluster_id = pd.cluster_id();
-        let transport = ServerTransport::new(
-            cluster_id,
-            (&config.server).into(),
-            Resolver::new(pd.clone()),
-            metrics.clone(),
-        )?;
+        let (cluster_id, resolver) = (pd.cluster_id(), Resolver::new(pd.clone()));
+        let transport = ServerTransport::new(cluster_id, (&config.server).into(), resolver, metrics.clone())?;
+        let ident = StoreIdent { cluster_id, store_id };
+        let first_release = first_release_gate(ident, &pd, &board, &stopping).await?;
         let transport = Arc::new(transport);
         let control = Arc::new(Control::new(pd.clone(), board.clone()));
         control.set_reporter(reporter.clone());
@@ -124,8 +119,8 @@ impl Node {
         control.attach(router.clone());
         let inbox: Arc<dyn RaftInbox> = Arc::new(Inbox(router.clone(), reporter.clone()));
         transport.attach(inbox.clone(), snapshots.clone());
-        let ident = StoreIdent { cluster_id, store_id };
         let streams = RaftStreams::new(ident, inbox, snapshots, metrics, stopping.clone());
+        let streams = streams.with_first_release(first_release);
         let replicas = Replicas::new(engines, store.local_reader());
         let recovery = Arc::new(RecoveryService::new(replicas, board.clone(), pd.clone(), reporter.clone()));
         let sources = heartbeat::Sources {
@@ -202,6 +197,40 @@ impl Node {
         }
         Ok(())
     }
+}
+
+/// Opens raftdb and kvdb. The directory gets today's format version before anything is written in that format.
+async fn open_databases(
+    config: &Config,
+    open_files: usize,
+    board: &Arc<Board>,
+    metrics: &Metrics,
+) -> Result<(Database, Database)> {
+    let (path, times) = (&config.server.path, &metrics.databases);
+    let (raft, kv) = (path.join(RAFT_DIR), path.join(KV_DIR));
+    let raft = Database::open(&raft, &[Cf::Raft], open_files, board.clone(), times.raft.clone()).await?;
+    let kv = Database::open(&kv, &Cf::ALL, open_files, board.clone(), times.kv.clone()).await?;
+    let engines = Engines { raft: raft.engine(), kv: kv.engine() };
+    tokio::task::block_in_place(|| {
+        check_store_ident(&engines).with_context(|| in_path(config))?;
+        directory::record(path, false)
+    })?;
+    Ok((raft, kv))
+}
+
+/// Returns the gate for stores of the first release, if the scheduler is of that release too.
+async fn first_release_gate(
+    ident: StoreIdent,
+    pd: &Pd,
+    board: &Board,
+    stopping: &Stopping,
+) -> Result<Option<FirstReleaseGate>> {
+    if !patiently(board, pd, |mut pd| async move { pd.is_first_release().await }).await? {
+        return Ok(None);
+    }
+    let (close, closed) = stopping::channel();
+    tokio::spawn(close_after_upgrade(pd.clone(), close, stopping.clone()));
+    Ok(Some(FirstReleaseGate::new(ident, Resolver::new(pd.clone()), closed)))
 }
 
 fn in_path(config: &Config) -> String {

@@ -73,6 +73,12 @@ impl Resolver {
         }
     }
 
+    /// The name of [`Resolver::doubt`] in the first release.
+    #[doc(hidden)]
+    pub fn forget(&self, store_id: u64) {
+        self.doubt(store_id);
+    }
+
     fn cache(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Known>> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -29,12 +29,13 @@ use server::metrics::Metrics;
 use server::resolver::Resolver;
 use server::service::{RaftStreams, Service};
 use server::stopping;
-use server::transport::{RaftInbox, ServerTransport};
+use server::transport::{FirstReleaseGate, RaftInbox, ServerTransport};
 use support::ANY_PORT;
 use tempfile::TempDir;
 use tokio_stream::StreamExt;
-use tokio_stream::wrappers::TcpListenerStream;
-use tonic::Code;
+use tokio_stream::wrappers::{TcpListenerStream, UnboundedReceiverStream};
+use tonic::service::interceptor::InterceptedService;
+use tonic::{Code, Status};
 
 /// Nothing here takes longer than this, unless it never happens.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -58,6 +59,8 @@ struct Inbox {
     opened: Condvar,
     /// Messages by kind.
     came: Mutex<BTreeMap<i32, usize>>,
+    /// The sender of the last message.
+    last_sender: Mutex<Option<Peer>>,
     /// Messages for [`FULL`] that were offered.
     refused: AtomicUsize,
     unreachable: AtomicUsize,
@@ -82,6 +85,7 @@ impl RaftInbox for Inbox {
             return Err(message);
         }
         let PeerContent::Raft(Message { msg_type: kind, .. }) = message.content else { return Ok(()) };
+        *self.last_sender.lock().unwrap() = Some(message.from);
         *self.came.lock().unwrap().entry(kind).or_default() += 1;
         if kind == MessageType::MsgAppend as i32 {
             tokio::task::block_in_place(|| {
@@ -128,6 +132,10 @@ struct Pair {
     addr: String,
     cluster_id: u64,
     to: u64,
+    pd: Pd,
+    /// Ends the time in which the receiver accepts stores of the first release.
+    scheduler_upgraded: stopping::Stop,
+    stopping: stopping::Stopping,
     _stop: stopping::Stop,
 }
 
@@ -141,6 +149,19 @@ impl Drop for Pair {
 fn snap_manager() -> SnapManager {
     let limits = SnapLimits { sending_max: 1, receiving_max: 1, bytes_max: 1 << 40, free_bytes_min: 0 };
     SnapManager::open(Arc::new(MemFiles::default()), limits, &BTreeSet::new()).unwrap()
+}
+
+/// Serves `streams`. With `cluster_id`, every stream counts as one of that cluster, as in the first release.
+fn serve(listener: tokio::net::TcpListener, streams: RaftStreams, cluster_id: Option<u64>) {
+    let (ways, streams) = (support::ways(Arc::new(NoStorage)), Some(Arc::new(streams)));
+    let service = Service::new(ways, streams, None, Arc::default(), PATIENCE, support::no_streams());
+    let service = TikvServer::new(service).max_decoding_message_size(usize::MAX);
+    let service = InterceptedService::new(service, move |mut request: tonic::Request<()>| {
+        cluster_id.map(|id| request.metadata_mut().insert("tinykv-cluster-id", id.into()));
+        Ok(request)
+    });
+    let server = tonic::transport::Server::builder().add_service(service);
+    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
 }
 
 impl Pair {
@@ -166,19 +187,19 @@ impl Pair {
         let (stop, stopping) = stopping::channel();
         let receiving = snap_manager();
         let ident = StoreIdent { cluster_id: pd.cluster_id(), store_id: to };
-        let streams = RaftStreams::new(ident, receiver.clone(), receiving.clone(), Arc::default(), stopping);
-        let (ways, streams) = (support::ways(Arc::new(NoStorage)), Some(Arc::new(streams)));
-        let service = Service::new(ways, streams, None, Arc::default(), PATIENCE, support::no_streams());
-        let service = TikvServer::new(service).max_decoding_message_size(usize::MAX);
-        let server = tonic::transport::Server::builder().add_service(service);
-        tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+        let (scheduler_upgraded, closed) = stopping::channel();
+        let gate = FirstReleaseGate::new(ident, Resolver::new(pd.clone()), closed);
+        let streams =
+            RaftStreams::new(ident, receiver.clone(), receiving.clone(), Arc::default(), stopping.clone());
+        serve(listener, streams.with_first_release(Some(gate)), None);
 
         let mut config = ServerConfig::default();
         change(&mut config);
         let metrics = Arc::new(Metrics::default());
         let cluster_id = pd.cluster_id();
         let transport =
-            ServerTransport::new(cluster_id, (&config).into(), Resolver::new(pd), metrics.clone()).unwrap();
+            ServerTransport::new(cluster_id, (&config).into(), Resolver::new(pd.clone()), metrics.clone())
+                .unwrap();
         transport.attach(sender.clone(), snap_manager());
         Pair {
             _dir: dir,
@@ -191,6 +212,9 @@ impl Pair {
             addr,
             cluster_id,
             to,
+            pd,
+            scheduler_upgraded,
+            stopping,
             _stop: stop,
         }
     }
@@ -329,4 +353,102 @@ async fn a_region_without_room_loses_its_messages_and_holds_up_no_other() {
     pair.transport.send(pair.message(MessageType::MsgHeartbeat, 0));
     eventually("the other region's comes", || pair.receiver.came(MessageType::MsgHeartbeat) == 1).await;
     assert_eq!(pair.receiver.refused.load(Ordering::SeqCst), 100, "each is offered once");
+}
+
+/// A Raft stream without metadata, as a store of the first release sends it.
+struct OldStream {
+    from: Peer,
+    messages: tokio::sync::mpsc::UnboundedSender<RaftMessage>,
+    ended: tokio::task::JoinHandle<Status>,
+}
+
+impl Pair {
+    /// Registers and serves another store of the cluster. Returns its peer and its inbox.
+    async fn add_store(&mut self, is_first_release: bool) -> (Peer, Arc<Inbox>) {
+        let listener = tokio::net::TcpListener::bind(ANY_PORT).await.unwrap();
+        let (id, address) = (self.pd.alloc_id().await.unwrap(), listener.local_addr().unwrap().to_string());
+        self.pd.put_store(Store { id, address, ..Store::default() }).await.unwrap();
+        let (ident, inbox) =
+            (StoreIdent { cluster_id: self.cluster_id, store_id: id }, Arc::new(Inbox::default()));
+        inbox.open();
+        let streams =
+            RaftStreams::new(ident, inbox.clone(), snap_manager(), Arc::default(), self.stopping.clone());
+        serve(listener, streams, is_first_release.then_some(self.cluster_id));
+        (Peer::voter(11, id), inbox)
+    }
+
+    /// Opens a stream that claims to come from `from`, and sends a vote request on it.
+    async fn old_stream(&self, from: Peer) -> OldStream {
+        let mut client = TikvClient::connect(format!("http://{}", self.addr)).await.unwrap();
+        let (messages, stream) = tokio::sync::mpsc::unbounded_channel();
+        let ended =
+            tokio::spawn(async move { client.raft(UnboundedReceiverStream::new(stream)).await.unwrap_err() });
+        let stream = OldStream { from, messages, ended };
+        stream.send(self.message(MessageType::MsgRequestVote, 0));
+        stream
+    }
+
+    /// Sends the start of a snapshot without metadata, and returns the error.
+    async fn old_snapshot(&self, from: Peer) -> Code {
+        let mut client = TikvClient::connect(format!("http://{}", self.addr)).await.unwrap();
+        let message = Some(RaftMessage { from_peer: Some(from), ..self.snapshot(7) });
+        client
+            .snapshot(tokio_stream::once(SnapshotChunk { message, data: Bytes::new() }))
+            .await
+            .unwrap_err()
+            .code()
+    }
+}
+
+impl OldStream {
+    fn send(&self, message: RaftMessage) {
+        self.messages.send(RaftMessage { from_peer: Some(self.from), ..message }).unwrap();
+    }
+
+    async fn expect_rejection(self, reason: &str) {
+        let status = tokio::time::timeout(PATIENCE, self.ended).await.unwrap().unwrap();
+        assert!(status.code() == Code::FailedPrecondition && status.message().contains(reason), "{status}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_of_the_first_release_is_accepted_until_the_scheduler_is_upgraded() {
+    let mut pair = Pair::start(|_| {}).await;
+    let (from, inbox) = pair.add_store(true).await;
+    let stream = pair.old_stream(from).await;
+    eventually("the challenge comes", || inbox.came(MessageType::MsgAppend) == 1).await;
+    assert_eq!(pair.old_snapshot(from).await, Code::FailedPrecondition);
+    let challenger = *inbox.last_sender.lock().unwrap();
+    for _ in 0..2 {
+        stream.send(RaftMessage { to_peer: challenger, ..pair.message(MessageType::MsgAppendResponse, 0) });
+    }
+    stream.send(pair.message(MessageType::MsgHeartbeat, 0));
+    eventually("a heartbeat comes", || pair.receiver.came(MessageType::MsgHeartbeat) == 1).await;
+    assert_eq!(
+        pair.receiver.came.lock().unwrap().len(),
+        1,
+        "only messages after the challenge are delivered"
+    );
+    assert_eq!(pair.old_snapshot(from).await, Code::DataLoss, "it is admitted, and then lacks its file");
+
+    pair.scheduler_upgraded.stop();
+    stream.expect_rejection("upgrade the sender").await;
+    pair.old_stream(from).await.expect_rejection("upgrade the sender").await;
+    assert_eq!(pair.old_snapshot(from).await, Code::FailedPrecondition);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_first_release_store_of_another_cluster_is_rejected() {
+    let mut pair = Pair::start(|_| {}).await;
+    // The challenge goes to this cluster's store with that id, so the foreign store cannot respond to it.
+    let (old, _) = pair.add_store(true).await;
+    let stream = pair.old_stream(old).await;
+    stream.send(pair.message(MessageType::MsgAppendResponse, 0));
+    stream.expect_rejection("no response").await;
+    let (upgraded, inbox) = pair.add_store(false).await;
+    pair.old_stream(upgraded).await.expect_rejection("does not speak protocol 1").await;
+    assert!(inbox.came.lock().unwrap().is_empty(), "no challenge reaches a newer raftstore");
+    pair.old_stream(Peer::voter(11, 999)).await.expect_rejection("address is not known").await;
+    assert_eq!(pair.old_snapshot(old).await, Code::FailedPrecondition);
+    assert!(pair.receiver.came.lock().unwrap().is_empty());
 }

@@ -28,8 +28,8 @@ pub const FORMAT_VERSION: u32 = 2;
 /// Who this store is; `None` if its databases are empty.
 ///
 /// # Errors
-/// [`Error::Corrupt`] if the databases belong to different stores, were written in another format, or hold data without an
-/// identity, or if one of them is gone; the engine's.
+/// [`Error::Corrupt`] if the databases belong to different stores or hold data without an identity, or if one of
+/// them is gone; [`engine::Error::NewerFormat`] if a newer release wrote them; the engine's.
 pub fn check_store_ident(engines: &Engines) -> Result<Option<StoreIdent>> {
     let in_raftdb = load_ident(&*engines.raft, "raftdb", &[Cf::Raft])?;
     let in_kvdb = load_ident(&*engines.kv, "kvdb", &Cf::ALL)?;
@@ -140,10 +140,10 @@ fn load_ident(db: &dyn Engine, name: &str, cfs: &[Cf]) -> Result<Option<StoreIde
     };
     match states::load_format_version(db)? {
         Some(1..=FORMAT_VERSION) => Ok(Some(ident)),
-        found => Err(Error::Corrupt(format!(
-            "{name} has format {}, but this program knows formats up to {FORMAT_VERSION}",
-            found.map_or("none".to_owned(), |version| version.to_string())
-        ))),
+        None | Some(0) => Err(Error::Corrupt(format!("{name} has an identity, but no format version"))),
+        Some(found) => {
+            Err(engine::Error::NewerFormat { path: name.into(), found, known: FORMAT_VERSION }.into())
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The format of a snapshot file.
 //!
 //! ```text
-//! header   "TinyKVs1", region, term, index (u64 each), CRC32 of these
+//! header   "TinyKVs", version (one ASCII digit), region, term, index (u64 each), CRC32 of these
 //! block    kind (u8), length (u32), CRC32 of kind, length and contents (u32), contents
 //! block    …
 //! end      a block of kind 255; contents: `SnapshotMeta`
@@ -11,6 +11,8 @@
 //! families follow each other in order, and so do the keys of each. Numbers are big-endian. A block is as long as a chunk that can
 //! be handled in memory, and has a checksum of its own: nothing of it is used before all of it is known to be right.
 //! `SnapshotMeta` has for each family the length and the CRC32 of the contents of all its blocks. Nothing follows the end.
+//!
+//! Every version must keep the layout of the header, so that a reader can tell a newer file from a damaged one.
 
 use std::io::{self, Read};
 
@@ -22,7 +24,9 @@ use super::files::SnapFile;
 use super::{Error, Result, SnapKey};
 use crate::engine::Cf;
 
-const MAGIC: &[u8; 8] = b"TinyKVs1";
+const MAGIC: &[u8; 7] = b"TinyKVs";
+/// The version that this program writes, and the highest that it reads.
+const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 8 + 3 * 8 + 4;
 const BLOCK_HEADER_BYTES: usize = 1 + 4 + 4;
 const END: u8 = u8::MAX;
@@ -51,7 +55,7 @@ impl FileWriter {
             cf: 0,
             bytes: 0,
         };
-        let header = encode_header(key);
+        let header = encode_header(key, VERSION);
         writer.append(&header)?;
         Ok(writer)
     }
@@ -131,7 +135,14 @@ impl SnapReader {
         let mut reader =
             SnapReader { file, name: name.to_owned(), totals: Totals::default(), cf: 0, meta: None };
         let header = reader.take(HEADER_BYTES)?;
-        if header != encode_header(key) {
+        let version = header[MAGIC.len()].saturating_sub(b'0');
+        if version > VERSION && header == encode_header(key, version) {
+            let why = format!(
+                "it has format {version}, and this program knows formats up to {VERSION}: use a newer one"
+            );
+            return Err(Error::io(name)(io::Error::new(io::ErrorKind::Unsupported, why)));
+        }
+        if header != encode_header(key, VERSION) {
             return Err(reader.corrupt(format!("it does not begin as a snapshot of {key} does")));
         }
         Ok(reader)
@@ -228,9 +239,10 @@ impl Totals {
     }
 }
 
-fn encode_header(key: &SnapKey) -> Bytes {
+fn encode_header(key: &SnapKey, version: u8) -> Bytes {
     let mut header = BytesMut::with_capacity(HEADER_BYTES);
     header.put_slice(MAGIC);
+    header.put_u8(b'0' + version);
     header.put_u64(key.region_id);
     header.put_u64(key.term);
     header.put_u64(key.index);

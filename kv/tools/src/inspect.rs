@@ -16,7 +16,7 @@ use proto::eraftpb::{ConfChange, Entry, EntryType};
 use proto::metapb::Region;
 use proto::raft_cmdpb::{AdminCmdType, CmdType, RaftCmdRequest, Request};
 use proto::raft_serverpb::RegionLocalState;
-use runtime::disk::{KV_DIR, RAFT_DIR, SNAP_DIR};
+use runtime::disk::{KV_DIR, RAFT_DIR, SNAP_DIR, check_format};
 use runtime::text::readable;
 
 /// What is said of a log that is not whole.
@@ -34,6 +34,7 @@ See \"A store that is lost\" in docs/src/operating.md.";
 /// # Errors
 /// A directory that is no store's, is in use, or is corrupt: the message says where.
 pub fn inspect(path: &Path, entries: u64) -> Result<String> {
+    check_format(path)?;
     let (raft_path, kv_path) = (path.join(RAFT_DIR), path.join(KV_DIR));
     if !kv_path.is_dir() {
         bail!("{} holds no store: there is no {KV_DIR} in it", path.display());
@@ -71,6 +72,7 @@ pub fn inspect(path: &Path, entries: u64) -> Result<String> {
 /// # Errors
 /// The directory holds no store or is in use, or it has no marked replica of that region.
 pub fn clear_corruption_mark(path: &Path, region_id: u64) -> Result<()> {
+    check_format(path)?;
     let (kv_path, shown) = (path.join(KV_DIR), path.display());
     if !kv_path.is_dir() {
         bail!("{shown} holds no store: there is no {KV_DIR} in it");

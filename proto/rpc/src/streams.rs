@@ -1,13 +1,29 @@
 //! The gRPC metadata of the streams between stores, `Raft` and `Snapshot`.
+//!
+//! | protocol | metadata | messages |
+//! |---|---|---|
+//! | 1 | none | one region with fixed members |
+//! | 2 | [`CLUSTER_ID`], and optionally [`PROTOCOL`] | adds splits, membership changes, learners and hibernation |
 
 use tonic::Request;
 
 /// The metadata key for the id of the sender's cluster, in decimal.
 pub const CLUSTER_ID: &str = "tinykv-cluster-id";
+/// The metadata key for the version of the protocol, in decimal.
+pub const PROTOCOL: &str = "tinykv-protocol";
+/// The protocol that this release speaks, and the highest that it accepts. It rises when a store of the previous
+/// release could misinterpret a message; additions that such a store safely ignores do not count.
+pub const PROTOCOL_VERSION: u32 = 2;
+
+/// Returns whether a stream has protocol 1.
+pub fn is_first_protocol<S>(stream: &Request<S>) -> bool {
+    [CLUSTER_ID, PROTOCOL].into_iter().all(|key| !stream.metadata().contains_key(key))
+}
 
 /// Returns a request that sends `stream` on behalf of the cluster `cluster_id`.
 pub fn stream_of<S>(cluster_id: u64, stream: S) -> Request<S> {
     let mut request = Request::new(stream);
     request.metadata_mut().insert(CLUSTER_ID, cluster_id.into());
+    request.metadata_mut().insert(PROTOCOL, PROTOCOL_VERSION.into());
     request
 }

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use scheduler::Change;
-use scheduler::change::Pair;
+use scheduler::change::{self, FORMAT_VERSION, Pair};
 
-use crate::durable::Durable;
+use crate::durable::{Durable, check_format};
 
 /// Where the state lies in the database.
 const KEYSPACE: &str = "scheduler";
@@ -34,6 +34,9 @@ const LOCK_PAUSE: Duration = Duration::from_millis(20);
 /// There while a new database is made. A database that was never finished cannot be opened, and holds nothing: whoever finds this
 /// makes another one.
 const MAKING: &str = "making";
+/// A text file that repeats the state's format version. Opening the database changes its files, so the version
+/// is checked here first.
+const FORMAT_FILE: &str = "format";
 /// Folders that show that a directory is a store's, or one of its databases.
 const STORE_FOLDERS: [&str; 3] = ["kv", "raft", "data/db"];
 
@@ -41,13 +44,15 @@ impl Disk {
     /// Opens `path`, creating it if need be.
     ///
     /// # Errors
-    /// A directory that another process has open, or that holds no database of ours.
+    /// A directory that another process has open, or that holds no database of ours, or that a newer release wrote.
     pub fn open(path: &Path) -> Result<Disk> {
         let cannot = || format!("cannot open {}", path.display());
         if STORE_FOLDERS.iter().any(|folder| path.join(folder).is_dir()) {
             bail!("{} belongs to a store: give the scheduler a directory of its own", path.display());
         }
         let lock = lock(path)?;
+        let recorded = recorded_format(path)?;
+        check_format(recorded).with_context(cannot)?;
         let making = path.join(MAKING);
         let is_new = making.exists() || others_in(path)?.is_empty();
         if is_new {
@@ -64,8 +69,31 @@ impl Disk {
             database.persist(PersistMode::SyncAll)?;
             fs::remove_file(&making).and_then(|()| File::open(path)?.sync_all()).with_context(cannot)?;
         }
-        Ok(Disk { database, state, path: path.to_owned(), _lock: lock })
+        let mut disk = Disk { database, state, path: path.to_owned(), _lock: lock };
+        if is_new || recorded < FORMAT_VERSION {
+            check_format(change::format_of(&disk.read()?)?).with_context(cannot)?;
+            record_format(path).with_context(cannot)?;
+        }
+        Ok(disk)
     }
+}
+
+/// Returns the version in [`FORMAT_FILE`]. Directories of format 1 have no such file.
+fn recorded_format(path: &Path) -> Result<u64> {
+    let file = path.join(FORMAT_FILE);
+    let text = match fs::read_to_string(&file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(1),
+        read => read.with_context(|| format!("cannot read {}", file.display()))?,
+    };
+    text.trim().parse().with_context(|| format!("{} is damaged: delete it, and start again", file.display()))
+}
+
+fn record_format(path: &Path) -> io::Result<()> {
+    let temporary = path.join(FORMAT_FILE).with_extension("tmp");
+    fs::write(&temporary, format!("{FORMAT_VERSION}\n"))?;
+    File::open(&temporary)?.sync_all()?;
+    fs::rename(temporary, path.join(FORMAT_FILE))?;
+    File::open(path)?.sync_all()
 }
 
 fn lock(path: &Path) -> Result<File> {

@@ -45,11 +45,16 @@ pub fn load(storage: &mut dyn Durable, config: ClusterConfig) -> Result<Cluster>
 /// Returns the cluster that is stored, if there is one, and changes nothing.
 pub(crate) fn read_cluster(storage: &mut dyn Durable) -> Result<Option<Cluster>> {
     let pairs = storage.read()?;
-    let format = change::format_of(&pairs)?;
+    check_format(change::format_of(&pairs)?)?;
+    Ok(Cluster::load(pairs)?)
+}
+
+/// Rejects a state that a newer release wrote.
+pub(crate) fn check_format(format: u64) -> Result<()> {
     if format > FORMAT_VERSION {
         bail!(
             "the state has format {format}, and this program knows formats up to {FORMAT_VERSION}: use a newer one"
         );
     }
-    Ok(Cluster::load(pairs)?)
+    Ok(())
 }

@@ -21,7 +21,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-use crate::durable::load;
+use crate::durable::{check_format, load};
 use crate::etcd::{Etcd, LeaderStorage, Members};
 use crate::leadership::{Leadership, Lease};
 use crate::rebuild;
@@ -53,14 +53,26 @@ pub struct Candidate {
 impl Candidate {
     /// Follows and leads, until `stopped` says so. Then another one can lead at once.
     pub async fn run(self, stopped: watch::Receiver<bool>) {
-        self.run_with(stopped, false).await;
+        if let Err(error) = self.run_with(stopped, false).await {
+            log::error!("{error:#}");
+        }
     }
 
     /// The same. If `rebuilds`, `config` names an existing cluster, whose state etcd may lack.
-    pub(crate) async fn run_with(self, mut stopped: watch::Receiver<bool>, rebuilds: bool) {
+    ///
+    /// # Errors
+    /// A newer release wrote the state. This scheduler could never serve it, so it stays out of the election.
+    pub(crate) async fn run_with(self, mut stopped: watch::Receiver<bool>, rebuilds: bool) -> Result<()> {
         let mut last = String::new();
         loop {
-            let why = match Session::begin(&self.etcd, &self.address).await {
+            let session = match self.etcd.format().await {
+                Ok(format) => {
+                    check_format(format).context("cannot use this etcd")?;
+                    Session::begin(&self.etcd, &self.address).await
+                }
+                Err(error) => Err(error),
+            };
+            let why = match session {
                 Ok(session) => {
                     let why = tokio::select! {
                         _ = stopped.wait_for(|stopped| *stopped) => None,
@@ -72,14 +84,14 @@ impl Candidate {
                 }
                 Err(error) => Some(error),
             };
-            let Some(why) = why.map(|why| format!("{why:#}")) else { return };
+            let Some(why) = why.map(|why| format!("{why:#}")) else { return Ok(()) };
             if why != last {
                 log::warn!("{why}");
             }
             self.service.follow(Members::default(), &why).await;
             last = why;
             if tokio::time::timeout(AGAIN, stopped.wait_for(|stopped| *stopped)).await.is_ok() {
-                return;
+                return Ok(());
             }
         }
     }

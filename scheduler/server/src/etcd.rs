@@ -185,6 +185,17 @@ impl Etcd {
         Ok(Members { leader, all, cluster_id: cluster.map(|cluster| cluster.config().cluster_id) })
     }
 
+    /// Returns the format version of the stored state.
+    pub(crate) async fn format(&self) -> Result<u64> {
+        let read = range([STATE.as_bytes(), change::FORMAT].concat(), Vec::new());
+        let response = self.txn(Vec::new(), vec![read]).await?.responses.pop().and_then(|one| one.response);
+        let Some(Response::ResponseRange(range)) = response else {
+            bail!("etcd has not responded to a read")
+        };
+        let pairs = range.kvs.into_iter().map(|pair| (change::FORMAT.to_vec(), pair.value));
+        Ok(change::format_of(&pairs.collect::<Vec<Pair>>())?)
+    }
+
     async fn txn(&self, compare: Vec<Compare>, success: Vec<RequestOp>) -> Result<TxnResponse> {
         let request = TxnRequest { compare, success };
         let txn = |mut node: Node| {

@@ -130,11 +130,7 @@ async fn start_with(options: Options, rebuilt: Option<u64>) -> Result<Running> {
         State::Etcd(urls) => {
             let etcd = Etcd::new(&urls)?;
             let candidate = Candidate { etcd, service: service.clone(), address, config, placement };
-            let stopped = stopped.clone();
-            tokio::spawn(async move {
-                candidate.run_with(stopped, rebuilt.is_some()).await;
-                Ok(())
-            })
+            tokio::spawn(candidate.run_with(stopped.clone(), rebuilt.is_some()))
         }
     };
     let ended = tokio::spawn(serve(listener, hosts, service, stopped, working));

@@ -1,24 +1,29 @@
-//! Which cluster a stream of raft messages comes from.
+//! Checks the cluster and the protocol version of each stream from another store.
 //!
-//! Raft messages name regions and peers by numbers that another cluster uses as well, and an address may be given to a store of
-//! another cluster. So each stream between stores says at its start, in its metadata, of which cluster it is; kvproto's messages
-//! have no field for it.
+//! Raft messages name regions and peers by ids that other clusters use as well, and an address may be reassigned to a
+//! store of another cluster. kvproto's messages have no field for a cluster or a version, so both are in the
+//! stream's metadata ([`rpc::streams`]).
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use rpc::streams::CLUSTER_ID;
-use tonic::metadata::MetadataMap;
+use rpc::streams::{CLUSTER_ID, PROTOCOL, PROTOCOL_VERSION};
+use runtime::connections::Seat;
 use tonic::{Request, Status};
 
-/// So many connections of strangers are remembered. After that, one may be told of again.
+/// The number of rejected connections that are remembered. After that, one may be logged again.
 const STRANGERS_MAX: usize = 1024;
+/// An id that no cluster has.
+pub(super) const NO_CLUSTER: u64 = 0;
+/// The advice for a stream without a cluster id.
+pub(super) const UPGRADE_THE_SENDER: &str =
+    "stores of the first release are accepted only until the scheduler is upgraded, so upgrade the sender";
 
-/// Keeps the streams of other clusters out.
+/// Rejects the streams of other clusters and of newer protocols.
 pub struct ClusterGate {
     cluster_id: u64,
-    /// Connections that the log tells of already.
+    /// The connections whose rejection has been logged.
     strangers: Mutex<BTreeSet<Option<SocketAddr>>>,
 }
 
@@ -28,25 +33,45 @@ impl ClusterGate {
         ClusterGate { cluster_id, strangers: Mutex::default() }
     }
 
-    /// Takes the stream, if it is of this cluster. The log tells of each connection that brings others, once.
+    /// Returns the stream if it belongs to this cluster and this store speaks its protocol. A rejection is logged
+    /// once for each connection.
     ///
     /// # Errors
-    /// `FailedPrecondition` for a stream of another cluster, or one that does not say of which it is.
+    /// `FailedPrecondition`. Its metadata has this store's protocol version, so that a newer sender can fall back.
     pub fn admit<S>(&self, request: Request<S>) -> Result<S, Status> {
-        let own = self.cluster_id;
-        let whose = match claimed(request.metadata()) {
-            Some(claimed) if claimed == own.to_string() => return Ok(request.into_inner()),
-            Some(claimed) => format!("cluster {claimed:.20}"),
-            None => "no cluster".to_owned(),
-        };
-        let from = request.remote_addr();
-        if self.is_first_of(from) {
-            let from = from.map_or_else(|| "nowhere".to_owned(), |from| from.to_string());
-            log::warn!("refused raft messages of {whose} from {from}: this store belongs to cluster {own}");
+        let Err(why) = self.check(&request) else { return Ok(request.into_inner()) };
+        let mut rejection = Status::failed_precondition(why);
+        rejection.metadata_mut().insert(PROTOCOL, PROTOCOL_VERSION.into());
+        self.log_rejection(sender_of(&request), &rejection);
+        Err(rejection)
+    }
+
+    fn check<S>(&self, request: &Request<S>) -> Result<(), String> {
+        let value = |key| request.metadata().get(key).map(|value| value.to_str().unwrap_or_default());
+        // The version comes first, because a newer protocol may identify its cluster in another way.
+        if let Some(version) = value(PROTOCOL)
+            && !version.parse().is_ok_and(|version: u32| version <= PROTOCOL_VERSION)
+        {
+            return Err(format!(
+                "the stream has protocol {version:.20}, and this store knows protocols up to {PROTOCOL_VERSION}: \
+                 upgrade this store"
+            ));
         }
-        Err(Status::failed_precondition(format!(
-            "this store belongs to cluster {own}, and the stream to {whose}"
-        )))
+        let own = self.cluster_id;
+        let whose = match value(CLUSTER_ID) {
+            Some(claimed) if claimed == own.to_string() => return Ok(()),
+            Some(claimed) => format!("cluster {claimed:.20}"),
+            None => format!("no cluster: {UPGRADE_THE_SENDER}"),
+        };
+        Err(format!("this store belongs to cluster {own}, and the stream to {whose}"))
+    }
+
+    /// Logs why a stream was rejected, unless it has been logged for this connection.
+    pub(crate) fn log_rejection(&self, from: Option<SocketAddr>, rejection: &Status) {
+        if self.is_first_of(from) {
+            let from = from.map_or_else(|| "an unknown address".to_owned(), |from| from.to_string());
+            log::warn!("rejected Raft messages from {from}: {}", rejection.message());
+        }
     }
 
     fn is_first_of(&self, from: Option<SocketAddr>) -> bool {
@@ -58,8 +83,10 @@ impl ClusterGate {
     }
 }
 
-fn claimed(metadata: &MetadataMap) -> Option<&str> {
-    metadata.get(CLUSTER_ID)?.to_str().ok()
+/// Returns the address from which a stream comes.
+pub(crate) fn sender_of<S>(request: &Request<S>) -> Option<SocketAddr> {
+    let seat = request.extensions().get::<Arc<Seat>>();
+    seat.map_or_else(|| request.remote_addr(), |seat| seat.ends.remote_addr)
 }
 
 #[cfg(test)]
@@ -77,11 +104,34 @@ mod tests {
         assert_eq!(refused.message(), "this store belongs to cluster 7, and the stream to cluster 8");
         let refused = gate.admit(Request::new("messages")).unwrap_err();
         assert_eq!(refused.code(), tonic::Code::FailedPrecondition);
-        assert_eq!(refused.message(), "this store belongs to cluster 7, and the stream to no cluster");
+        assert!(
+            refused.message().starts_with("this store belongs to cluster 7, and the stream to no cluster")
+        );
         for claimed in ["", "07", "+7", "7 ", "seven", "18446744073709551616"] {
             let mut request = Request::new("messages");
             request.metadata_mut().insert(CLUSTER_ID, claimed.parse().unwrap());
             assert!(gate.admit(request).is_err(), "{claimed:?}");
+        }
+    }
+
+    #[test]
+    fn a_newer_protocol_is_rejected_with_the_version_to_fall_back_to() {
+        let stream = |version: Option<&str>| {
+            let mut request = Request::new(());
+            request.metadata_mut().insert("tinykv-cluster-id", 7.into());
+            version.map(|version| request.metadata_mut().insert("tinykv-protocol", version.parse().unwrap()));
+            ClusterGate::new(7).admit(request)
+        };
+        assert_eq!(stream_of(7, ()).metadata().get("tinykv-protocol").unwrap(), "2");
+        // Release 50af263 speaks protocol 2 without saying so.
+        assert!(stream(None).is_ok() && stream(Some("2")).is_ok());
+        for version in ["3", "4294967296", "two", ""] {
+            let rejected = stream(Some(version)).unwrap_err();
+            assert!(
+                rejected.message().ends_with("knows protocols up to 2: upgrade this store"),
+                "{rejected}"
+            );
+            assert_eq!(rejected.metadata().get("tinykv-protocol").unwrap(), "2");
         }
     }
 

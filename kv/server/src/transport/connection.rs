@@ -12,6 +12,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::queue::Receiver;
 use super::shared::Shared;
+use crate::resolver::Resolver;
 
 /// Longest wait for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,7 +31,7 @@ pub(super) async fn run(shared: Arc<Shared>, store_id: u64, mut queue: Receiver)
     let mut wait = RECONNECT_MIN;
     while let Some(first) = queue.recv().await {
         let began = Instant::now();
-        let target = connect(&shared, store_id).await;
+        let target = connect(&shared.resolver, store_id).await;
         let broken = match target {
             Ok(channel) => {
                 let (back, broken) = stream(&shared, store_id, channel, first, queue).await;
@@ -64,8 +65,8 @@ pub(super) async fn run(shared: Arc<Shared>, store_id: u64, mut queue: Receiver)
 }
 
 /// A connection to `store_id`, wherever it is now.
-pub(super) async fn connect(shared: &Shared, store_id: u64) -> Result<Channel, Broken> {
-    let address = shared.resolver.resolve(store_id).await;
+pub(super) async fn connect(resolver: &Resolver, store_id: u64) -> Result<Channel, Broken> {
+    let address = resolver.resolve(store_id).await;
     let address = address.map_err(|error| format!("its address is not known: {error}"))?;
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| error.to_string())?;
     let endpoint = endpoint

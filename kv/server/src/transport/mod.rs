@@ -10,10 +10,12 @@
 //! Two lanes, each a connection, carry the messages of all regions to another store: entries in one, everything else in the
 //! other, so that heartbeats and votes never wait behind megabytes. Raft asks for no order between the two. A snapshot takes its
 //! file along on a connection of its own. What cannot be sent is dropped, and lost entries are reported: Raft repeats what
-//! matters. Each stream says of which cluster it is ([`ClusterGate`]).
+//! matters. Each stream names its cluster and its protocol version ([`ClusterGate`]), except for those of the first release
+//! ([`FirstReleaseGate`]).
 
 mod cluster;
 mod connection;
+mod first_release;
 mod inbox;
 mod queue;
 mod reach;
@@ -21,11 +23,15 @@ mod shared;
 mod snapshot;
 
 pub use cluster::ClusterGate;
+pub(crate) use cluster::sender_of;
+pub use first_release::FirstReleaseGate;
+pub(crate) use first_release::close_after_upgrade;
 pub use inbox::{RaftInbox, refusal};
 #[doc(hidden)]
 pub use rpc::streams::stream_of;
 pub use shared::TransportConfig;
 pub use snapshot::receive as receive_snapshot;
+pub(crate) use snapshot::receive_if as receive_snapshot_if;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -136,4 +142,12 @@ impl Transport for ServerTransport {
 
 fn is_snapshot(message: &RaftMessage) -> bool {
     message.message.as_ref().is_some_and(|message| message.msg_type() == MessageType::MsgSnapshot)
+}
+
+/// Checks that a message is complete and meant for `store_id`. New code uses [`kv::raftstore::peer_message::PeerMessage::parse`].
+#[doc(hidden)]
+pub fn check_message(message: &RaftMessage, store_id: u64) -> Result<(), tonic::Status> {
+    kv::raftstore::peer_message::PeerMessage::parse(message.clone(), store_id)
+        .map(drop)
+        .map_err(|refused| refusal(&refused))
 }

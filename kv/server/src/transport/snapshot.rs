@@ -55,8 +55,9 @@ async fn try_send(shared: &Shared, message: &RaftMessage) -> Result<(), String> 
         SnapKey::of(snapshot_of(message).ok_or("there is none in it")?).map_err(|error| error.to_string())?;
     let file = store.snapshots.open_for_sending(&key).map_err(|error| error.to_string())?;
     let store_id = store_of(message);
-    let channel =
-        connection::connect(shared, store_id).await.inspect_err(|_| shared.resolver.doubt(store_id))?;
+    let channel = connection::connect(&shared.resolver, store_id)
+        .await
+        .inspect_err(|_| shared.resolver.doubt(store_id))?;
     let (chunks, receiver) = mpsc::channel(CHUNKS_AHEAD);
     let first = SnapshotChunk { message: Some(message.clone()), data: Bytes::new() };
     let reading = tokio::task::spawn_blocking({
@@ -116,12 +117,24 @@ pub async fn receive(
     snapshots: &SnapManager,
     store_id: u64,
     metrics: &Metrics,
+    chunks: Streaming<SnapshotChunk>,
+) -> Result<PeerMessage, Status> {
+    receive_if(snapshots, store_id, metrics, chunks, |_| Ok(())).await
+}
+
+/// Takes a snapshot in like [`receive`], unless `admit` rejects the id of the sender's store.
+pub(crate) async fn receive_if(
+    snapshots: &SnapManager,
+    store_id: u64,
+    metrics: &Metrics,
     mut chunks: Streaming<SnapshotChunk>,
+    admit: impl FnOnce(u64) -> Result<(), Status>,
 ) -> Result<PeerMessage, Status> {
     let first = next(&mut chunks).await?;
     let message = first.and_then(|chunk| chunk.message);
     let message = message.ok_or_else(|| Status::invalid_argument("a snapshot begins with its message"))?;
     let message = PeerMessage::parse(message, store_id).map_err(|refused| refusal(&refused))?;
+    admit(message.from.store_id)?;
     let snapshot = message
         .snapshot()
         .ok_or_else(|| Status::invalid_argument("the message of a snapshot stream carries no snapshot"))?;

@@ -1,0 +1,173 @@
+//! Accepts the streams of stores that speak protocol 1, so that their cluster can be upgraded one store at a time.
+//!
+//! Such a stream carries no cluster id, and its store, region and peer ids exist in other clusters too. The store
+//! that receives it therefore checks the sender in another way:
+//!
+//! 1. The cluster's scheduler must be of the first release as well. The scheduler is upgraded last, so a cluster
+//!    with a newer one has no such stores. They could not apply its splits and membership changes either.
+//! 2. A Raft stream must pass a challenge. This store connects to the sender's address *in this cluster*, and sends
+//!    an outdated append in the name of a peer that does not exist. The sender rejects the append, and its
+//!    rejection arrives on its only Raft stream to this store. Messages before the rejection are dropped.
+//! 3. A snapshot is accepted only from a store whose verified Raft stream is open. A store of another cluster does
+//!    not send one, because a leader sends snapshots only to followers that have responded to it.
+//!
+//! `docs/src/upgrading.md` describes the case that these checks do not cover.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use client::pd::Pd;
+use proto::eraftpb::{Message, MessageType};
+use proto::metapb::Peer;
+use proto::raft_serverpb::{RaftMessage, StoreIdent};
+use rpc::tikvpb::tikv_client::TikvClient;
+use tonic::{Status, Streaming};
+
+use super::{cluster, connection};
+use crate::resolver::Resolver;
+use crate::stopping::{Stop, Stopping};
+
+/// The longest wait for the response to a challenge. A sender that misses it reconnects.
+const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time between two checks whether the scheduler has been upgraded.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Verifies senders that have no cluster id.
+pub struct FirstReleaseGate {
+    /// The peer in whose name challenges are sent. Its id is above all real ids, and differs between clusters.
+    challenger: Peer,
+    resolver: Resolver,
+    closed: Stopping,
+    /// The number of open, verified Raft streams of each store.
+    verified: Mutex<BTreeMap<u64, usize>>,
+}
+
+/// A Raft stream that has passed the challenge.
+pub(crate) struct VerifiedStream<'a> {
+    gate: &'a FirstReleaseGate,
+    store_id: u64,
+    messages: Streaming<RaftMessage>,
+}
+
+impl FirstReleaseGate {
+    /// Returns the gate of the store `ident`. It rejects all streams once `closed` fires.
+    pub fn new(ident: StoreIdent, resolver: Resolver, closed: Stopping) -> FirstReleaseGate {
+        let challenger = Peer::voter(ident.cluster_id | 1 << 63, ident.store_id);
+        FirstReleaseGate { challenger, resolver, closed, verified: Mutex::default() }
+    }
+
+    /// Challenges the store that `messages` claim to come from.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` if the stream does not come from that store of this cluster.
+    pub(crate) async fn verify(
+        &self,
+        mut messages: Streaming<RaftMessage>,
+    ) -> Result<VerifiedStream<'_>, Status> {
+        let verified = tokio::select! {
+            biased;
+            () = self.closed.wait() => return Err(closed()),
+            verified = tokio::time::timeout(CHALLENGE_TIMEOUT, self.challenge(&mut messages)) => verified,
+        };
+        let verified = verified.unwrap_or_else(|_| Err("the challenge got no response on it".to_owned()));
+        let store_id = verified.map_err(|why| unverified(&why))?;
+        log::info!("store {store_id} speaks protocol 1: upgrade it before the scheduler");
+        *self.verified().entry(store_id).or_default() += 1;
+        Ok(VerifiedStream { gate: self, store_id, messages })
+    }
+
+    /// Returns the id of the sender's store once it has responded on `messages`.
+    async fn challenge(&self, messages: &mut Streaming<RaftMessage>) -> Result<u64, String> {
+        let mut next = async || messages.message().await.ok().flatten().ok_or("it has ended");
+        let first = next().await?;
+        let sender = first.from_peer.ok_or("it names no sender")?;
+        let append = Message {
+            msg_type: MessageType::MsgAppend.into(),
+            from: self.challenger.id,
+            to: sender.id,
+            // Every region starts at a higher term, so the append changes nothing.
+            term: 1,
+            ..Message::default()
+        };
+        let challenge = RaftMessage {
+            region_id: first.region_id,
+            from_peer: Some(self.challenger),
+            to_peer: Some(sender),
+            region_epoch: first.region_epoch,
+            message: Some(append),
+            ..RaftMessage::default()
+        };
+        // Later releases reject the stream, so ids that another cluster chose never reach a raftstore that
+        // creates and destroys peers.
+        let challenge = rpc::streams::stream_of(cluster::NO_CLUSTER, tokio_stream::once(challenge));
+        let store_id = sender.store_id;
+        self.resolver.doubt(store_id);
+        let mut store = TikvClient::new(connection::connect(&self.resolver, store_id).await?);
+        let sent = store.raft(challenge).await;
+        sent.map_err(|_| format!("this cluster's store {store_id} does not speak protocol 1"))?;
+        while next().await?.to_peer != Some(self.challenger) {}
+        Ok(store_id)
+    }
+
+    /// Checks the sender of a snapshot.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` if that store has no verified Raft stream.
+    pub(crate) fn admit_snapshot(&self, store_id: u64) -> Result<(), Status> {
+        match self.verified().get(&store_id) {
+            Some(1..) => Ok(()),
+            _ => Err(unverified(&format!("store {store_id} has no verified Raft stream"))),
+        }
+    }
+
+    fn verified(&self) -> MutexGuard<'_, BTreeMap<u64, usize>> {
+        self.verified.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl VerifiedStream<'_> {
+    /// Returns the next message, or `None` at the end of the stream.
+    pub(crate) async fn message(&mut self) -> Result<Option<RaftMessage>, Status> {
+        loop {
+            let message = tokio::select! {
+                biased;
+                () = self.gate.closed.wait() => return Err(closed()),
+                message = self.messages.message() => message?,
+            };
+            // A response to another challenge must not reach the raftstore, which would replace its peer by
+            // the challenger.
+            if message.as_ref().is_none_or(|message| message.to_peer != Some(self.gate.challenger)) {
+                return Ok(message);
+            }
+        }
+    }
+}
+
+impl Drop for VerifiedStream<'_> {
+    fn drop(&mut self) {
+        self.gate.verified().entry(self.store_id).and_modify(|streams| *streams -= 1);
+    }
+}
+
+/// Fires `close` when the scheduler has been upgraded. Returns early if the store is `stopping`.
+pub(crate) async fn close_after_upgrade(mut pd: Pd, close: Stop, stopping: Stopping) {
+    let upgraded = async {
+        while !matches!(pd.is_first_release().await, Ok(false)) {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        () = upgraded => log::info!("the scheduler has been upgraded, so protocol 1 is no longer accepted"),
+        () = stopping.wait() => {}
+    }
+    close.stop();
+}
+
+fn closed() -> Status {
+    Status::failed_precondition(cluster::UPGRADE_THE_SENDER)
+}
+
+fn unverified(why: &str) -> Status {
+    Status::failed_precondition(format!("the stream has no cluster id, and cannot be verified: {why}"))
+}
