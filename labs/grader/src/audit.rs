@@ -76,13 +76,15 @@ fn sample(mut names: Vec<String>, percent: u8, chance: &str) -> Vec<String> {
     names
 }
 
-/// Describes the first difference between two results. The sandbox level is ignored, because it depends on
-/// the machine. Code that is not deterministic fails differently each time, so only its points are compared.
+/// Describes the first difference between two results. The sandbox level and the grader's version are
+/// ignored, because they depend on the installation. Code that is not deterministic fails differently each time,
+/// so only its points are compared.
 pub fn differs(one: &str, other: &str) -> Option<String> {
     let is_by_chance = one.lines().any(|line| line.trim() == r#""kind": "not-deterministic","#);
-    let is_sandbox = |line: &str| line.starts_with(r#"  "sandbox": "#);
+    let is_ignored =
+        |line: &str| line.starts_with(r#"  "sandbox": "#) || line.starts_with(r#"  "harness": "#);
     let counts =
-        |line: &&str| !is_sandbox(line) && (!is_by_chance || line.trim().starts_with(r#""points": "#));
+        |line: &&str| !is_ignored(line) && (!is_by_chance || line.trim().starts_with(r#""points": "#));
     let [one, other] = [one, other].map(|text| text.split_inclusive('\n').filter(counts).collect::<String>());
     let line = one.lines().zip(other.lines()).find(|(one, other)| one != other);
     let (was, is) = line.unwrap_or(("its end", "another one"));
@@ -111,9 +113,10 @@ mod tests {
     }
 
     #[test]
-    fn only_the_top_level_sandbox_line_is_ignored() {
+    fn only_the_top_level_sandbox_and_version_lines_are_ignored() {
         let result = |line: &str| format!("{{\n{line}  \"points\": 7\n}}");
         assert_eq!(differs(&result(""), &result("  \"sandbox\": \"full\",\n")), None);
+        assert_eq!(differs(&result(""), &result("  \"harness\": \"0.1.0\",\n")), None);
         assert!(differs(&result(""), &result("    \"sandbox\": \"full\",\n")).is_some());
     }
 

@@ -13,6 +13,24 @@ use crate::examiner::SUBMISSION;
 use crate::formats::put;
 use crate::key::Seeds;
 
+/// The newest format of an output folder that this grader reads. It also covers how results are signed.
+pub(crate) const VERSION: i64 = 1;
+/// The file whose `version` records the folder's format. A folder without it has format 1.
+pub(crate) const VERSION_FILE: &str = "class.toml";
+
+/// Rejects a folder that a newer grader wrote. A damaged [`VERSION_FILE`] is reported when it is used.
+pub(crate) fn check_version(folder: &Path) -> Result<()> {
+    let file = folder.join(VERSION_FILE);
+    let table = std::fs::read_to_string(&file).ok().and_then(|text| text.parse::<toml::Table>().ok());
+    let version = table.and_then(|table| table.get("version")?.as_integer()).unwrap_or(1);
+    ensure!(
+        version <= VERSION,
+        "{} has version {version}, but this grader reads up to version {VERSION}: use a newer grader",
+        file.display()
+    );
+    Ok(())
+}
+
 /// A line of `grades.csv`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grade {
@@ -82,8 +100,9 @@ impl Gradebook {
     /// Opens a folder, which may be new.
     ///
     /// # Errors
-    /// A folder that cannot be written, or whose `grades.csv` is none of ours.
+    /// A folder that cannot be written, whose `grades.csv` is none of ours, or that a newer grader wrote.
     pub fn open(folder: &Path) -> Result<Gradebook> {
+        check_version(folder)?;
         std::fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
         let file = folder.join("grades.csv");
         let mut grades = BTreeMap::new();

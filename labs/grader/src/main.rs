@@ -264,6 +264,8 @@ fn run(command: Command) -> Result<u8> {
         }
         Command::Audit { how, input, out, sample } => {
             ensure!(out.is_dir(), "{} holds no results: run `grade-all` first", out.display());
+            // Creating the examiner builds the course, so a folder that cannot be read is reported first.
+            Gradebook::open(&out)?;
             let download = input.open(&how, &out, None)?;
             audit::audit_download(&mut how.examiner()?, &download, &out, sample)
         }

@@ -1,10 +1,10 @@
 //! The result as JSON, for programs. Its fields are described in `docs/src/result.schema.json`, which a test holds against
 //! real results.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use verdict::{Cost, Failure, Plan, TestKind};
+use verdict::{Cost, Failure, PLAN_VERSION, Plan, TestKind};
 
 use super::scorecard::short;
 use crate::grade::build::CompileError;
@@ -110,7 +110,11 @@ pub fn render(graded: &Graded, options: &Options) -> String {
 /// The run that a file holds: it is one that was saved, or a result, of which the first failing run is meant, or that of `test`.
 pub fn plan(file: &[u8], test: Option<&str>) -> Result<Plan> {
     let file: Value = serde_json::from_slice(file)?;
-    let Some(tests) = file["tests"].as_array() else { return Ok(serde_json::from_value(file)?) };
+    if file.get("schema").is_none() {
+        return decode_plan(&file);
+    }
+    version(&file)?;
+    let tests = file["tests"].as_array().context("it is a result without tests")?;
     let is_meant = |plan: &&Value| {
         let name = plan["test"].as_str();
         name.is_some_and(|name| test.is_none_or(|test| name == test || short(name) == test))
@@ -119,7 +123,34 @@ pub fn plan(file: &[u8], test: Option<&str>) -> Result<Plan> {
     let plan = plan.context(
         "it is a result without such a failing run: an exact test is run again by TEST=name alone",
     )?;
+    decode_plan(plan)
+}
+
+fn decode_plan(plan: &Value) -> Result<Plan> {
+    // The version comes first, because the other fields of a newer plan may not parse.
+    let version = plan["version"].as_u64().unwrap_or_default();
+    ensure!(
+        version <= PLAN_VERSION.into(),
+        "the plan has format {version}, and this program knows formats up to {PLAN_VERSION}: use a newer one"
+    );
     Ok(Plan::deserialize(plan)?)
+}
+
+/// Returns the format version of a result, which is the number at the end of its `schema`.
+///
+/// # Errors
+/// The value is not a result, or a newer release wrote it.
+pub fn version(result: &Value) -> Result<u32> {
+    let number = |schema: &str| schema.strip_prefix("tinykv/result/")?.parse::<u32>().ok();
+    let schema = result["schema"].as_str().unwrap_or_default();
+    let (found, known) = number(schema)
+        .zip(number(SCHEMA))
+        .with_context(|| format!("this is not a result: its `schema` is {schema:?}, and not {SCHEMA:?}"))?;
+    ensure!(
+        found <= known,
+        "the result has format {found}, and this program knows formats up to {known}: use a newer one"
+    );
+    Ok(found)
 }
 
 /// What a terminal would show in colours has none here; and no line names the file, another each time, into which the compiler writes a long type.

@@ -5,8 +5,8 @@ use verdict::{Fault, Knobs, StoreKnobs};
 use crate::rng::{Noise, Stream};
 use crate::simulation::Calmer;
 
-/// Version of the plans that are drawn.
-pub const PLAN_VERSION: u32 = 1;
+pub use verdict::PLAN_VERSION;
+
 /// Nominal length of a tick.
 pub const TICK_US: u64 = 10_000;
 

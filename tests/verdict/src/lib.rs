@@ -21,7 +21,7 @@ mod txn;
 
 pub use beyond::{BeyondKnobs, Demand};
 pub use failure::{Failure, FailureKind, Finding, Strength, tame};
-pub use plan::{Fault, Knobs, Operation, Plan, Step};
+pub use plan::{Fault, Knobs, Operation, PLAN_VERSION, Plan, Step};
 pub use regions::{RegionAct, RegionChange, RegionKnobs, SplitPlace};
 pub use store::{
     ClientRequest, FailPoint, Oddity, Request, RestoreFault, RestoredPart, StoreFault, StoreKnobs,

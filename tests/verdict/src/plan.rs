@@ -7,6 +7,9 @@ use crate::store::{ClientRequest, StoreFault, StoreKnobs};
 use crate::timed::Timed;
 use crate::txn::TxnAct;
 
+/// The version of the plans that this release writes, and the highest that it reads.
+pub const PLAN_VERSION: u32 = 1;
+
 /// Everything that decides one simulated run. The same plan gives the same run, to the byte, for the same code.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {

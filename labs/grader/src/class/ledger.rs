@@ -11,14 +11,12 @@ use serde::{Deserialize, Serialize};
 use crate::download::names::split_copy;
 use crate::download::{Download, Origin, Platform};
 use crate::formats::put;
-use crate::gradebook::Gradebook;
+use crate::gradebook::{Gradebook, VERSION, VERSION_FILE, check_version};
 use crate::report::similar::Alike;
 use crate::roster::Roster;
 
 /// Name of the file in the output folder.
-pub const FILE: &str = "class.toml";
-/// The newest version of the format that this grader reads.
-const VERSION: i64 = 1;
+pub const FILE: &str = VERSION_FILE;
 
 /// The contents of the file.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -92,6 +90,7 @@ impl Ledger {
     /// # Errors
     /// The file is damaged, or a newer grader wrote it.
     pub fn open(out: &Path, book: &Gradebook) -> Result<Ledger> {
+        check_version(out)?;
         let file = out.join(FILE);
         let mut ledger = Ledger::default();
         if file.exists() {
@@ -99,12 +98,7 @@ impl Ledger {
                 || format!("cannot read {}: restore it, or delete it and grade again", file.display());
             let table: toml::Table =
                 std::fs::read_to_string(&file).with_context(damaged)?.parse().with_context(damaged)?;
-            let version = table.get("version").and_then(toml::Value::as_integer).with_context(damaged)?;
-            ensure!(
-                version <= VERSION,
-                "{} has version {version}, but this grader reads up to version {VERSION}: use a newer grader",
-                file.display()
-            );
+            table.get("version").and_then(toml::Value::as_integer).with_context(damaged)?;
             ledger = table.try_into().with_context(damaged)?;
             let students = ledger.roster.as_ref().map_or(&[][..], |roster| &roster.students);
             ensure!(students.iter().flat_map(|s| &s.partners).all(|n| *n < students.len()), damaged());

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use anyhow::{Context, Result, ensure};
-use labs::report::json::SCHEMA;
+use anyhow::{Context, Result};
+use labs::report::json;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -152,6 +152,13 @@ pub struct Finding {
     pub why: String,
 }
 
+/// Adds the two fields that format 2 requires. Format 1 did not record the base seed, so the default is assumed.
+fn upgrade_format_1(result: &mut Value) {
+    let status = if result["build"] == "broken" { 2 } else { u8::from(result["points"] != result["max"]) };
+    result["status"] = status.into();
+    result["base"] = 1.into();
+}
+
 impl Report {
     /// Reads a result. Nothing in it can steer a terminal, turn text around or be endless any more.
     ///
@@ -159,11 +166,9 @@ impl Report {
     /// A text that is no result of ours.
     pub fn read(json: &str) -> Result<Report> {
         let mut value: Value = serde_json::from_str(json).context("this is no result: it is not JSON")?;
-        let schema = value.get("schema").and_then(Value::as_str).unwrap_or_default();
-        ensure!(
-            schema == SCHEMA,
-            "this is no result of this grader: `schema` says {schema:?}, and not {SCHEMA:?}"
-        );
+        if json::version(&value)? == 1 {
+            upgrade_format_1(&mut value);
+        }
         tame(&mut value);
         serde_json::from_value(value).context("this is no whole result")
     }
