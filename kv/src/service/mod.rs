@@ -73,6 +73,10 @@ pub struct KvService {
     caller: Option<Arc<CallerState>>,
 }
 
+/// The name of [`KvService`] in the first release.
+#[doc(hidden)]
+pub type RawService = KvService;
+
 impl KvService {
     /// Requests that read and write `storage`, within the default limits.
     pub fn new(storage: Arc<dyn Storage>) -> KvService {

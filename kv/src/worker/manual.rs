@@ -29,7 +29,16 @@ impl<R: Runnable> ManualWorker<R> {
 
     /// Runs the next batch: the oldest tasks, as many as the runner takes together. False if none waits.
     pub fn run_batch(&mut self) -> bool {
-        let tasks = self.tasks.take(R::BATCH_MAX);
+        self.run(R::BATCH_MAX)
+    }
+
+    /// Runs only the oldest task. Returns false if none waits.
+    pub fn run_one(&mut self) -> bool {
+        self.run(1)
+    }
+
+    fn run(&mut self, count_max: usize) -> bool {
+        let tasks = self.tasks.take(count_max);
         let has_tasks = !tasks.is_empty();
         if has_tasks {
             self.runnable.run(tasks);

@@ -79,8 +79,13 @@ enum Command {
         format: Option<crate::key_format::Choice>,
     },
     /// Look at regions, and change them
-    #[command(subcommand)]
-    Region(RegionCommand),
+    Region {
+        /// Short for `show KEY`
+        #[arg(default_value = "")]
+        key: String,
+        #[command(subcommand)]
+        command: Option<RegionCommand>,
+    },
     /// Make regions serve again after a majority of their stores is permanently lost; may lose writes
     Recover(crate::recovery::Args),
     #[command(flatten)]
@@ -162,7 +167,8 @@ async fn run_with_client<W: Write>(flags: Flags, mut printer: Printer<W>) -> Res
         Command::Store(command) => stores::run(command, client.pd(), &mut printer).await?,
         Command::Config { name, value } => tuning::run(client.pd(), name, value, &mut printer).await?,
         Command::KeyFormat { format } => show_or_set(client.pd(), format, flags.json, printer.out()).await?,
-        Command::Region(command) => {
+        Command::Region { key, command } => {
+            let command = RegionCommand::or_show(command, key)?;
             let regions = Regions::new(client.pd().clone(), Duration::from_secs(flags.timeout));
             region::run(command, client.pd(), regions, &mut printer).await?;
         }

@@ -15,6 +15,10 @@ use toml::de::{DeTable, DeValue};
 use super::keys::{Keys, fields};
 use super::{Config, ServerConfig};
 
+/// The first release bounded the queue for another store in messages. Its default of 8,192 messages becomes today's
+/// default of 32 MiB.
+const BYTES_PER_QUEUED_MESSAGE: u64 = 4 << 10;
+
 impl Config {
     /// Reads a configuration file in UTF-8, or in UTF-16 with a byte order mark.
     ///
@@ -89,6 +93,9 @@ impl Reader<'_> {
                     duration_ms = text.and_then(|text| Unit::Millis.parse(text).ok());
                     self.read_entry(section, key, value)
                 }
+                _ if (section, key) == ("server", "raft_queue_capacity") => {
+                    self.read_queue_capacity(table, value)
+                }
                 (DeValue::Table(inner), _) => self.read_section(section, key, inner),
                 _ => self.unknown_key(section, key),
             };
@@ -104,6 +111,28 @@ impl Reader<'_> {
             Some(_) => Ok(()),
             None => Err(format!("unknown section [{section}]: {}", self.keys.suggest_section(name))),
         }
+    }
+
+    /// Converts the old key `raft_queue_capacity`, unless the table `server` also has its successor.
+    fn read_queue_capacity(
+        &mut self,
+        server: &DeTable<'_>,
+        value: &Spanned<DeValue<'_>>,
+    ) -> Result<(), String> {
+        let written = &self.text[value.span()];
+        let messages =
+            value.get_ref().as_integer().and_then(|n| u64::from_str_radix(n.as_str(), n.radix()).ok());
+        let messages = messages.filter(|messages| *messages > 0).ok_or_else(|| {
+            format!(
+                "raft_queue_capacity = {written}: expected a positive number; or set raft_queue_bytes_max"
+            )
+        })?;
+        if !server.keys().any(|key| key.get_ref() == "raft_queue_bytes_max") {
+            // Every number of messages was valid, so the result stays in the recommended range.
+            let bytes = messages.saturating_mul(BYTES_PER_QUEUED_MESSAGE).clamp(1 << 20, 4 << 30);
+            self.lines += &format!("server.raft_queue_bytes_max = {bytes}\n");
+        }
+        Ok(())
     }
 
     fn unknown_key(&self, section: &str, key: &str) -> Result<(), String> {

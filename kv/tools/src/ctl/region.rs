@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::Subcommand;
 use client::pd::Pd;
 use runtime::text::parse;
@@ -61,8 +61,16 @@ pub(super) enum RegionCommand {
     },
 }
 
+impl RegionCommand {
+    /// Returns `command`, or `show` for `key` if there is none.
+    pub(super) fn or_show(command: Option<RegionCommand>, key: String) -> Result<RegionCommand> {
+        ensure!(key.is_empty() || command.is_none(), "`region` takes a key or a subcommand, not both");
+        Ok(command.unwrap_or(RegionCommand::Show { key, kind: KeyKind::default() }))
+    }
+}
+
 /// Regions know keys of transactions by their encoding.
-#[derive(clap::Args)]
+#[derive(clap::Args, Default)]
 pub(super) struct KeyKind {
     /// The keys are those of raw requests
     #[arg(long, conflicts_with = "txn")]
