@@ -45,6 +45,8 @@ help-staff:
 	@echo '                            thirty times, and then etcd away; KILLS=n'
 	@echo '  make placement            a hundred stores and 100,000 regions, simulated;'
 	@echo '                            STORES=n REGIONS=n'
+	@echo '  make upgrades             a rolling upgrade under load from each release'
+	@echo '  make api                  Rust programs for earlier releases still compile'
 	@echo '  make compat               our cluster driven by the published TiKV clients'
 
 STAFF := sh labs/run staff lab-staff
@@ -227,6 +229,19 @@ compat:
 	else \
 		echo 'SKIPPED: the Python client, because its wheel tikv-client cannot be installed here.'; [ -z "$$CI" ]; \
 	fi
+
+.PHONY: upgrades api bugs-shard
+
+# A rolling upgrade under load from each release. The programs of the releases are kept in target/releases.
+upgrades:
+	@bash tests/releases/upgrades.sh
+
+# Rust programs that were written for earlier releases still compile.
+api:
+	@bash tests/releases/api.sh
+
+# The name of this target in the first release.
+bugs-shard: bugs-caught
 
 # These targets run the same checks every time, so the variables that narrow a check do not reach their steps.
 CHECKS := env $(addprefix -u ,$(INPUTS) FLAGS MAKEFLAGS MAKELEVEL) $(STAFF)

@@ -25,6 +25,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("tests/harness", &["verdict"]),
     ("tests/raft", &["proto", "raft", "verdict", "harness"]),
     ("tests/cluster", &["proto", "raft", "kv", "scheduler", "verdict", "harness", "raft-tests"]),
+    ("tests/releases", &[]),
     ("tests/tidy", &[]),
     // Sees processes from outside.
     ("tests/limits", &["proto", "rpc", "runtime", "kv", "client", "launcher", "tools", "progress"]),

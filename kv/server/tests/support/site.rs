@@ -27,6 +27,8 @@ const CONFIG: &str =
 /// Dropping it kills every process, and prints their logs if the test has failed.
 pub struct Site {
     dir: TempDir,
+    /// The folder from which programs are started.
+    programs: PathBuf,
     /// The address for each of [`PORTS`].
     addresses: BTreeMap<u16, String>,
     running: BTreeMap<String, Process>,
@@ -38,7 +40,8 @@ fn programs() -> PathBuf {
     if let Some(dir) = std::env::var_os("TINYKV_PROGRAMS") {
         return dir.into();
     }
-    let dir = Path::new(env!("CARGO_BIN_EXE_tinykv-server")).parent().unwrap();
+    let test = std::env::current_exe().unwrap();
+    let dir = test.ancestors().nth(2).unwrap();
     let scheduler = dir.join("tinyscheduler-server");
     assert!(
         scheduler.exists(),
@@ -60,7 +63,13 @@ impl Site {
         let addresses = PORTS.into_iter().zip(free.iter().map(ToString::to_string));
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("store.toml"), CONFIG).unwrap();
-        Site { dir, addresses: addresses.collect(), running: BTreeMap::new(), scripts: Vec::new() }
+        Site {
+            dir,
+            programs: programs(),
+            addresses: addresses.collect(),
+            running: BTreeMap::new(),
+            scripts: Vec::new(),
+        }
     }
 
     /// A cluster of stores 1 to `stores`, which is also the number of replicas.
@@ -93,6 +102,11 @@ impl Site {
         self.addresses.insert(port, address.to_owned());
     }
 
+    /// Starts all further programs from `dir`.
+    pub fn set_programs(&mut self, dir: &Path) {
+        self.programs = dir.to_owned();
+    }
+
     /// Returns a shell for `script`, in which each program's arguments have their ports replaced.
     fn shell(&self, script: &str) -> Command {
         let replace = |(port, address): (&u16, &String)| format!("a=${{a//127.0.0.1:{port}/@{address}}}; ");
@@ -106,7 +120,7 @@ impl Site {
         }
         let mut shell = Command::new("bash");
         shell.args(["-e", "-c", &(prelude + script)]).current_dir(self.dir.path());
-        shell.env("PROGRAMS", programs()).env("TINYKV_SCHEDULER", self.address(2379)).env("HOW", "");
+        shell.env("PROGRAMS", &self.programs).env("TINYKV_SCHEDULER", self.address(2379)).env("HOW", "");
         shell
     }
 
@@ -161,6 +175,12 @@ impl Site {
     /// Kills a process with SIGKILL.
     pub fn kill(&mut self, name: &str) {
         drop(self.running.remove(name).unwrap());
+    }
+
+    /// Stops a process gracefully.
+    pub fn stop(&mut self, name: &str) {
+        let status = self.running.remove(name).unwrap().terminate().unwrap();
+        assert!(status.success(), "{}", self.log(name));
     }
 
     /// Waits until a process fails by itself, and checks that its last lines contain `reason`.

@@ -1,0 +1,189 @@
+//! Prints Rust source that compiles only if every public item of some crates still exists. `api.sh` runs it on the
+//! sources of a release, and compiles the output against today's crates.
+//!
+//! Each argument is `PATH=FILE`: a crate or public module, and its source file. Each output line checks one thing,
+//! and ends with a comment that names it:
+//!
+//! | comment | the line checks that |
+//! |---|---|
+//! | `// a::B` | the item can be imported, the field can be read, or the function takes as many arguments as before |
+//! | `// a::B {..}` | the struct has no further fields, or the enum has no further variants |
+//!
+//! Generic items are only imported, and the types of arguments are not checked. The release's own tests cover those.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use quote::ToTokens;
+use syn::{Attribute, Fields, Generics, ImplItem, Item, ItemImpl, Signature, Type, UseTree, Visibility};
+
+/// The items of some crates. All paths start with the name of a crate.
+#[derive(Default)]
+struct Api {
+    /// Every public path, and the path that it re-exports or defines.
+    public: BTreeMap<String, String>,
+    /// Every `pub` definition, by the path at which it is defined.
+    definitions: BTreeMap<String, Item>,
+    /// Every inherent `impl` block, with its module.
+    impls: Vec<(String, ItemImpl)>,
+}
+
+fn main() -> Result<()> {
+    let mut api = Api::default();
+    for argument in std::env::args().skip(1) {
+        let (module, file) = argument.split_once('=').context("usage: api-checks PATH=FILE...")?;
+        api.public.insert(module.to_owned(), module.to_owned());
+        api.read_file(module, Path::new(file), true)?;
+    }
+    let checks = api.public.iter().flat_map(|(path, source)| api.checks(path, source));
+    for (n, (name, code)) in checks.enumerate() {
+        println!("fn check_{n}() {{ {code} }} // {name}");
+    }
+    Ok(())
+}
+
+impl Api {
+    fn read_file(&mut self, module: &str, file: &Path, is_public: bool) -> Result<()> {
+        let text =
+            std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
+        let items = syn::parse_file(&text).with_context(|| format!("cannot parse {}", file.display()))?.items;
+        let is_in_own_folder = file.ends_with("lib.rs") || file.ends_with("mod.rs");
+        let folder = if is_in_own_folder { file.with_file_name("") } else { file.with_extension("") };
+        items.into_iter().try_for_each(|item| self.read_item(module, &folder, item, is_public))
+    }
+
+    fn read_item(&mut self, module: &str, folder: &Path, item: Item, is_public: bool) -> Result<()> {
+        let (name, visibility, attributes) = match &item {
+            Item::Use(item) if is_public && is_exported(&item.vis, &item.attrs) => {
+                self.read_use(module, module.to_owned(), &item.tree);
+                return Ok(());
+            }
+            Item::Impl(item) if item.trait_.is_none() && !is_conditional(&item.attrs) => {
+                self.impls.push((module.to_owned(), item.clone()));
+                return Ok(());
+            }
+            Item::Const(item) => (&item.ident, &item.vis, &item.attrs),
+            Item::Enum(item) => (&item.ident, &item.vis, &item.attrs),
+            Item::Fn(item) => (&item.sig.ident, &item.vis, &item.attrs),
+            Item::Mod(item) => (&item.ident, &item.vis, &item.attrs),
+            Item::Static(item) => (&item.ident, &item.vis, &item.attrs),
+            Item::Struct(item) => (&item.ident, &item.vis, &item.attrs),
+            Item::Trait(item) => (&item.ident, &item.vis, &item.attrs),
+            Item::Type(item) => (&item.ident, &item.vis, &item.attrs),
+            _ => return Ok(()),
+        };
+        let (path, folder) = (format!("{module}::{name}"), folder.join(name.to_string()));
+        let is_exported = is_exported(visibility, attributes);
+        let is_public = is_public && is_exported;
+        if is_public {
+            self.public.insert(path.clone(), path.clone());
+        }
+        match item {
+            Item::Mod(child) if is_conditional(&child.attrs) => {}
+            Item::Mod(syn::ItemMod { content: Some((_, items)), .. }) => {
+                items.into_iter().try_for_each(|item| self.read_item(&path, &folder, item, is_public))?;
+            }
+            Item::Mod(_) => {
+                let file = Some(folder.join("mod.rs")).filter(|file| file.exists());
+                self.read_file(&path, &file.unwrap_or_else(|| folder.with_extension("rs")), is_public)?;
+            }
+            item if is_exported => drop(self.definitions.insert(path, item)),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Records the re-exports in `tree`, whose paths continue `from`.
+    fn read_use(&mut self, module: &str, from: String, tree: &UseTree) {
+        let mut export =
+            |name, source| self.public.insert(format!("{module}::{name}"), format!("{from}::{source}"));
+        match tree {
+            UseTree::Name(item) => drop(export(&item.ident, &item.ident)),
+            UseTree::Rename(item) => drop(export(&item.rename, &item.ident)),
+            UseTree::Group(group) => {
+                group.items.iter().for_each(|tree| self.read_use(module, from.clone(), tree))
+            }
+            UseTree::Path(path) => {
+                let from = match path.ident.to_string().as_str() {
+                    "crate" => from.split("::").next().unwrap_or_default().to_owned(),
+                    "super" => from.rsplit_once("::").unwrap_or_default().0.to_owned(),
+                    "self" => from,
+                    name => format!("{from}::{name}"),
+                };
+                self.read_use(module, from, &path.tree);
+            }
+            UseTree::Glob(_) => eprintln!("api-checks: the items of `pub use {from}::*` are not checked"),
+        }
+    }
+
+    /// Returns the name and the code of each check of the item that is public at `path` and defined at `source`.
+    fn checks(&self, path: &str, source: &str) -> Vec<(String, String)> {
+        let mut checks = vec![(path.to_owned(), format!("use {path} as _;"))];
+        let member = |name: &syn::Ident| format!("{path}::{name}");
+        let whole = format!("{path} {{..}}");
+        match self.definitions.get(source) {
+            Some(Item::Fn(item)) => checks.extend(call(path.to_owned(), &item.sig)),
+            Some(Item::Struct(item)) if !is_generic(&item.generics) => {
+                let fields = item.fields.iter().filter(|field| is_exported(&field.vis, &field.attrs));
+                let names: Vec<&syn::Ident> = fields.filter_map(|field| field.ident.as_ref()).collect();
+                checks.extend(
+                    names.iter().map(|name| (member(name), format!("let _ = &any::<{path}>().{name};"))),
+                );
+                if matches!(&item.fields, Fields::Named(all) if all.named.len() == names.len()) {
+                    let fields: String = names.iter().map(|name| format!("{name}: any(), ")).collect();
+                    checks.push((whole, format!("let _ = {path} {{ {fields}}};")));
+                }
+            }
+            Some(Item::Enum(item)) if !is_generic(&item.generics) => {
+                let variants = || item.variants.iter().map(|variant| member(&variant.ident));
+                checks.extend(variants().map(|variant| (variant.clone(), format!("use {variant} as _;"))));
+                let arms: String = variants().map(|variant| format!("{variant} {{ .. }} => {{}} ")).collect();
+                checks.push((whole, format!("match any::<{path}>() {{ {arms}}}")));
+            }
+            _ => return checks,
+        }
+        let impls = self.impls.iter().filter(|(module, block)| self.owner(module, block) == Some(source));
+        for item in impls.flat_map(|(_, block)| &block.items) {
+            match item {
+                ImplItem::Fn(item) if is_exported(&item.vis, &item.attrs) => {
+                    checks.extend(call(member(&item.sig.ident), &item.sig));
+                }
+                ImplItem::Const(item) if is_exported(&item.vis, &item.attrs) => {
+                    checks.push((member(&item.ident), format!("let _ = {};", member(&item.ident))));
+                }
+                _ => {}
+            }
+        }
+        checks
+    }
+
+    /// Returns where the type of an `impl` block in `module` is defined: the nearest definition with its name.
+    fn owner(&self, module: &str, block: &ItemImpl) -> Option<&str> {
+        let Type::Path(own) = &*block.self_ty else { return None };
+        let ending = format!("::{}", own.path.segments.last()?.ident);
+        let shared =
+            |path: &str| path.split("::").zip(module.split("::")).take_while(|(a, b)| a == b).count();
+        let named = self.definitions.keys().filter(|path| path.ends_with(&ending));
+        named.map(String::as_str).max_by_key(|path| shared(path)).filter(|path| shared(path) > 0)
+    }
+}
+
+/// Returns a call of the function `path`, unless the compiler could not infer its type parameters.
+fn call(path: String, signature: &Signature) -> Option<(String, String)> {
+    let has_impl_argument = signature.inputs.to_token_stream().to_string().contains("impl ");
+    let code = format!("let _ = {path}({});", "any(), ".repeat(signature.inputs.len()));
+    (!is_generic(&signature.generics) && !has_impl_argument).then_some((path, code))
+}
+
+fn is_generic(generics: &Generics) -> bool {
+    generics.params.len() > generics.lifetimes().count()
+}
+
+fn is_exported(visibility: &Visibility, attributes: &[Attribute]) -> bool {
+    matches!(visibility, Visibility::Public(_)) && !is_conditional(attributes)
+}
+
+fn is_conditional(attributes: &[Attribute]) -> bool {
+    attributes.iter().any(|attribute| attribute.path().is_ident("cfg"))
+}

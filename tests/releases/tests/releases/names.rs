@@ -1,0 +1,121 @@
+//! Every name in the `names.txt` of a release still works. Each line of that file is a kind, and then the name.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::site::{Site, until};
+use crate::support::{fixture, http, program, read, releases, root};
+
+/// Panics with the list of all names of `kind` for which `exists` is false.
+fn expect_all(kind: &str, mut exists: impl FnMut(&str) -> bool) {
+    let all: String = releases().map(|release| read(&fixture(release, "names.txt"))).collect();
+    let names: BTreeSet<&str> =
+        all.lines().filter_map(|line| line.strip_prefix(kind)?.strip_prefix(' ')).collect();
+    assert!(!names.is_empty(), "no release has a name of the kind `{kind}`");
+    let missing: Vec<&str> = names.into_iter().filter(|name| !exists(name)).collect();
+    assert!(missing.is_empty(), "released names of the kind `{kind}` no longer work: {missing:#?}");
+}
+
+/// Returns all output of a command line to which `--help` is added, so that it has no effect.
+fn help(command: &str) -> String {
+    let mut words: Vec<&str> = command.split(' ').collect();
+    // `lab` hands the commands that it does not list to `lab-staff`, which it would build first.
+    if words[0] == "lab" && words.len() > 1 && !help("lab").contains(&format!("\n  {} ", words[1])) {
+        words[0] = "lab-staff";
+    }
+    let output = Command::new(program(words[0])).args(&words[1..]).arg("--help").output().unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+#[test]
+fn command_lines() {
+    expect_all("command", |command| {
+        // A command with a positional argument takes an unknown subcommand for that, and prints its own help.
+        let (own, parent) = (help(command), command.rsplit_once(' ').map(|(parent, _)| help(parent)));
+        !own.starts_with("error") && parent != Some(own)
+    });
+    expect_all("flag", |command| !help(command).contains("unexpected argument"));
+    expect_all("environment", |name| {
+        let (program, variable) = name.split_once(' ').unwrap();
+        help(program).contains(&format!("{variable}="))
+    });
+}
+
+#[test]
+fn make_targets_and_variables() {
+    let database = Command::new("make").args(["-pq", "help"]).current_dir(root()).output().unwrap().stdout;
+    let database = String::from_utf8_lossy(&database);
+    expect_all("make-target", |target| {
+        // A target that is only listed under `.PHONY` has neither prerequisites nor a recipe.
+        database.split("\n\n").any(|rule| {
+            let needs = rule.lines().find_map(|line| line.strip_prefix(target)?.strip_prefix(':'));
+            needs.is_some_and(|needs| !needs.is_empty() || rule.contains("\n\t"))
+        })
+    });
+    let inputs = database.lines().find_map(|line| line.strip_prefix("INPUTS := ")).unwrap();
+    expect_all("make-variable", |name| {
+        inputs.split(' ').any(|input| input == name) || database.contains(&format!("$({name})"))
+    });
+}
+
+#[test]
+fn rpc_methods() {
+    let files = std::fs::read_dir(root().join("proto/proto")).unwrap();
+    let files: Vec<String> = files.map(|file| read(&file.unwrap().path())).collect();
+    expect_all("rpc", |name| {
+        let [package, service, method] = name.split(['.', '/']).collect::<Vec<_>>()[..] else { return false };
+        let files = files.iter().filter(|text| text.contains(&format!("package {package};")));
+        let mut services = files.flat_map(|text| text.split("\nservice "));
+        services
+            .any(|text| text.starts_with(&format!("{service} ")) && text.contains(&format!("rpc {method}(")))
+    });
+}
+
+/// Returns whether `value` has the fields in `path`, one inside the other. Arrays are searched.
+fn has_path(value: &Value, path: &[&str]) -> bool {
+    match (value, path) {
+        (_, []) => true,
+        (Value::Array(items), _) => items.iter().any(|item| has_path(item, path)),
+        (_, [field, rest @ ..]) => value.get(field).is_some_and(|inner| has_path(inner, rest)),
+    }
+}
+
+#[test]
+fn routes_metrics_and_json_fields() {
+    let site = Site::start(1, "");
+    site.put_letters("1");
+    let page =
+        |server: &str, path: &str| http(site.address(if server == "store" { 20181 } else { 2379 }), path);
+    until("the scheduler has the store's heartbeat", || {
+        page("scheduler", "/metrics")
+            .and_then(|text| if text.contains("{store=") { Ok(()) } else { Err(text) })
+    });
+    expect_all("route", |name| name.split_once(' ').is_some_and(|(server, path)| page(server, path).is_ok()));
+    for server in ["store", "scheduler"] {
+        let metrics = page(server, "/metrics").unwrap();
+        expect_all(&format!("metric {server}"), |metric| {
+            let (name, labels) = metric.trim_end_matches('}').split_once('{').unwrap_or((metric, ""));
+            let mut samples = metrics.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
+            samples
+                .any(|line| labels.split_terminator(',').all(|label| line.contains(&format!("{label}=\""))))
+        });
+    }
+    expect_all("json", |name| {
+        let (command, path) = name.rsplit_once(' ').unwrap();
+        has_path(&site.json(command).unwrap().into(), &path.split('.').collect::<Vec<_>>())
+    });
+}
+
+/// A test of `labs` checks that the schema describes exactly the fields that results have.
+#[test]
+fn result_fields() {
+    let schema: Value = serde_json::from_str(&read(&root().join("docs/src/result.schema.json"))).unwrap();
+    let test = &schema["properties"]["tests"]["items"];
+    let test = test["$ref"].as_str().map_or(test, |name| schema.pointer(&name[1..]).unwrap());
+    expect_all("result", |name| match name.strip_prefix("tests.") {
+        Some(field) => has_path(test, &["properties", field]),
+        None => has_path(&schema, &["properties", name]),
+    });
+}
