@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use proto::metapb::Region;
 use proto::raft_serverpb::SnapshotMeta;
@@ -11,7 +11,7 @@ use super::files::SnapFiles;
 use super::format::{FileWriter, SnapReader};
 use super::key::{Direction, file_name, unfinished_name};
 use super::pin::SnapPin;
-use super::registry::{Registry, SnapLimits, SnapStats};
+use super::registry::{Registry, SnapLimits, SnapStats, State};
 use super::{Error, Result, SnapKey};
 use crate::clock::Micros;
 use crate::engine::{Cf, Read};
@@ -43,7 +43,8 @@ impl SnapManager {
         limits: SnapLimits,
         applying: &BTreeSet<SnapKey>,
     ) -> Result<SnapManager> {
-        Ok(SnapManager(Arc::new(Registry::open(files, limits, applying)?)))
+        let state = State::load(&*files, applying)?;
+        Ok(SnapManager(Arc::new(Registry { files, limits, state: Mutex::new(state) })))
     }
 
     /// Writes the data of `region`, as `data` shows it, to the file of `key`, unless there is one that is whole. Older snapshots of
@@ -167,7 +168,13 @@ impl SnapManager {
 
     /// What goes on.
     pub fn stats(&self) -> SnapStats {
-        self.0.stats()
+        let state = self.0.state();
+        SnapStats {
+            sending: state.sending,
+            receiving: state.receiving.len(),
+            files: state.files.values().filter(|file| !file.is_doomed).count(),
+            bytes: state.bytes(),
+        }
     }
 
     pub(super) fn inner(&self) -> &Arc<Registry> {

@@ -40,21 +40,21 @@ pub struct SnapStats {
 /// The state that the manager shares with its pins, senders and receivers.
 pub(super) struct Registry {
     pub(super) files: Arc<dyn SnapFiles>,
-    limits: SnapLimits,
-    state: Mutex<State>,
+    pub(super) limits: SnapLimits,
+    pub(super) state: Mutex<State>,
 }
 
 /// Volatile: found out anew at each start.
 #[derive(Default)]
 pub(super) struct State {
-    files: BTreeMap<(Direction, SnapKey), FileState>,
-    sending: usize,
+    pub(super) files: BTreeMap<(Direction, SnapKey), FileState>,
+    pub(super) sending: usize,
     /// What is on its way here.
-    receiving: BTreeMap<SnapKey, Incoming>,
+    pub(super) receiving: BTreeMap<SnapKey, Incoming>,
 }
 
 /// A file that is on its way here.
-struct Incoming {
+pub(super) struct Incoming {
     bytes: u64,
     /// A newer snapshot of its region has set out since: this one is not wanted any more.
     is_overtaken: bool,
@@ -68,7 +68,7 @@ pub(super) struct FileState {
     /// When it was first seen without users.
     pub(super) idle_since: Option<Micros>,
     /// It is about to be deleted: for everybody else it is gone already, but its name is not free yet.
-    is_doomed: bool,
+    pub(super) is_doomed: bool,
     /// What a generated one was made of.
     made_of: Option<Region>,
     /// A generated one has been on its way to somebody, whether it got there or not.
@@ -76,36 +76,6 @@ pub(super) struct FileState {
 }
 
 impl Registry {
-    /// Registers the received files in `applying`, and deletes all other snapshot files.
-    pub(super) fn open(
-        files: Arc<dyn SnapFiles>,
-        limits: SnapLimits,
-        applying: &BTreeSet<SnapKey>,
-    ) -> Result<Registry> {
-        let mut state = State::default();
-        for (name, bytes) in files.list().map_err(Error::io("(all)"))? {
-            match parse_name(&name) {
-                Named::Whole(Direction::Received, key) if applying.contains(&key) => {
-                    let file = FileState { users: 1, ..FileState::new(bytes) };
-                    state.files.insert((Direction::Received, key), file);
-                }
-                Named::Whole(..) | Named::Unfinished => files.delete(&name).map_err(Error::io(&name))?,
-                Named::Foreign => log::warn!("{name} among the snapshot files is none of ours"),
-            }
-        }
-        Ok(Registry { files, limits, state: Mutex::new(state) })
-    }
-
-    pub(super) fn stats(&self) -> SnapStats {
-        let state = self.state();
-        SnapStats {
-            sending: state.sending,
-            receiving: state.receiving.len(),
-            files: state.files.values().filter(|file| !file.is_doomed).count(),
-            bytes: state.bytes(),
-        }
-    }
-
     /// What is known of the files stays right whatever its user panicked about: it changes by single steps.
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
@@ -275,6 +245,22 @@ impl FileState {
 }
 
 impl State {
+    /// Registers the received files in `applying`, and deletes all other snapshot files.
+    pub(super) fn load(files: &dyn SnapFiles, applying: &BTreeSet<SnapKey>) -> Result<State> {
+        let mut state = State::default();
+        for (name, bytes) in files.list().map_err(Error::io("(all)"))? {
+            match parse_name(&name) {
+                Named::Whole(Direction::Received, key) if applying.contains(&key) => {
+                    let file = FileState { users: 1, ..FileState::new(bytes) };
+                    state.files.insert((Direction::Received, key), file);
+                }
+                Named::Whole(..) | Named::Unfinished => files.delete(&name).map_err(Error::io(&name))?,
+                Named::Foreign => log::warn!("{name} among the snapshot files is none of ours"),
+            }
+        }
+        Ok(state)
+    }
+
     /// A file, unless it is about to be deleted.
     pub(super) fn file(&mut self, direction: Direction, key: &SnapKey) -> Option<&mut FileState> {
         self.files.get_mut(&(direction, *key)).filter(|file| !file.is_doomed)
@@ -320,7 +306,7 @@ impl State {
         doomed
     }
 
-    fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.files.values().map(|file| file.bytes).sum::<u64>() + self.receiving_bytes()
     }
 
