@@ -200,7 +200,7 @@ impl Preparer {
                 "the submission is of the open level, and this tree is not: grade it in the course's own tree"
             ),
         };
-        let rules = Rules::new(files)?.with_seals_of(&Course::load(&self.root)?);
+        let rules = Rules::new(files)?.with_seals_of(&Course::load(&self.root)?).trimmed_from(&self.rules);
         Ok(self.open_level.get_or_init(|| rules))
     }
 }

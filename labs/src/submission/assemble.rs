@@ -79,11 +79,13 @@ impl Rules {
         for (old, new) in layout::MOVES.iter().filter(|(old, _)| is_merged(Path::new(old))) {
             for new in new.iter().map(Path::new).filter(|new| !has(new)) {
                 layout::move_back(&mut rules.files, Path::new(old), new);
+                layout::move_back(&mut rules.untrimmed, Path::new(old), new);
             }
         }
         for file in self.given.iter().filter(|file| is_merged(file)) {
-            let older = original(file).or(submitted.get(file)).unwrap_or_default();
-            layout::rename_back(&mut rules.files, file, &String::from_utf8_lossy(older));
+            let older = String::from_utf8_lossy(original(file).or(submitted.get(file)).unwrap_or_default());
+            layout::rename_back(&mut rules.files, file, &older);
+            layout::rename_back(&mut rules.untrimmed, file, &older);
         }
         rules
     }
@@ -223,8 +225,10 @@ impl<'a> Assembler<'a> {
 
     /// Adds the student's additions in `file` to the course's file `given`.
     fn add_given(&mut self, given: &Path, file: &Path, text: &'a str) -> Option<String> {
-        let merged =
-            self.versions(given, text).map(|versions| versions.merge(&self.added_fields, self.is_open_level));
+        // Without the guided version of the file, every item of the student's may have been trimmed.
+        let guided = self.rules.untrimmed.get(given).and_then(|file| std::str::from_utf8(&file.bytes).ok());
+        let untrimmed = self.is_open_level.then(|| guided.unwrap_or(text));
+        let merged = self.versions(given, text).map(|versions| versions.merge(&self.added_fields, untrimmed));
         let dropped = merged
             .as_ref()
             .map_or_else(|| vec![(1, "this file".to_owned())], |merged| merged.dropped.clone());

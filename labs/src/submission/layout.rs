@@ -16,6 +16,10 @@ use crate::stamp::tree::{Content, Files};
 /// A new file must hold code of no other old file. If it is in another folder, its paths must start with
 /// `crate`. If the old file is gone, its parent module must re-export the new module under the old name.
 pub const MOVES: &[(&str, &[&str])] = &[
+    (
+        "kv/src/client/transaction.rs",
+        &["kv/src/client/batch.rs", "kv/src/client/error.rs", "kv/src/client/transaction/commit.rs"],
+    ),
     ("kv/src/engine/mod.rs", &["kv/src/engine/key.rs"]),
     ("kv/src/raftstore/catching_up.rs", &["kv/src/raftstore/peer/catching_up.rs"]),
     ("kv/src/raftstore/checksums.rs", &["kv/src/raftstore/peer/checksums.rs"]),

@@ -18,6 +18,8 @@ use crate::syntax::crate_folders;
 #[derive(Clone)]
 pub struct Rules {
     pub(super) files: Files,
+    /// At the open level, the files of the guided level, whose given files are not trimmed. Empty if unknown.
+    pub(super) untrimmed: Files,
     course: Course,
     /// The source folder of each crate that students edit, by crate name.
     folders: BTreeMap<String, PathBuf>,
@@ -63,13 +65,20 @@ impl Rules {
         if let Some(manifest) = files.get_mut(Path::new("Cargo.toml")) {
             manifest.bytes = for_grading(std::str::from_utf8(&manifest.bytes)?).into_bytes();
         }
-        Ok(Rules { files, course, folders, given, sealable })
+        Ok(Rules { files, untrimmed: Files::new(), course, folders, given, sealable })
     }
 
     /// Also accepts seals for the functions of `course`. The open level lists fewer functions than can be
     /// sealed.
     pub fn with_seals_of(mut self, course: &Course) -> Rules {
         course.parts.iter().for_each(|part| self.sealable.add(part));
+        self
+    }
+
+    /// Tells rules of the open level the rules of the guided level. They then distinguish the helpers that
+    /// the open level trims from code that the course has moved or removed since a tree was handed out.
+    pub fn trimmed_from(mut self, guided: &Rules) -> Rules {
+        self.untrimmed = guided.files.clone();
         self
     }
 

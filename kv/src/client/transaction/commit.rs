@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use proto::kvrpcpb::*;
 
-use super::Transaction;
+use crate::client::Transaction;
 use crate::client::batch::group;
 use crate::client::error::{Error, Result, describe};
 use crate::client::link::Link;

@@ -71,16 +71,13 @@ impl<'a> Versions<'a> {
         }
     }
 
-    /// Merges the versions. With `keeps_removed`, items of the base that the current version lacks are kept.
-    pub fn merge(&self, added_fields: &AddedFields, keeps_removed: bool) -> Merged {
-        let mut merger = Merger {
-            texts: self.texts,
-            added_fields,
-            keeps_removed,
-            edits: Vec::new(),
-            merged: Merged::default(),
-        };
-        merger.merge_node(&[&self.base], &[&self.student], &[&self.current]);
+    /// Merges the versions. `untrimmed` is the text of which the current version is a trimmed copy, if it is
+    /// one. Items of the base that only the trimming has removed are kept.
+    pub fn merge(&self, added_fields: &AddedFields, untrimmed: Option<&str>) -> Merged {
+        let mut merger =
+            Merger { texts: self.texts, added_fields, edits: Vec::new(), merged: Merged::default() };
+        let untrimmed = untrimmed.and_then(outline::parse);
+        merger.merge_node(&[&self.base], &[&self.student], &[&self.current], &Vec::from_iter(&untrimmed));
         let Merger { edits, mut merged, .. } = merger;
         merged.text = edit::apply(self.texts[2], &edits).unwrap_or_else(|_| {
             // Edits overlap only if the student's version defines the same item twice.
@@ -104,7 +101,6 @@ struct Merger<'a> {
     /// The base, the student's and the current text.
     texts: [&'a str; 3],
     added_fields: &'a AddedFields,
-    keeps_removed: bool,
     /// Edits of the current text.
     edits: Vec<Edit>,
     merged: Merged,
@@ -112,7 +108,7 @@ struct Merger<'a> {
 
 impl Merger<'_> {
     /// Merges the nodes of one key. `student` and `current` are not empty.
-    fn merge_node(&mut self, base: &[&Node], student: &[&Node], current: &[&Node]) {
+    fn merge_node(&mut self, base: &[&Node], student: &[&Node], current: &[&Node], untrimmed: &[&Node]) {
         let (ours, theirs) = (current[0], student[0]);
         let original = base.first().copied().unwrap_or(ours);
         let is_changed = !base.iter().chain(current).any(|known| known.code == theirs.code);
@@ -136,7 +132,7 @@ impl Merger<'_> {
             self.edits.push(Edit { range: ours.visibility.clone(), text });
         }
         match (&theirs.children, &ours.children) {
-            (Some(_), Some((start, _))) => self.merge_children(base, student, current, *start),
+            (Some(_), Some((start, _))) => self.merge_children(base, student, current, untrimmed, *start),
             (None, None) => {}
             _ => self.drop_change(theirs),
         }
@@ -145,18 +141,26 @@ impl Merger<'_> {
     /// Merges the children of nodes. An addition is inserted after the child that precedes it in the
     /// student's version, because the position of a macro definition matters; `start` is the position before
     /// all children.
-    fn merge_children(&mut self, base: &[&Node], student: &[&Node], current: &[&Node], start: usize) {
+    fn merge_children(
+        &mut self,
+        base: &[&Node],
+        student: &[&Node],
+        current: &[&Node],
+        untrimmed: &[&Node],
+        start: usize,
+    ) {
         let (base, theirs, ours) = (children(base), children(student), children(current));
+        let untrimmed = children(untrimmed);
         let (mut previous_end, mut merged) = (None, BTreeSet::new());
         for node in &theirs {
-            let [in_base, in_student, in_current] =
-                [&base, &theirs, &ours].map(|nodes| named(nodes.clone(), node));
+            let [in_base, in_student, in_current, in_untrimmed] =
+                [&base, &theirs, &ours, &untrimmed].map(|nodes| named(nodes.clone(), node));
             if let Some(same) = in_current.first() {
                 previous_end = Some(same.range.end);
                 if merged.insert(&node.key) {
-                    self.merge_node(&in_base, &in_student, &in_current);
+                    self.merge_node(&in_base, &in_student, &in_current, &in_untrimmed);
                 }
-            } else if in_base.is_empty() || self.keeps_removed {
+            } else if in_base.is_empty() || !in_untrimmed.is_empty() {
                 let text = match (node.kind, previous_end) {
                     (Kind::Field, Some(_)) => format!(",\n{}", node.text),
                     (Kind::Field, None) => format!("\n{},", node.text),
@@ -225,11 +229,19 @@ impl Merger<'_> {
         }
         // The course has changed the function as well, so only the new initializers are carried over.
         let pairs = ours.literals.iter().filter(is_extended).zip(theirs.literals.iter().filter(is_extended));
+        let mut initializers = Vec::new();
         for (ours, theirs) in pairs {
             for (_, range) in theirs.fields.iter().filter(|(name, _)| added_fields[&theirs.of].contains(name))
             {
                 self.insert(ours.start, format!(" {},", &self.texts[1][range.clone()]), range);
+                initializers.push(Edit { range: range.clone(), text: String::new() });
             }
+        }
+        let outside = [0..theirs.visibility.end, theirs.range.end..self.texts[1].len()];
+        initializers.extend(outside.map(|range| Edit { range, text: String::new() }));
+        let rest = edit::apply(self.texts[1], &initializers).ok().and_then(|rest| rest.parse().ok());
+        if rest.is_none_or(|rest| outline::without_layout(rest) != original.code) {
+            self.drop_change(theirs);
         }
         true
     }
@@ -279,7 +291,7 @@ impl Peer {
     fn merge(student: &str, current: &str) -> (String, Vec<(usize, String)>) {
         let (versions, mut added) = (Versions::parse(BASE, student, current).unwrap(), AddedFields::new());
         versions.find_added_fields(&mut added);
-        let merged = versions.merge(&added, false);
+        let merged = versions.merge(&added, None);
         (tokens(&merged.text), merged.dropped)
     }
 
@@ -329,5 +341,15 @@ impl Peer {
         let expected =
             current.replace("u64, new", "u64, own: u8, new").replace("{ id, new", "{ own: 7, id, new");
         assert_eq!(merge(&student, &current), (tokens(&expected), vec![]));
+        let with_statement = student.replace("{ Self {", "{ let _ = 7; Self {");
+        assert_eq!(merge(&with_statement, &current), (tokens(&expected), vec![(7, "`fn new`".to_owned())]));
+    }
+
+    #[test]
+    fn trimmed_items_are_kept_and_removed_ones_are_not() {
+        let untrimmed = BASE.replace("mod one;", "");
+        let current = untrimmed.replace("fn check(&self) { assert!(self.id > 0); }", "");
+        let versions = Versions::parse(BASE, BASE, &current).unwrap();
+        assert_eq!(tokens(&versions.merge(&AddedFields::new(), Some(&untrimmed)).text), tokens(&untrimmed));
     }
 }

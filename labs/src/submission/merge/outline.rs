@@ -212,7 +212,7 @@ pub fn compact(syntax: &impl ToTokens) -> String {
 }
 
 /// Prints tokens without the commas, semicolons and braces that rustfmt adds or removes with the line width.
-fn without_layout(tokens: TokenStream) -> String {
+pub fn without_layout(tokens: TokenStream) -> String {
     let print = |token: TokenTree| match token {
         TokenTree::Group(group) if group.delimiter() == proc_macro2::Delimiter::Brace => {
             without_layout(group.stream())

@@ -253,7 +253,12 @@ impl<'ast> Visit<'ast> for Module {
     }
 
     fn visit_stmt(&mut self, statement: &'ast syn::Stmt) {
-        if !is_test_only(&attributes(statement)) {
+        let attributes: &[Attribute] = match statement {
+            syn::Stmt::Local(local) => &local.attrs,
+            syn::Stmt::Macro(call) => &call.attrs,
+            syn::Stmt::Item(_) | syn::Stmt::Expr(..) => &[],
+        };
+        if !is_test_only(attributes) {
             visit::visit_stmt(self, statement);
         }
     }
