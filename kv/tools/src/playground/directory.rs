@@ -45,10 +45,10 @@ impl Directory {
 
     /// Creates the directory if necessary, and locks it. Rejects a directory that holds other files.
     pub(super) fn lock(path: &Path) -> Result<Directory> {
-        let unusable = || format!("cannot use {} as a directory: choose another --dir", path.display());
-        fs::create_dir_all(path).with_context(unusable)?;
-        let path = fs::canonicalize(path).with_context(unusable)?;
-        let names = fs::read_dir(&path).with_context(unusable)?.flatten().map(|entry| entry.file_name());
+        let bad_dir = || format!("cannot use {} as a directory: choose another --dir", path.display());
+        fs::create_dir_all(path).with_context(bad_dir)?;
+        let path = fs::canonicalize(path).with_context(bad_dir)?;
+        let names = fs::read_dir(&path).with_context(bad_dir)?.flatten().map(|entry| entry.file_name());
         let other = names.filter(|name| !IGNORED.iter().any(|ignored| name == ignored)).min();
         if let Some(name) = other.filter(|_| !path.join(STATE).exists()) {
             bail!(
@@ -57,7 +57,7 @@ impl Directory {
                 path.display()
             );
         }
-        let lock = File::options().create(true).append(true).open(path.join(LOCK)).with_context(unusable)?;
+        let lock = File::options().create(true).append(true).open(path.join(LOCK)).with_context(bad_dir)?;
         let locked = lock.try_lock();
         let owner = fs::read_to_string(path.join(LOCK)).unwrap_or_default();
         match locked {
@@ -66,7 +66,7 @@ impl Directory {
                 owner.trim(),
                 path.display()
             ),
-            locked => locked.with_context(unusable)?,
+            locked => locked.with_context(bad_dir)?,
         }
         lock.set_len(0)?;
         writeln!(&lock, "{}", std::process::id())?;
