@@ -48,6 +48,12 @@ help-staff:
 	@echo '  make upgrades             a rolling upgrade under load from each release'
 	@echo '  make api                  Rust programs for earlier releases still compile'
 	@echo '  make compat               our cluster driven by the published TiKV clients'
+	@echo ''
+	@echo 'Releases:'
+	@echo '  make dist                 the crate packages and an archive of the programs,'
+	@echo '                            in target/dist'
+	@echo '  make install-check        installs by each route and uses the programs;'
+	@echo '                            needs bubblewrap; QUICK=1 does not optimise'
 
 STAFF := sh labs/run staff lab-staff
 GRADER := sh labs/run grader grader
@@ -159,6 +165,16 @@ soak:
 
 soak-store:
 	@$(STAFF) soak cluster --runs "$${RUNS:-50000}" $(if $(TEST),--test "$$TEST")
+
+.PHONY: dist install-check
+
+dist:
+	rm -rf target/dist
+	sh labs/packaging/crates target/dist
+	sh labs/packaging/archive target/dist
+
+install-check:
+	@sh labs/packaging/check
 
 bench-edit:
 	@$(STAFF) bench-edit "$${PART:-2b}"

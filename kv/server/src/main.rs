@@ -22,7 +22,7 @@ const MISUSED: u8 = 2;
 ///
 /// Ends with status 0 when it was told to stop, 2 if a flag or an option cannot work, and 1 if anything else is amiss.
 #[derive(Parser)]
-#[command(name = NAME, version, max_term_width = 108)]
+#[command(name = NAME, max_term_width = 108)]
 struct Flags {
     /// Configuration file (TOML)
     #[arg(long)]
@@ -84,7 +84,7 @@ impl Flags {
 }
 
 fn main() -> ExitCode {
-    let flags = Flags::parse();
+    let flags = cli::parse::<Flags>();
     let print_config = flags.print_config;
     match flags.config() {
         Err(error) => program::end(NAME, Err(error), MISUSED),

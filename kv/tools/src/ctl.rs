@@ -25,7 +25,7 @@ use region::RegionCommand;
 ///
 /// Keys and values are text; `\xff` stands for a byte that is none. Exit status 0: done, 1: not there, or not as expected, 2: failed.
 #[derive(Parser)]
-#[command(name = "tinykv-ctl", version, max_term_width = 108)]
+#[command(name = "tinykv-ctl", max_term_width = 108)]
 struct Flags {
     /// Address of the scheduler; of several, with commas between
     #[arg(long, env = "TINYKV_SCHEDULER", default_value = DEFAULT_SCHEDULER, global = true, help_heading = ASKING)]
@@ -109,7 +109,7 @@ enum Command {
 
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
-    let flags = Flags::parse();
+    let flags = cli::parse::<Flags>();
     let outcome = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

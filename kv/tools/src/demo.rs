@@ -17,7 +17,7 @@ use tour::Part;
 /// Starts a cluster on this machine that splits its data, loses a store and gets a new one, and loses nothing else. Then it is yours
 /// until Ctrl-C.
 #[derive(Parser)]
-#[command(name = "tinykv-demo", version, max_term_width = 108)]
+#[command(name = "tinykv-demo", max_term_width = 108)]
 struct Flags {
     /// End after the demonstration, with status 0 only if everything held
     #[arg(long, env, value_parser = FalseyValueParser::new())]
@@ -40,7 +40,7 @@ struct Flags {
 /// Runs the program with the arguments of this process.
 #[tokio::main]
 pub async fn main() -> ExitCode {
-    runtime::program::end("tinykv-demo", run(Flags::parse()).await, 1)
+    runtime::program::end("tinykv-demo", run(cli::parse::<Flags>()).await, 1)
 }
 
 async fn run(Flags { once, kills, etcd, part, command }: Flags) -> Result<()> {

@@ -35,7 +35,8 @@ pub fn init(root: &Path, part: &str, level: Level, out: &Path) -> Result<()> {
     tree::write(&grader, &out.join("grader"), false)?;
     pack_for_gradescope(out)?;
     Key::make(&out.join("course.key"))?;
-    say(format!("{} is ready: docs/src/grading.md says how to go on", out.display()));
+    let guide = root.join("docs/src/grading.md");
+    say(format!("{} is ready. {} describes the next steps.", out.display(), guide.display()));
     Ok(())
 }
 

@@ -31,9 +31,11 @@
 //! | [`audit`] | grades a sample again, and compares |
 //! | [`blame`] | finds the student's function that makes a test fail |
 //! | [`course`] | writes the course folder, and updates it with [`publish`] |
+//! | [`builtin`] | unpacks the course that an installed grader contains |
 
 pub mod audit;
 pub mod blame;
+pub mod builtin;
 pub mod class;
 mod compat;
 pub mod course;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, Subcommand};
+use grader::builtin::Builtin;
 use grader::class::{self, ledger::Ledger};
 use grader::download::Download;
 use grader::examiner::Examiner;
@@ -68,9 +69,8 @@ enum Command {
         /// A CSV file that lists the students. It replaces the remembered roster.
         #[arg(long, value_name = "FILE")]
         roster: Option<PathBuf>,
-        /// The course tree, whose course.toml gives the parts and their weights.
-        #[arg(long, value_name = "FOLDER", default_value = ".")]
-        course: PathBuf,
+        #[command(flatten)]
+        course: CourseFlag,
     },
     /// Check the signatures of one part's results, and grade a sample again. Status 0: nothing differs; 1:
     /// something does.
@@ -103,9 +103,8 @@ enum Command {
         /// Which test; by default the first that has failed.
         #[arg(long, value_name = "NAME")]
         test: Option<String>,
-        /// The course, with its solutions.
-        #[arg(long, value_name = "FOLDER", default_value = ".")]
-        course: PathBuf,
+        #[command(flatten)]
+        course: CourseFlag,
         /// Do not use Landlock, so student code can read files.
         #[arg(long)]
         no_jail: bool,
@@ -120,9 +119,8 @@ enum Command {
         /// How much students are given.
         #[arg(long, value_enum, default_value_t = Level::Guided)]
         level: Level,
-        /// The course, with its solutions.
-        #[arg(long, value_name = "FOLDER", default_value = ".")]
-        course: PathBuf,
+        #[command(flatten)]
+        course: CourseFlag,
     },
     /// Commit the current state of the course to a folder of `init-course`, or to a student tree, and push
     /// it.
@@ -132,9 +130,13 @@ enum Command {
         /// The part that the platforms grade from now on. By default it does not change.
         #[arg(long, value_name = "PART")]
         part: Option<String>,
-        /// The course, with its solutions.
-        #[arg(long, value_name = "FOLDER", default_value = ".")]
-        course: PathBuf,
+        #[command(flatten)]
+        course: CourseFlag,
+    },
+    /// Write a copy of the built-in course, with its solutions, which you can edit and pass as --course.
+    ExportCourse {
+        /// A new folder.
+        out: PathBuf,
     },
     /// Check that this kernel has Landlock, which real grades need. Status 0: it has; 3: it has not.
     Jail,
@@ -172,9 +174,8 @@ impl Input {
 struct How {
     /// What to grade, such as `2b` or `course`.
     target: String,
-    /// The course: a tree that no student has touched.
-    #[arg(long, value_name = "FOLDER", default_value = ".")]
-    course: PathBuf,
+    #[command(flatten)]
+    course: CourseFlag,
     /// All seeds derive from this one.
     #[arg(long, value_name = "N", default_value_t = 1)]
     base: u64,
@@ -192,7 +193,7 @@ struct How {
 
 impl How {
     fn examiner(&self) -> Result<Examiner> {
-        let root = folder(&self.course)?;
+        let root = self.course.root()?;
         let seeds = match &self.key {
             Some(file) => Seeds::Hidden(Key::read(file)?),
             None => Seeds::Open(self.base),
@@ -205,8 +206,21 @@ impl How {
     }
 }
 
-fn folder(path: &Path) -> Result<PathBuf> {
-    path.canonicalize().with_context(|| format!("no {}", path.display()))
+#[derive(Args)]
+struct CourseFlag {
+    /// The course: a tree that no student has touched. The default is the course that contains the current
+    /// folder, or else the built-in course of an installed grader.
+    #[arg(long, value_name = "FOLDER")]
+    course: Option<PathBuf>,
+}
+
+impl CourseFlag {
+    fn root(&self) -> Result<PathBuf> {
+        match &self.course {
+            Some(path) => path.canonicalize().with_context(|| format!("no {}", path.display())),
+            None => Builtin::OWN.default_course(&std::env::current_dir()?),
+        }
+    }
 }
 
 fn must_exist(submission: &Path) -> Result<()> {
@@ -227,7 +241,7 @@ fn main() -> ExitCode {
 }
 
 fn grade() -> ExitCode {
-    let done = jail::enter_if_asked().map_or_else(|| run(Grader::parse().command), Err);
+    let done = jail::enter_if_asked().map_or_else(|| run(cli::parse::<Grader>().command), Err);
     done.map(ExitCode::from).unwrap_or_else(|error| {
         anstream::eprintln!("grader: {error:#}");
         ExitCode::from(3)
@@ -254,7 +268,7 @@ fn run(command: Command) -> Result<u8> {
         }
         Command::Gradebook { out, roster, course } => {
             let roster = roster.map(|file| class::read_roster(&file, &out)).transpose()?;
-            let root = folder(&course)?;
+            let root = course.root()?;
             let course = Course::load(&root)?;
             many::summarize(
                 &class::rewrite(&out, roster, &course, &CourseConfig::load(&root, &course)?)?,
@@ -277,16 +291,17 @@ fn run(command: Command) -> Result<u8> {
         Command::Why { result, submission, test, course, no_jail } => {
             must_exist(&submission)?;
             let report = Report::read(&read(&result)?)?;
-            let root = folder(&course)?;
+            let root = course.root()?;
             let examiner = Examiner::new(&root, &report.target, Seeds::Open(report.base), !no_jail)?;
             blame::why(&root, &examiner, &submission, &report, test.as_deref())
         }
         Command::InitCourse { out, part, level, course } => {
-            course::init(&folder(&course)?, &part, level, &out).map(|()| 0)
+            course::init(&course.root()?, &part, level, &out).map(|()| 0)
         }
         Command::Publish { out, part, course } => {
-            course::publish(&folder(&course)?, part.as_deref(), &out).map(|()| 0)
+            course::publish(&course.root()?, part.as_deref(), &out).map(|()| 0)
         }
+        Command::ExportCourse { out } => Builtin::OWN.export(&out).map(|()| 0),
         Command::Jail => jail::check().map(|()| 0),
         Command::Key { file } => Key::make(&file).map(|()| 0),
     }

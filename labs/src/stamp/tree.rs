@@ -34,6 +34,9 @@ pub const TOP: [&str; 16] = [
     "rustfmt.toml",
 ];
 
+/// The file into which `git archive` writes the commit; see `.gitattributes`.
+pub const COMMIT_FILE: &str = "kv/cli/commit";
+
 /// Files by their path below the root.
 pub type Files = BTreeMap<PathBuf, Content>;
 
@@ -89,22 +92,27 @@ fn tracked(root: &Path) -> Result<Vec<PathBuf>> {
     Ok(listed.map(|name| OsStr::from_bytes(name).into()).collect())
 }
 
-/// Names the release that `files` were stamped from: the commit at `root`, or a digest if there is no commit.
-pub fn release(root: &Path, files: &Files) -> String {
+/// Returns the abbreviated commit of the course at `root`, which is a git checkout or the output of `git archive`.
+pub fn commit(root: &Path) -> Option<String> {
+    if !root.join(".git").exists() {
+        let text = std::fs::read_to_string(root.join(COMMIT_FILE)).ok()?;
+        return text.get(..7).filter(|hash| hash.chars().all(|c| c.is_ascii_hexdigit())).map(str::to_owned);
+    }
     let mut git = Command::new("git");
     git.args(["describe", "--always", "--dirty", "--abbrev=7", "--exclude=*"]).current_dir(root);
-    match root.join(".git").exists().then(|| git.output()) {
-        Some(Ok(output)) if output.status.success() => {
-            String::from_utf8_lossy(&output.stdout).trim().to_owned()
+    let output = git.output().ok().filter(|output| output.status.success())?;
+    Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+/// Names the release that `files` were stamped from: the commit at `root`, or a digest if there is no commit.
+pub fn release(root: &Path, files: &Files) -> String {
+    commit(root).unwrap_or_else(|| {
+        let mut hasher = blake3::Hasher::new();
+        for content in files.values() {
+            hasher.update(&content.bytes);
         }
-        _ => {
-            let mut hasher = blake3::Hasher::new();
-            for content in files.values() {
-                hasher.update(&content.bytes);
-            }
-            hasher.finalize().to_hex()[..7].to_owned()
-        }
-    }
+        hasher.finalize().to_hex()[..7].to_owned()
+    })
 }
 
 /// Does `leave_out` name this file?
@@ -180,8 +188,11 @@ pub fn write(files: &Files, out: &Path, again: bool) -> Result<()> {
     Ok(())
 }
 
-/// Gives the packages of a workspace another version, `0.1.0-label`. Cargo tells packages apart by name, version and place
-/// *within* their workspace: two copies of a workspace that share a target folder would take each other's libraries.
+/// Appends `-label` to the version of a workspace's packages. Cargo tells packages apart by name, version and
+/// place *within* their workspace, so two copies that share a target folder would take each other's libraries.
+///
+/// The copy cannot be published. Its path dependencies lose their version requirements, which the new version
+/// would not meet.
 pub fn relabel(files: &mut Files, label: &str) -> Result<()> {
     let text = |files: &Files, name: &str| -> Result<String> {
         let content = files.get(Path::new(name)).with_context(|| format!("the tree has no {name}"))?;
@@ -195,7 +206,14 @@ pub fn relabel(files: &mut Files, label: &str) -> Result<()> {
     };
     let old = format!("version = \"{version}\"");
     let new = format!("version = \"{version}-{label}\"");
-    files.insert("Cargo.toml".into(), Content::new(manifest.replacen(&old, &new, 1)));
+    let relabel_line = |line: &str| match line.trim_end() {
+        "publish = true" => line.replace("true", "false"),
+        key if key == old => line.replace(&old, &new),
+        key if key.contains("path = ") => line.replace(&format!(", {old}"), ""),
+        _ => line.to_owned(),
+    };
+    let relabeled: String = manifest.split_inclusive('\n').map(relabel_line).collect();
+    files.insert("Cargo.toml".into(), Content::new(relabeled));
     if let Ok(lock) = text(files, "Cargo.lock") {
         let ours = |block: &str| !block.contains("\nsource = ");
         let blocks = lock
@@ -220,4 +238,19 @@ fn walk(root: &Path, folder: &Path, names: &mut Vec<PathBuf>) -> Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_relabeled_workspace_requires_no_version_of_its_own_packages() {
+        let before = "version = \"1.2.0\"\npublish = true\nown = { path = \"own\", version = \"1.2.0\" }\n";
+        let after = "version = \"1.2.0-copy\"\npublish = false\nown = { path = \"own\" }\n";
+        let foreign = "foreign = { optional = true, version = \"1.2.0\" }\n";
+        let mut files = Files::from([("Cargo.toml".into(), Content::new([before, foreign].concat()))]);
+        relabel(&mut files, "copy").unwrap();
+        assert_eq!(files[Path::new("Cargo.toml")], Content::new([after, foreign].concat()));
+    }
 }

@@ -39,7 +39,7 @@ pub const DURATIONS: [DurationFlag; 2] = [STORE_DEAD_AFTER, REPLACE_AFTER];
 ///
 /// The exit status is 0 after a requested shutdown, 2 for an invalid flag, and 1 for any other failure.
 #[derive(Parser)]
-#[command(name = NAME, version, max_term_width = 108)]
+#[command(name = NAME, max_term_width = 108)]
 pub struct Flags {
     /// The address to listen on, for gRPC and for the status page. With port 0, the system picks a port
     #[arg(long, default_value = "127.0.0.1:2379")]

@@ -3,7 +3,6 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::Parser;
 use runtime::address;
 use runtime::program::{self, Signals};
 use scheduler_server::flags::{Flags, NAME};
@@ -14,7 +13,7 @@ use scheduler_server::server::{self, Options};
 const MISUSED: u8 = 2;
 
 fn main() -> ExitCode {
-    let flags = Flags::parse();
+    let flags = cli::parse::<Flags>();
     if let Err(why) = address::check_server(&flags.addr, flags.advertise_addr.as_deref()) {
         return program::end(NAME, Err(anyhow::anyhow!(why)), MISUSED);
     }

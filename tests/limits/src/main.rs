@@ -83,7 +83,7 @@ struct Flags {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let flags = Flags::parse();
+    let flags = cli::parse::<Flags>();
     // Whoever stops this program, stops its cluster: that must not outlive it, and neither may a disk stay mounted.
     let outcome = tokio::select! {
         outcome = run(flags) => outcome,

@@ -5,6 +5,7 @@ use crate::tree::{Tree, complain};
 /// Each package of the workspace, and the packages of the workspace that it may use.
 const PACKAGES: &[(&str, &[&str])] = &[
     ("proto", &[]),
+    ("kv/cli", &[]),
     ("kv/runtime", &[]),
     // Needs `runtime` only to re-export the modules that earlier releases had here.
     ("proto/rpc", &["proto", "runtime"]),
@@ -15,11 +16,11 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("kv", &["proto", "raft", "sealed-body"]),
     ("kv/client", &["proto", "rpc", "kv"]),
     ("kv/launcher", &[]),
-    ("kv/tools", &["proto", "rpc", "runtime", "kv", "client", "launcher", "scheduler", "progress"]),
+    ("kv/tools", &["proto", "rpc", "runtime", "kv", "client", "launcher", "scheduler", "progress", "cli"]),
     // Needs `tools` only for the programs in `src/bin`, and for re-exports.
-    ("kv/server", &["proto", "rpc", "runtime", "raft", "kv", "client", "tools"]),
+    ("kv/server", &["proto", "rpc", "runtime", "raft", "kv", "client", "tools", "cli"]),
     ("scheduler", &["proto", "sealed-body"]),
-    ("scheduler/server", &["proto", "rpc", "runtime", "scheduler"]),
+    ("scheduler/server", &["proto", "rpc", "runtime", "scheduler", "cli"]),
     ("tests/verdict", &[]),
     // Knows neither the Raft core nor the store: what their suites have in common.
     ("tests/harness", &["verdict"]),
@@ -28,10 +29,10 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("tests/releases", &[]),
     ("tests/tidy", &[]),
     // Sees processes from outside.
-    ("tests/limits", &["proto", "rpc", "runtime", "kv", "client", "launcher", "tools", "progress"]),
+    ("tests/limits", &["proto", "rpc", "runtime", "kv", "client", "launcher", "tools", "progress", "cli"]),
     // Reads source text and runs programs: shares the records with the workers, and nothing else.
     ("labs", &["verdict"]),
-    ("labs/grader", &["labs", "progress"]),
+    ("labs/grader", &["labs", "progress", "cli"]),
     ("labs/staff", &["labs", "verdict", "progress"]),
     // The table of a part's functions is the stamper's.
     ("docs/builder", &["labs"]),
@@ -43,6 +44,7 @@ const INTERNAL: &[&str] = &[
     "rpc",
     "raft",
     "kv",
+    "cli",
     "client",
     "launcher",
     "runtime",

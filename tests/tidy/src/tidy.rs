@@ -8,6 +8,7 @@ mod given;
 mod layers;
 #[path = "../../../docs/builder/src/links.rs"]
 mod links;
+mod packages;
 mod promises;
 mod speed;
 mod tree;

@@ -38,7 +38,8 @@ impl Programs {
         for program in [&store, &scheduler] {
             if !program.is_file() {
                 bail!(
-                    "{} is missing: cargo build -p tinykv-server -p tinyscheduler-server",
+                    "{} is missing. Install the packages tinykv-server and tinyscheduler-server into one \
+                     folder, or in a checkout run `cargo build -p tinykv-server -p tinyscheduler-server`",
                     program.display()
                 );
             }

@@ -1,0 +1,64 @@
+//! Finds the commit that the source code comes from. The build script includes this module too.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The number of hexadecimal digits that name a commit.
+const DIGITS: usize = 7;
+
+/// The kind of source tree, with the place that records its commit.
+pub enum Origin {
+    /// A crate package, with the file in which cargo or `git archive` recorded the commit.
+    Package(PathBuf),
+    /// A student tree, with its `labs/stamped.toml`. The student's own commits do not count.
+    Stamped(PathBuf),
+    /// A git checkout, with its top folder.
+    Repository(PathBuf),
+    /// A tree without a repository, with the file in which `git archive` records the commit.
+    Archive(PathBuf),
+}
+
+impl Origin {
+    /// Classifies the tree in which `package` is the folder of this crate.
+    pub fn of(package: &Path) -> Origin {
+        let (root, exported) = (package.join("../.."), package.join("commit"));
+        let (mark, vcs_info) = (root.join("labs/stamped.toml"), package.join(".cargo_vcs_info.json"));
+        // Packages come first, because the folders above an unpacked package are unrelated to it.
+        if package.join("Cargo.toml.orig").exists() {
+            Origin::Package(if vcs_info.exists() { vcs_info } else { exported })
+        } else if mark.exists() {
+            Origin::Stamped(mark)
+        } else if root.join(".git").exists() {
+            Origin::Repository(root)
+        } else {
+            Origin::Archive(exported)
+        }
+    }
+
+    /// Returns the abbreviated commit, or `unknown commit`.
+    pub fn commit(&self) -> String {
+        let read = |file| std::fs::read_to_string(file).ok();
+        let commit = match self {
+            Origin::Package(file) | Origin::Archive(file) => read(file).and_then(|text| find_hash(&text)),
+            Origin::Stamped(mark) => read(mark).and_then(|text| {
+                let release = text.lines().find_map(|line| line.strip_prefix("release = "))?;
+                Some(release.trim_matches('"').to_owned())
+            }),
+            Origin::Repository(root) => git(root, &["rev-parse", "HEAD"]).and_then(|text| find_hash(&text)),
+        };
+        commit.unwrap_or_else(|| "unknown commit".to_owned())
+    }
+}
+
+/// Returns the first full commit hash in `text`, abbreviated.
+fn find_hash(text: &str) -> Option<String> {
+    let hash = text.split(|c: char| !c.is_ascii_hexdigit()).find(|word| word.len() >= 40)?;
+    Some(hash[..DIGITS].to_owned())
+}
+
+/// Runs git in `root` and returns its output, or `None` if git is missing or fails.
+pub fn git(root: &Path, arguments: &[&str]) -> Option<String> {
+    let mut git = Command::new("git");
+    let output = git.arg("--git-dir=.git").args(arguments).current_dir(root).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim_end().to_owned())
+}

@@ -1,0 +1,36 @@
+//! Writes `course.tar.gz`, the course that an installed grader carries with it (see `src/builtin.rs`).
+//!
+//! | build | course |
+//! |---|---|
+//! | a crate package of `make dist` | the archive in the package |
+//! | a release build of a git checkout, as in `cargo install --git` | the checked-out commit |
+//! | any other, such as a development build or that of a grading platform | none: the file is empty |
+
+use std::env;
+use std::error::Error;
+use std::path::Path;
+use std::process::Command;
+
+const ARCHIVE: &str = "course.tar.gz";
+
+fn main() -> Result<(), Box<dyn Error>> {
+    // Cargo also reruns this script after that of `tinykv-cli`, which watches the commit in release builds.
+    println!("cargo::rerun-if-changed=build.rs");
+    let out = Path::new(&env::var("OUT_DIR")?).join(ARCHIVE);
+    if Path::new(ARCHIVE).exists() {
+        println!("cargo::rerun-if-changed={ARCHIVE}");
+        std::fs::write(out, std::fs::read(ARCHIVE)?)?;
+    } else if let Some(root) = env::var_os("DEP_TINYKV_CLI_REPOSITORY") {
+        // Only committed files are taken, because a checkout may also hold submissions and the course's key.
+        let mut git = Command::new("git");
+        git.args(["--git-dir=.git", "archive", "--format=tar.gz", "--output"]).arg(out).arg("HEAD");
+        if !git.current_dir(root).status().is_ok_and(|status| status.success()) {
+            return Err("`git archive` cannot pack the course: check that git is installed and that the \
+                        repository has a commit"
+                .into());
+        }
+    } else {
+        std::fs::write(out, [])?;
+    }
+    Ok(())
+}

@@ -1,0 +1,163 @@
+//! The course that is built into an installed grader, so that it works without a checkout.
+//!
+//! The build script provides the course's tree as an archive, solutions included. The grader stamps and
+//! compiles files on disk, so it unpacks the archive into the user's cache directory on first use.
+
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use flate2::read::GzDecoder;
+use labs::stamp::tree;
+
+use crate::prepare::has_solutions;
+
+/// A packed course.
+#[derive(Clone, Copy)]
+pub struct Builtin<'a>(&'a [u8]);
+
+impl Builtin<'static> {
+    /// The course of this program. It is empty in development builds and on grading platforms.
+    pub const OWN: Self = Builtin(include_bytes!(concat!(env!("OUT_DIR"), "/course.tar.gz")));
+}
+
+impl Builtin<'_> {
+    /// Returns the course for a command that runs in the folder `here` without `--course`: that folder if it is
+    /// a course or a student tree, else the course that contains it, else the built-in course.
+    ///
+    /// # Errors
+    /// There is no such course, or the cache directory cannot be written.
+    pub fn default_course(self, here: &Path) -> Result<PathBuf> {
+        if here.join("labs/parts").is_dir() {
+            if !here.join("labs/grader").is_dir() {
+                anstream::eprintln!(
+                    "grader: the student tree in the current folder serves as the course, so its tests and build \
+                     scripts are trusted. To grade it as a submission, run the grader in another folder."
+                );
+            }
+            return Ok(here.to_owned());
+        }
+        match here.ancestors().find(|folder| has_solutions(folder)) {
+            Some(root) => Ok(root.to_owned()),
+            None => self.cached(&cache_directory()?),
+        }
+    }
+
+    /// Writes an editable copy of the course to the new or empty folder `out`.
+    ///
+    /// # Errors
+    /// This program has no built-in course, or the folder is not empty or cannot be written.
+    pub fn export(self, out: &Path) -> Result<()> {
+        let scratch = tempfile::tempdir()?;
+        self.unpack(scratch.path())?;
+        // The copy will be edited, so the trees that are stamped from it must not be named after our commit.
+        tree::write(&tree::files(scratch.path(), &[tree::COMMIT_FILE.to_owned()])?, out, false)
+    }
+
+    /// Returns the unpacked course below `cache`, and unpacks it if necessary.
+    fn cached(self, cache: &Path) -> Result<PathBuf> {
+        self.ensure_present()?;
+        // Builds of different commits may have the same version.
+        let digest = blake3::hash(self.0).to_hex();
+        let root = cache.join(format!("course-{}-{}", env!("CARGO_PKG_VERSION"), &digest[..12]));
+        if !root.is_dir() {
+            self.install(cache, &root).with_context(|| {
+                format!(
+                    "cannot unpack the course to {}: set XDG_CACHE_HOME to a writable folder",
+                    root.display()
+                )
+            })?;
+            anstream::eprintln!("grader: unpacked the built-in course to {}", root.display());
+        }
+        Ok(root.canonicalize()?)
+    }
+
+    /// Creates `root` atomically, so that an interrupted or concurrent grader never sees half a course.
+    fn install(self, cache: &Path, root: &Path) -> Result<()> {
+        std::fs::create_dir_all(cache)?;
+        // Other users of the machine must not read the solutions.
+        let fresh = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir_in(cache)?;
+        self.unpack(fresh.path())?;
+        match std::fs::rename(fresh.path(), root) {
+            // Another grader has unpacked the same course in the meantime.
+            Err(_) if root.is_dir() => Ok(()),
+            renamed => Ok(renamed?),
+        }
+    }
+
+    fn unpack(self, folder: &Path) -> Result<()> {
+        self.ensure_present()?;
+        Ok(tar::Archive::new(GzDecoder::new(self.0)).unpack(folder)?)
+    }
+
+    fn ensure_present(self) -> Result<()> {
+        ensure!(
+            !self.0.is_empty(),
+            "this grader has no built-in course. Run it in a course's tree, pass --course FOLDER, or install it \
+             as docs/src/installation.md describes"
+        );
+        Ok(())
+    }
+}
+
+fn cache_directory() -> Result<PathBuf> {
+    let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    let cache = absolute("XDG_CACHE_HOME").or_else(|| Some(absolute("HOME")?.join(".cache")));
+    Ok(cache
+        .context("there is no cache directory: set XDG_CACHE_HOME or HOME to an absolute path")?
+        .join("tinykv"))
+}
+
+#[cfg(test)]
+mod tests {
+    use flate2::Compression;
+    use flate2::write::GzEncoder;
+
+    use super::*;
+
+    /// Packs a course that consists of `course.toml` with this text, and the file that names the commit.
+    fn archive(text: &str) -> Vec<u8> {
+        let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
+        for file in ["course.toml", tree::COMMIT_FILE] {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(text.len() as u64);
+            header.set_mode(0o644);
+            archive.append_data(&mut header, file, text.as_bytes()).unwrap();
+        }
+        archive.into_inner().unwrap().finish().unwrap()
+    }
+
+    #[test]
+    fn each_course_is_unpacked_once_into_a_private_folder() {
+        let (cache, one, other) = (tempfile::tempdir().unwrap(), archive("one"), archive("other"));
+        let root = Builtin(&one).cached(cache.path()).unwrap();
+        assert_eq!(root.metadata().unwrap().permissions().mode() & 0o077, 0);
+        std::fs::write(root.join("build"), "").unwrap();
+        // This is what a grader does that has lost the race to unpack.
+        Builtin(&one).install(cache.path(), &root).unwrap();
+        assert!(Builtin(&one).cached(cache.path()).unwrap().join("build").exists());
+        let root = Builtin(&other).cached(cache.path()).unwrap();
+        assert_eq!(std::fs::read(root.join("course.toml")).unwrap(), b"other");
+        assert!(Builtin(&one[..one.len() / 2]).cached(cache.path()).is_err());
+        assert_eq!(cache.path().read_dir().unwrap().count(), 2, "an unfinished folder is left");
+    }
+
+    #[test]
+    fn an_exported_course_overwrites_nothing_and_names_no_commit() {
+        let (out, packed) = (tempfile::tempdir().unwrap(), archive("one"));
+        Builtin(&packed).export(out.path()).unwrap();
+        assert_eq!(tree::names(out.path(), &[]).unwrap(), [Path::new("course.toml")]);
+        assert!(Builtin(&packed).export(out.path()).unwrap_err().to_string().contains("not empty"));
+    }
+
+    #[test]
+    fn the_surrounding_course_is_preferred() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
+        for here in [root.clone(), root.join("docs/src")] {
+            assert_eq!(Builtin(&[]).default_course(&here).unwrap(), root);
+        }
+        let error = Builtin(&[]).default_course(Path::new("/")).unwrap_err();
+        assert!(error.to_string().contains("--course FOLDER"), "{error}");
+    }
+}

@@ -1,0 +1,46 @@
+//! The manifests meet the requirements of `cargo package`, which only `make dist` and `make install-check` run.
+
+use toml::{Table, Value};
+
+use crate::tree::{Tree, complain};
+
+fn manifest(tree: &Tree, file: &str) -> Table {
+    tree.text(file).and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("cannot read {file}"))
+}
+
+/// Returns the entries of a table that may be absent.
+fn entries(table: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
+    table.and_then(Value::as_table).into_iter().flatten()
+}
+
+#[test]
+fn path_dependencies_of_the_workspace_have_its_version() {
+    let tree = Tree::read();
+    let version = &manifest(&tree, "Cargo.toml")["workspace"]["package"]["version"];
+    // The stamper removes exactly this text.
+    let end = format!(", version = {version} }}");
+    let lines = tree.text("Cargo.toml").unwrap().lines().filter(|line| line.contains("path = "));
+    complain(
+        lines.filter(|line| !line.ends_with(&end)).map(|line| format!("`{line}` must end with `{end}`")),
+    );
+}
+
+#[test]
+fn every_member_can_be_packaged() {
+    let tree = Tree::read();
+    let workspace = &manifest(&tree, "Cargo.toml")["workspace"];
+    let mut complaints = Vec::new();
+    for member in workspace["members"].as_array().unwrap().iter().filter_map(Value::as_str) {
+        let package = manifest(&tree, &format!("{member}/Cargo.toml"));
+        for key in ["description", "license"].into_iter().filter(|key| package["package"].get(key).is_none())
+        {
+            complaints.push(format!("{member}: the manifest has no `{key}`"));
+        }
+        let needed =
+            || entries(package.get("dependencies")).chain(entries(package.get("build-dependencies")));
+        for (name, _) in needed.filter(|(_, dependency)| dependency.get("path").is_some()) {
+            complaints.push(format!("{member}: write `{name}.workspace = true`, which supplies the version"));
+        }
+    }
+    complain(complaints.into_iter());
+}
