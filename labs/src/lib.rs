@@ -13,6 +13,7 @@
 //! | [`progress`] | the last result of each part, for `make progress` |
 //! | [`report`] | the scorecard, failures in words, and JSON |
 //! | [`trace`] | one run as a picture: an HTML file that opens from disk |
+//! | [`version`] | `--version`, with the commit of the course |
 //! | [`watch`] | grades again whenever a file is saved, what was edited first |
 //!
 //! This crate imports neither `raft` nor the suites: it reads source text, and talks to the suites' workers in the words
@@ -49,6 +50,7 @@ pub mod stamp;
 pub mod submission;
 pub mod syntax;
 pub mod trace;
+pub mod version;
 pub mod watch;
 
 pub use root::run_at_root;

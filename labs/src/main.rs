@@ -20,7 +20,7 @@ use labs::{handin, home};
 
 /// Grades the course's parts. In the reference tree, `lab staff` lists further commands for maintainers.
 #[derive(Parser)]
-#[command(name = "lab", max_term_width = 108)]
+#[command(name = "lab", version, max_term_width = 108)]
 struct Lab {
     #[command(subcommand)]
     command: Command,
@@ -86,7 +86,7 @@ struct Grade {
 }
 
 fn main() -> ExitCode {
-    let lab = Lab::parse();
+    let lab = labs::version::parse::<Lab>();
     labs::run_at_root(|root| match lab.command {
         Command::Grade(asked) => grade(root, &asked),
         Command::Watch(asked) => watch(root, &asked),

@@ -1,4 +1,4 @@
-//! What `lab` refuses before it does any work.
+//! What `lab` does before any work: rejecting bad arguments, and printing its version.
 
 use std::process::{Command, Output};
 
@@ -21,4 +21,13 @@ fn a_result_that_cannot_be_written_is_told_at_once() {
     let (status, said) = lab(&["grade", "2aa", "--json", "no/such/folder/result.json"]);
     assert_eq!(status, Some(3));
     assert!(said.contains("cannot write no/such/folder/result.json"), "{said}");
+}
+
+#[test]
+fn the_version_names_the_commit() {
+    let tree = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let commit = labs::stamp::tree::commit(&tree).unwrap_or("unknown commit".into());
+    let output = Command::new(env!("CARGO_BIN_EXE_lab")).arg("--version").output().expect("lab starts");
+    let expected = format!("lab {} (development build, tree at {commit})\n", env!("CARGO_PKG_VERSION"));
+    assert_eq!(String::from_utf8_lossy(&output.stdout), expected);
 }

@@ -7,13 +7,13 @@ use staff::Staff;
 
 /// Stamps student trees and tests the course.
 #[derive(Parser)]
-#[command(name = "lab-staff", max_term_width = 108)]
+#[command(name = "lab-staff", version, max_term_width = 108)]
 struct Arguments {
     #[command(subcommand)]
     command: Staff,
 }
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments = labs::version::parse::<Arguments>();
     labs::run_at_root(|root| staff::run(root, arguments.command))
 }

@@ -1,0 +1,32 @@
+//! `--version` for the programs that `make` builds and runs inside a course tree.
+//!
+//! They do not use the crate `tinykv-cli`, which would lengthen a student's first build.
+
+use std::path::Path;
+
+use clap::Parser;
+use clap::error::ErrorKind;
+
+use crate::stamp::{MARK, tree};
+use crate::submission::handout::Mark;
+
+/// Parses the command line like [`Parser::parse`], and adds the commit of the source tree to `--version`.
+pub fn parse<T: Parser>() -> T {
+    T::try_parse().unwrap_or_else(|error| {
+        if error.kind() != ErrorKind::DisplayVersion {
+            error.exit();
+        }
+        let commit = commit(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
+        let commit = commit.as_deref().unwrap_or("unknown commit");
+        anstream::println!("{} (development build, tree at {commit})", error.to_string().trim_end());
+        std::process::exit(0)
+    })
+}
+
+/// Returns the course's commit. In a student tree, that is the release and not the student's last commit.
+fn commit(root: &Path) -> Option<String> {
+    match std::fs::read(root.join(MARK)) {
+        Ok(mark) => Mark::parse(&mark)?.release,
+        Err(_) => tree::commit(root),
+    }
+}
