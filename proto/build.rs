@@ -1,6 +1,7 @@
 //! Compiles `proto/*.proto` with protox, so that no system `protoc` is needed.
 
 use std::error::Error;
+use std::path::Path;
 
 const FILES: [&str; 10] = [
     "eraftpb",
@@ -27,5 +28,20 @@ fn main() -> Result<(), Box<dyn Error>> {
     // Repeated messages keep prost from deriving these, and the model checker hashes whole Raft messages.
     config.type_attribute("eraftpb.Message", "#[derive(Eq, Hash)]");
     config.compile_fds(descriptors)?;
+    export_sources()
+}
+
+/// Gives the `.proto` files to the build scripts of dependent packages, as `DEP_TINYKV_PROTO_INCLUDE`. They are
+/// copied, because cargo keeps this script's output when the tree moves.
+fn export_sources() -> Result<(), Box<dyn Error>> {
+    let include = Path::new(&std::env::var("OUT_DIR")?).join("include");
+    std::fs::create_dir_all(&include)?;
+    for entry in std::fs::read_dir("proto")? {
+        let path = entry?.path();
+        if let Some(name) = path.file_name().filter(|_| path.extension() == Some("proto".as_ref())) {
+            std::fs::write(include.join(name), std::fs::read(&path)?)?;
+        }
+    }
+    println!("cargo:include={}", include.display());
     Ok(())
 }

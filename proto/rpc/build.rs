@@ -1,4 +1,4 @@
-//! Compiles the services of `../proto/*.proto`. Their messages are those of the package `tinykv-proto`: none is generated twice.
+//! Compiles the services in the `.proto` files of `tinykv-proto`. The messages of that package are reused.
 
 use std::error::Error;
 
@@ -16,10 +16,11 @@ const PACKAGES: [&str; 9] = [
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-changed=../proto");
+    // Cargo also reruns this script after that of `tinykv-proto`, which watches the `.proto` files.
+    println!("cargo:rerun-if-changed=build.rs");
     let descriptors = protox::compile(
         ["tikvpb.proto", "pdpb.proto", "controlpb.proto", "recoverypb.proto", "etcd.proto"],
-        ["../proto"],
+        [std::env::var("DEP_TINYKV_PROTO_INCLUDE")?],
     )?;
     let config = tonic_prost_build::configure().emit_rerun_if_changed(false);
     let config = PACKAGES.iter().fold(config, |config, package| {

@@ -32,12 +32,13 @@ fn every_member_can_be_packaged() {
     let mut complaints = Vec::new();
     for member in workspace["members"].as_array().unwrap().iter().filter_map(Value::as_str) {
         let package = manifest(&tree, &format!("{member}/Cargo.toml"));
-        for key in ["description", "license"].into_iter().filter(|key| package["package"].get(key).is_none())
+        for key in ["description", "license", "readme"]
+            .into_iter()
+            .filter(|key| package["package"].get(key).is_none())
         {
             complaints.push(format!("{member}: the manifest has no `{key}`"));
         }
-        let needed =
-            || entries(package.get("dependencies")).chain(entries(package.get("build-dependencies")));
+        let needed = entries(package.get("dependencies")).chain(entries(package.get("build-dependencies")));
         for (name, _) in needed.filter(|(_, dependency)| dependency.get("path").is_some()) {
             complaints.push(format!("{member}: write `{name}.workspace = true`, which supplies the version"));
         }
