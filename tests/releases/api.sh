@@ -59,12 +59,15 @@ write_workspace() {
 
 # Prints a check of each public item of each release that is not an exception.
 item_checks() {
-  local commit crate file generated=() roots
+  local commit crate file name generated=() roots
   echo 'fn any<T>() -> T { unimplemented!() }'
   for crate in proto rpc; do
     for file in "$(grep "build-script-executed.*old-$crate@" "$work/messages" | head -1 |
       sed -E 's/.*"out_dir":"([^"]*)".*/\1/')"/*.rs; do
-      generated+=("$crate::$(basename "$file" .rs)=$file")
+      name=$(basename "$file" .rs)
+      # The build script of rpc also writes files that the crate does not include.
+      [ $crate = proto ] || grep -q "mod $name " proto/rpc/src/lib.rs || continue
+      generated+=("$crate::$name=$file")
     done
   done
   for commit in $(releases); do

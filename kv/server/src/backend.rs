@@ -8,7 +8,6 @@ use kv::engine::Cf;
 use kv::storage::{self, Callback, Error, KeyRange, Modify, Reader, StandaloneStorage, Storage};
 use proto::kvrpcpb;
 use proto::metapb::Store;
-use runtime::disk::KV_DIR;
 
 use crate::config::{Addresses, Config};
 use crate::control::Control;
@@ -23,6 +22,10 @@ use crate::service::{Admission, RaftStreams};
 use crate::space::{self, Guarded};
 use crate::status::{Board, Identity};
 use crate::stopping::Stopping;
+
+// Release 03cb27d had this here.
+#[doc(hidden)]
+pub use runtime::disk::KV_DIR;
 
 /// What is behind the requests.
 pub struct Backend {

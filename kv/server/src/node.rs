@@ -33,7 +33,7 @@ use kv::storage::raft::RaftStorage;
 use proto::metapb::{Region, RegionEpoch, Store};
 use proto::raft_serverpb::StoreIdent;
 use raft::SnapshotStatus;
-use runtime::disk::{KV_DIR, RAFT_DIR, SNAP_DIR};
+use runtime::disk::KV_DIR;
 
 use crate::clock::SystemClock;
 use crate::config::{Addresses, Config};
@@ -49,6 +49,10 @@ use crate::service::RaftStreams;
 use crate::status::{Board, Identity};
 use crate::stopping::{self, Stopping};
 use crate::transport::{FirstReleaseGate, RaftInbox, ServerTransport, close_after_upgrade};
+
+// Release 03cb27d had these here.
+#[doc(hidden)]
+pub use runtime::disk::{RAFT_DIR, SNAP_DIR};
 
 /// Wait between questions to a scheduler that does not answer, or has no region yet.
 const ASK_AGAIN: Duration = Duration::from_millis(200);

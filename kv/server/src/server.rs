@@ -29,7 +29,7 @@ use tonic::transport::Server;
 use tonic::transport::server::Router;
 
 use crate::backend::Backend;
-use crate::config::{Addresses, Config};
+use crate::config::Config;
 use crate::descriptors::Shares;
 use crate::directory;
 use crate::garbage::Collector;
@@ -37,6 +37,10 @@ use crate::metrics::Metrics;
 use crate::service::{Coming, CommandStreams, Gate, Held, LongReads, OffThread, Service, Ways, Work};
 use crate::status::{self, Board, Disk, SERVING, Seated, Status};
 use crate::stopping::{self, Stop, Stopping};
+
+// Release 03cb27d had this here.
+#[doc(hidden)]
+pub use crate::config::Addresses;
 
 /// HTTP/2 windows: a stream of raft messages, or of a snapshot, may have so much on its way.
 const STREAM_WINDOW: u32 = 2 << 20;

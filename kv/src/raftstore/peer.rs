@@ -60,6 +60,10 @@ use super::{RegionId, StoreId};
 use crate::config::{RaftStoreConfig, ReadMode};
 use crate::snap::{Backoff, SnapPin};
 
+// Release 03cb27d had these here.
+#[doc(hidden)]
+pub use self::ready_state::{Held, Writing};
+
 /// Longest wait between two snapshots of a region that do not get through, in election timeouts.
 const SNAP_WAIT_MAX: u32 = 16;
 /// See [`raft::Config::inflight_lost_after`]. The transport says of each message that it loses, so a full window means a slow network.

@@ -172,7 +172,7 @@ impl Api {
 /// Returns a call of the function `path`, unless the compiler could not infer its type parameters.
 fn call(path: String, signature: &Signature) -> Option<(String, String)> {
     let has_impl_argument = signature.inputs.to_token_stream().to_string().contains("impl ");
-    let code = format!("let _ = {path}({});", "any(), ".repeat(signature.inputs.len()));
+    let code = format!("let _result = {path}({});", "any(), ".repeat(signature.inputs.len()));
     (!is_generic(&signature.generics) && !has_impl_argument).then_some((path, code))
 }
 
