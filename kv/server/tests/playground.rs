@@ -142,8 +142,9 @@ fn a_server_that_exits_is_reported_with_its_log() {
     let dir = tempdir().unwrap();
     let (mut playground, summary) = Playground::start(dir.path(), &[]);
     kill(&summary["stores"][1]);
-    let report =
-        until("the report", || Some(playground.stderr()).filter(|text| text.contains("2 of 3 stores")));
+    let report = until("the report", || {
+        Some(playground.stderr()).filter(|text| text.contains("2 of 3 stores still run"))
+    });
     for text in
         ["store2 has exited", "SIGKILL", summary["stores"][1]["log"].as_str().unwrap(), "store listens on"]
     {
