@@ -1,4 +1,4 @@
-//! Does the manifest fit the source, and does a stamped tree differ from it only where it should?
+//! `lab check`: verifies that the manifests match the source, and that stamping changes only the holes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ pub fn check(root: &Path) -> Result<u8> {
     for part in &stamper.course().parts {
         complaints.extend(round_trip(root, &stamper, &Open::From(part.id.clone()))?);
     }
-    // With everything open, all that the open level lists is looked for.
+    // Opening every part makes the stamper resolve every item that the open level lists.
     let open_level = Stamper::new(root)?.open_level()?;
     let stamped = open_level.stamp(&Open::AllBut(Vec::new()), &root.join("target/stamped/open"), true);
     complaints.extend(stamped.err().map(|error| format!("the open level: {error:#}")));
@@ -32,14 +32,15 @@ pub fn check(root: &Path) -> Result<u8> {
     let holes: usize = parts.iter().map(|part| part.holes.len()).sum();
     let animals = zoo::animals(root, &stamper)?.len() - holes;
     println!(
-        "check: {} parts, {holes} holes, {animals} bugs and variants: {} complaints",
+        "check: {} parts, {holes} holes, {animals} bugs and variants: {} problems",
         parts.len(),
         complaints.len()
     );
     Ok(u8::from(!complaints.is_empty()))
 }
 
-/// Complaints about source files that have no hole and are not put back either: a submission could change what the tests rely on.
+/// Reports source files that have no hole and are in no `restore` list. A submission could change such a
+/// file, and with it the code that the tests rely on.
 fn ownerless(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     let mut owned = BTreeSet::new();
     for part in &stamper.course().parts {
@@ -57,7 +58,8 @@ fn ownerless(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
         .collect())
 }
 
-/// Stamps, fills the holes with the reference's bodies, and compares with the reference.
+/// Stamps a tree, fills its holes with the reference's bodies, and reports files that differ from the
+/// reference.
 pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<String>> {
     let out = root.join("target/stamped/check");
     stamper.stamp(open, &out, true)?;
@@ -82,7 +84,7 @@ pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<Str
         };
         if expected != content.bytes {
             complaints
-                .push(format!("{} is not the reference's, but for its holes ({open:?})", file.display()));
+                .push(format!("{} differs from the reference outside its holes ({open:?})", file.display()));
         }
     }
     Ok(complaints)
@@ -93,7 +95,7 @@ fn is_student(stamper: &Stamper, file: &Path) -> bool {
     crates.iter().filter_map(|name| stamper.crates().folder(name)).any(|folder| file.starts_with(folder))
 }
 
-/// The stamped files with holes, after putting the reference's bodies into the holes, which are found by their paths.
+/// Returns the stamped files that have holes, with the reference's body put into each hole.
 fn fill(stamper: &Stamper, parts: &[&Part], out: &Path) -> Result<BTreeMap<PathBuf, String>> {
     let crates = Crates::find(out)?;
     let mut edits: BTreeMap<PathBuf, Vec<edit::Edit>> = BTreeMap::new();
@@ -114,7 +116,7 @@ fn fill(stamper: &Stamper, parts: &[&Part], out: &Path) -> Result<BTreeMap<PathB
     edits.into_iter().map(apply).collect()
 }
 
-/// The reference's file without what disappears from student trees.
+/// Returns a file of the reference without the helpers and tests that stamping removes.
 fn expected(stamper: &Stamper, parts: &[&Part], file: &Path) -> Result<String> {
     let text = stamper.read(file)?;
     let mut removals = Vec::new();

@@ -1,4 +1,5 @@
-//! Tests of the open level: its trees score nothing, and full points once it is written, by us or by somebody else.
+//! Self-tests of the open level. Its trees must score 0 as handed out, and full points with any correct
+//! solution.
 
 use std::path::Path;
 
@@ -8,21 +9,22 @@ use serde::Deserialize;
 use super::selftest::{Checkpoints, Examined, examine};
 use labs::stamp::{Open, Stamper, tree};
 
-/// Other solutions of the open level: a folder for each, with files that are laid over a stamped tree.
+/// The folder of other solutions of the open level. Each has a subfolder, whose files are copied over a
+/// stamped tree.
 const CORES: &str = "labs/cores";
-/// What a core says of itself, in its folder.
+/// The file in a core's folder that describes the core.
 const ABOUT: &str = "core.toml";
 
-/// What `core.toml` says.
+/// The contents of `core.toml`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Core {
-    /// The parts that it solves.
+    /// The parts that the core solves.
     parts: Vec<String>,
 }
 
-/// Each tree of the open level builds without warnings, passes the parts before it and scores nothing in the others; with our
-/// files put back it has full points, and so have other cores in theirs.
+/// Checks that each tree of the open level builds without warnings, passes its solved parts and scores 0 in
+/// the others. Also checks that the reference solution and the other cores get full points there.
 pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
     let (guided, stamper) = (Stamper::new(root)?, Stamper::new(root)?.open_level()?.in_one_place("stamped"));
     let parts: Vec<String> = stamper.course().parts.iter().map(|part| part.id.clone()).collect();
@@ -44,7 +46,7 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
         let name = &format!("open from {part}");
         bad += examine(&Examined { name, ..tree }, |part| parts[..*n].contains(&part.id))?;
     }
-    // Once: with our files in them, they are all the same.
+    // One check is enough, because all trees are identical once the reference's files are in them.
     if !of_parts.is_empty() {
         put_back(root, &guided, &out)?;
         bad += examine(&tree, |_| true)?;
@@ -54,7 +56,7 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
     }
     println!(
         "open level: {}",
-        if bad == 0 { "all as it should be".into() } else { format!("{bad} complaints") }
+        if bad == 0 { "passed".into() } else { format!("{bad} problems") }
     );
     Ok(u8::from(bad > 0))
 }
@@ -72,7 +74,7 @@ pub fn cores(root: &Path) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Lays the reference's files over a stamped tree.
+/// Copies the reference's solution files over a stamped tree.
 fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> {
     let solved = root.join("target/stamped/solved");
     let all = guided.course().parts.iter().map(|part| part.id.clone()).collect();
@@ -84,7 +86,7 @@ fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The tree in which just the parts of a core are open, with that core in it.
+/// Stamps a tree in which only a core's parts are open, copies the core into it, and checks it.
 fn core(tree: &Examined<'_>, name: &str, parts: &[String]) -> Result<usize> {
     let Examined { root, stamper, out, .. } = *tree;
     let folder = root.join(CORES).join(name);
@@ -96,7 +98,7 @@ fn core(tree: &Examined<'_>, name: &str, parts: &[String]) -> Result<usize> {
     examine(&Examined { name: &format!("core `{name}`"), ..*tree }, |_| true)
 }
 
-/// Copies the files of a folder into another one.
+/// Copies the files of the folder `from` into the folder `to`.
 fn lay_over(from: &Path, to: &Path) -> Result<()> {
     for (name, content) in tree::files(from, &[ABOUT.into()])? {
         let path = to.join(name);

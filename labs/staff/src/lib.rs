@@ -32,130 +32,134 @@ use labs::stamp::{Level, Open, Stamper};
 use selftest::Checkpoints;
 use shard::Shard;
 
-/// What the makers of the course do.
+/// The commands of `lab-staff`.
 #[derive(Subcommand)]
 pub enum Staff {
     /// Write a student tree.
     Stamp {
-        /// The parts before this one are solved; it and the later ones are open.
+        /// The first open part. The parts before it are solved.
         #[arg(long, value_name = "PART", required_unless_present = "solved")]
         from: Option<String>,
-        /// Exactly these parts are solved.
+        /// The solved parts, separated by commas. All other parts are open.
         #[arg(long, value_name = "PARTS", value_delimiter = ',', conflicts_with = "from")]
         solved: Option<Vec<String>>,
-        /// Refresh an earlier stamp instead of asking for a new folder.
+        /// Update a tree that was stamped earlier, instead of requiring a new folder.
         #[arg(long)]
         again: bool,
-        /// How much of the open parts is left.
+        /// How much of the open parts' structure the tree keeps.
         #[arg(long, default_value = "guided")]
         level: Level,
-        /// Nobody is to read how the solved parts are solved: they have no points either.
+        /// Obfuscate the solved parts. They also earn no points in this tree.
         #[arg(long)]
         sealed: bool,
-        /// Where.
+        /// The folder to write the tree to.
         out: PathBuf,
     },
-    /// Check that manifest, planted bugs and variants fit the source, and that stamping changes nothing but holes.
+    /// Check that the manifests, planted bugs and variants match the source, and that stamping changes only
+    /// holes.
     Check,
     /// Run the checks of `make test`.
     Test,
     /// Run the checks of `make test-full` that have not yet passed on this tree.
     TestFull(checks::FullOptions),
-    /// Test the course itself.
+    /// Test the course's tests and student trees.
     Selftest {
-        /// What of it.
+        /// The self-test to run.
         #[command(subcommand)]
         what: Selftest,
     },
-    /// The kill matrix: every planted bug, and what catches it. Written to labs/bugs/matrix.md.
+    /// Find out which checks catch each planted bug, and write this kill matrix to labs/bugs/matrix.md.
     Bugs {
-        /// Only bugs whose ids hold this; then nothing is written.
+        /// Test only the bugs whose ids contain this text, and do not write the file.
         #[arg(long)]
         only: Option<String>,
-        /// Leave out the hundred base seeds for bugs that only random runs catch.
+        /// Skip the runs with 100 base seeds for bugs that no unit test catches.
         #[arg(long)]
         quick: bool,
     },
-    /// Simulated runs of the reference until so many have passed; goes on where it was stopped.
+    /// Simulate the reference solution until the given number of runs has passed. Resumes after an
+    /// interruption.
     Soak {
-        /// Which suite's parts.
+        /// The test suite: `raft` or `cluster`.
         #[arg(default_value = "raft")]
         suite: String,
-        /// How many.
+        /// The number of runs that must pass.
         #[arg(long, default_value_t = 300_000, value_parser = clap::value_parser!(u64).range(1..))]
         runs: u64,
-        /// Only simulations of this name, or whose names hold it.
+        /// Run only the simulations whose names contain this text.
         #[arg(long)]
         test: Option<String>,
     },
-    /// How long a student waits for the scorecard after an edit, for each hole of a part.
+    /// Measure the time from a student's edit to the scorecard, for each hole of a part.
     BenchEdit {
-        /// Which.
+        /// The part, such as `2b`.
         part: String,
     },
-    /// Small mistakes, made by machine, in all functions that students write: does their part catch each? Results are kept in
-    /// target/, so that a stop loses none. Without a choice, writes labs/mutants/table.md.
+    /// Run mutation tests on the functions that students write. Resumes after an interruption. A complete run
+    /// writes labs/mutants/table.md.
     Mutants(mutants::Wanted),
-    /// Build the program that holds all planted bugs, variants and open holes; list them with their numbers.
+    /// Build the workers that contain all planted bugs, variants and open holes, and list the numbers that
+    /// activate them.
     Zoo,
 }
 
-/// Tests of the course.
+/// The self-tests of the course.
 #[derive(Subcommand)]
 pub enum Selftest {
-    /// Each bug is caught by its part.
+    /// Check that each planted bug fails the part that it belongs to.
     Bugs {
         /// Run only shard `i` of `n`, such as `2/14`.
         #[arg(long, default_value = "0/1")]
         shard: Shard,
     },
-    /// Unit tests and simulations are judged without any code that students write.
+    /// Check that the grader can verify unit tests and simulations without running a student's code.
     Judges,
-    /// Each hole, open alone, makes its part fail.
+    /// Check that each part fails when any one of its holes is open.
     Holes {
-        /// Only holes of this part.
+        /// Check only the holes of this part.
         part: Option<String>,
     },
-    /// Each legal variant has full points in every part.
+    /// Check that each legal variant gets full points in every part.
     Variants {
-        /// Only variants whose ids hold this.
+        /// Check only the variants whose ids contain this text.
         #[arg(long, default_value = "")]
         only: String,
-        /// Only in this part.
+        /// Grade only this part.
         #[arg(long)]
         part: Option<String>,
-        /// Seeds of each simulation.
+        /// The number of seeds for each simulation.
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
         seeds: Option<u64>,
     },
-    /// Each checkpoint builds without warnings, passes the parts before it and fails the others.
+    /// Check that each student tree builds without warnings, passes its solved parts and fails its open
+    /// parts.
     Parts {
-        /// Only this checkpoint.
+        /// Check only the tree that starts at this part.
         part: Option<String>,
         /// Run only shard `i` of `n`, such as `2/3`.
         #[arg(long, default_value = "0/1")]
         shard: Shard,
-        /// In trees whose solved parts are sealed.
+        /// Obfuscate the solved parts of the trees.
         #[arg(long)]
         sealed: bool,
-        /// Seeds of each simulation.
+        /// The number of seeds for each simulation.
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
         seeds: Option<u64>,
     },
-    /// The same for the open level; also that our files put back, and other cores, have full points there.
+    /// Check the student trees of the open level, also with the reference solution and with other Raft cores.
     Open {
-        /// Only the tree from this part on, or this core.
+        /// Check only the tree that starts at this part, or only this core.
         name: Option<String>,
         /// Run only shard `i` of `n`, such as `2/9`.
         #[arg(long, default_value = "0/1")]
         shard: Shard,
-        /// Seeds of each simulation.
+        /// The number of seeds for each simulation.
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
         seeds: Option<u64>,
     },
 }
 
-/// Runs one of them; returns the exit status.
+/// Runs a command in the tree at `root`, and returns the exit status.
 pub fn run(root: &Path, command: Staff) -> Result<u8> {
     match command {
         Staff::Stamp { from, solved, again, level, sealed, out } => {
@@ -165,7 +169,7 @@ pub fn run(root: &Path, command: Staff) -> Result<u8> {
                 (Some(from), _) => Open::From(from),
                 (None, solved) => Open::AllBut(solved.unwrap_or_default()),
             };
-            ensure!(out != root, "a tree cannot be stamped onto itself");
+            ensure!(out != root, "cannot stamp the reference tree onto itself. Choose another folder");
             let holes = stamper.stamp(&open, &out, again)?;
             println!("{}: {holes} functions are yours to write", out.display());
             Ok(0)

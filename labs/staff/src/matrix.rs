@@ -1,4 +1,5 @@
-//! The kill matrix: for each planted bug, what catches it, how soon, and what each layer of checks would catch alone.
+//! The kill matrix: which test catches each planted bug, after how many runs, and which kinds of check would
+//! catch it alone.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
@@ -16,18 +17,19 @@ use labs::grade::{Options, Silent, TestResult, run_part};
 use labs::report::scorecard::short;
 use labs::stamp::Stamper;
 
-/// Where the table is kept; the book shows it.
+/// The file that holds the table. The book includes it.
 pub const FILE: &str = "labs/bugs/matrix.md";
 
-/// A bug that no exact test catches must fall to so many of [`BASES`] base seeds.
+/// A bug that no unit test catches must be caught with at least this many of the [`BASES`] base seeds.
 const NEEDED: u64 = 99;
 const BASES: u64 = 100;
-/// Seeds of each simulation for a bug that exact tests catch anyway: to see it pass all the others would take hours.
+/// The number of seeds per simulation for a bug that a unit test already catches. Running all seeds for such
+/// bugs would take hours.
 const GLANCE: u64 = 8;
 
 const NONE: Layers = Layers { relation: false, invariants: false, liveness: false, determinism: false };
 
-/// The layers that are tried alone.
+/// The kinds of check, each with only itself switched on.
 const ALONE: [(&str, Layers); 4] = [
     ("relation", Layers { relation: true, ..NONE }),
     ("invariants", Layers { invariants: true, ..NONE }),
@@ -35,18 +37,18 @@ const ALONE: [(&str, Layers); 4] = [
     ("determinism", Layers { determinism: true, ..NONE }),
 ];
 
-/// One row.
+/// The results for one planted bug.
 #[derive(Clone, Serialize, Deserialize)]
 struct Row {
-    /// Exact tests that fail.
+    /// The unit tests that fail.
     exact: Vec<String>,
-    /// What random runs say with all checks on.
+    /// The first simulation that fails with all checks on.
     random: Option<Hit>,
-    /// What each layer says alone, in the simulation in which all together catch it.
+    /// The result of that simulation with each entry of [`ALONE`].
     alone: Vec<Option<Hit>>,
-    /// What the search says.
+    /// The first exhaustive search that fails.
     search: Option<Hit>,
-    /// Of [`BASES`] base seeds, how many catch it; `None` if exact tests do.
+    /// The number of the [`BASES`] base seeds that catch the bug, or `None` if a unit test catches it.
     bases: Option<u64>,
 }
 
@@ -74,12 +76,12 @@ impl Row {
     }
 }
 
-/// The rows that are done, so that a stop loses none. Another build starts again.
+/// The finished rows, saved so that an interrupted run can resume. They are valid for one build only.
 #[derive(Default, Serialize, Deserialize)]
 struct Done {
-    /// Digest of the program, and whether a hundred base seeds were tried.
+    /// A digest of the workers, and whether all base seeds were run.
     build: String,
-    /// By bug.
+    /// The rows by bug id.
     rows: BTreeMap<String, Row>,
 }
 
@@ -95,7 +97,8 @@ impl Done {
     }
 }
 
-/// Makes the table, prints it, and writes it to [`FILE`]. `sure`: also try a hundred base seeds where it matters.
+/// Computes the table, prints it, and writes it to [`FILE`]. If `sure` is set, bugs that no unit test catches
+/// are also run with 100 base seeds.
 pub fn run(root: &Path, only: Option<&str>, sure: bool) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let zoo = Zoo::open(root, &stamper)?;
@@ -123,7 +126,7 @@ pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     Ok(listed.symmetric_difference(&planted).map(complain).collect())
 }
 
-/// The rows of all `bugs`, in their order: those of an earlier, stopped call, and the others now, two at a time.
+/// Returns the rows of `bugs` in order. Reuses the saved rows, and computes the others on two threads.
 fn all_rows(root: &Path, stamper: &Stamper, zoo: &Zoo, bugs: &[&Animal], sure: bool) -> Result<Vec<Row>> {
     let file = root.join("target/bugs.json");
     let done = Mutex::new(Done::load(&file, format!("{} {sure}", zoo.digest()?)));
@@ -167,10 +170,10 @@ fn row(stamper: &Stamper, zoo: &Zoo, bug: &Animal, sure: bool) -> Result<Row> {
     };
     let random = first(TestKind::Simulation, Layers::ALL, 1, None)?;
     let alone = |(_, layers): &(&str, Layers)| {
-        // What all layers together miss, none catches alone.
+        // A bug that passes with all checks on also passes each check alone.
         let Some(caught) = &random else { return Ok(None) };
         let hit = first(TestKind::Simulation, *layers, 1, Some(caught.test.clone()))?;
-        // Panics and spent budgets end a run whatever is checked: here only the audit itself counts.
+        // A panic or an exhausted budget ends a run with any checks, so only the audit's own failure counts.
         Ok(hit.filter(|hit| !layers.determinism || hit.by == "determinism"))
     };
     let alone = ALONE.iter().map(alone).collect::<Result<_>>()?;

@@ -1,7 +1,7 @@
-//! Copies of the reference in which functions have other bodies: one build for many of them.
+//! Copies of the reference in which a function has several bodies, so that one build can test many changes.
 //!
-//! Each changed function gets a body `match crate::planted::active() { 7 => { … } _ => { original } }`; the environment
-//! variable `TINYKV_PLANTED` says which arm is alive.
+//! Each changed function gets the body `match crate::planted::active() { 7 => { … } _ => { original }
+//! }`. The environment variable `TINYKV_PLANTED` selects the active arm.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -14,20 +14,20 @@ use labs::stamp::edit::{self, Edit};
 use labs::stamp::{Stamper, tree};
 use labs::syntax::Crates;
 
-/// The module that copies have and the reference has not.
-const PLANTED: &str = r#"//! Which planted body is alive in this process, and which places were entered.
+/// The source of the module `planted`, which is added to each changed crate of a copy.
+const PLANTED: &str = r#"//! Selects the active body of this process, and records code coverage.
 
 use std::io::Write;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Its number; 0 if none.
+/// Returns the number of the active body, or 0 for the original.
 pub fn active() -> u16 {
     static ACTIVE: OnceLock<u16> = OnceLock::new();
     *ACTIVE.get_or_init(|| std::env::var("TINYKV_PLANTED").ok().and_then(|n| n.parse().ok()).unwrap_or(0))
 }
 
-/// Notes that this place was entered, once for each process, in the file that `TINYKV_ENTERED` names.
+/// Appends `place` to the file that `TINYKV_ENTERED` names, the first time that this process reaches it.
 pub fn enter(place: usize) {
     static ENTERED: [AtomicBool; 1 << 16] = [const { AtomicBool::new(false) }; 1 << 16];
     if !ENTERED[place].swap(true, Ordering::Relaxed)
@@ -39,13 +39,13 @@ pub fn enter(place: usize) {
 }
 "#;
 
-/// A program of a copy with this body alive.
+/// Returns `program` with the body numbered `number` activated.
 pub fn alive(mut program: Program, number: u16) -> Program {
     program.env.push(("TINYKV_PLANTED".into(), number.to_string()));
     program
 }
 
-/// The reference's body of the function at `path`.
+/// Returns the reference's body of the function at `path`.
 pub fn body(stamper: &Stamper, path: &str) -> Result<String> {
     let place = stamper.crates().locate(path)?;
     if let Some(reason) = place.refusal {
@@ -55,7 +55,8 @@ pub fn body(stamper: &Stamper, path: &str) -> Result<String> {
     Ok(stamper.read(&place.file)?[range].to_owned())
 }
 
-/// A body that holds all `arms`, each on a line of its own that begins with its number, and else does what `original` does.
+/// Returns a body that selects one of `arms` by its number, and otherwise runs `original`. Each arm starts a
+/// new line with its number.
 pub fn choice(original: &str, arms: &[(u16, String)]) -> String {
     let mut body = String::from("{ match crate::planted::active() {\n");
     for (number, arm) in arms {
@@ -64,7 +65,7 @@ pub fn choice(original: &str, arms: &[(u16, String)]) -> String {
     body + &format!("_ => {original}\n}} }}")
 }
 
-/// What gives functions these bodies, in each file of `crates`.
+/// Returns the edits, by file, that give functions the `bodies` listed for their paths.
 fn edits(crates: &Crates, bodies: &BTreeMap<String, String>) -> Result<BTreeMap<PathBuf, Vec<Edit>>> {
     let mut edits: BTreeMap<PathBuf, Vec<Edit>> = BTreeMap::new();
     for (path, text) in bodies {
@@ -75,8 +76,8 @@ fn edits(crates: &Crates, bodies: &BTreeMap<String, String>) -> Result<BTreeMap<
     Ok(edits)
 }
 
-/// The files of the tree in `folder`, which holds these `crates`, that change if its owner gives functions these bodies. Nothing else
-/// tells of it.
+/// Returns the changed files of the tree in `folder` after giving functions these `bodies`. The result has no
+/// switch, so it looks like a student's own code.
 pub fn hand_written(
     folder: &Path,
     crates: &Crates,
@@ -90,8 +91,8 @@ pub fn hand_written(
     changed.into_iter().map(change).collect()
 }
 
-/// Writes a copy to `folder` in which functions have these bodies. Its packages and workers are called after `name`, for
-/// [`build::build_copy`].
+/// Writes a copy of the reference to `folder`, in which functions have these `bodies`. Its packages and
+/// workers are labelled with `name`, as [`build::build_copy`] requires.
 pub fn write(
     root: &Path,
     stamper: &Stamper,
@@ -124,7 +125,7 @@ pub fn write(
     tree::write(&files, folder, true)
 }
 
-/// Planted code may be as ugly as it likes.
+/// Returns `manifest` with the lints switched off, because planted code need not be clean.
 fn lenient(manifest: &str) -> Result<String> {
     let start = manifest.find("[workspace.lints.rust]").context("Cargo.toml has no lints")?;
     let end = manifest[start..].find("[profile").map_or(manifest.len(), |at| start + at);
@@ -135,10 +136,11 @@ fn lenient(manifest: &str) -> Result<String> {
     ))
 }
 
-/// Number of the arm that holds this line (from 1) of a file in which a function has a [`choice`]; `None` if it is in none.
+/// Returns the number of the [`choice`] arm that contains `line` (counted from 1) of `text`, or `None` if the
+/// line is outside all numbered arms.
 pub fn arm_at(text: &str, line: usize) -> Option<u16> {
     let lines: Vec<&str> = text.lines().take(line).collect();
-    // Arms begin at the very left, where no line of a function does.
+    // Only the first line of an arm starts in column 0. The lines inside a function are indented.
     let begins = |line: &&&str| !line.starts_with(char::is_whitespace) && line.contains(" => ");
     lines.iter().rev().find(begins)?.split_once(" => ")?.0.parse().ok()
 }

@@ -1,4 +1,5 @@
-//! Tests of the course itself: holes are needed, bugs are caught, variants pass, checkpoints do what they should.
+//! Self-tests of the course: every hole is tested, planted bugs fail, legal variants pass, and student trees
+//! work.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,19 +19,19 @@ use labs::manifest::{Course, Part};
 use labs::report::scorecard::short;
 use labs::stamp::{Open, Stamper};
 
-/// What a part says to a program: points, and the first test that did not pass.
+/// A summary of grading one part.
 pub struct Verdict {
-    /// All tests passed.
+    /// Whether all tests passed.
     pub full: bool,
-    /// The first that did not.
+    /// The first test that did not pass.
     pub first: Option<TestResult>,
-    /// How many did not.
+    /// The number of tests that did not pass.
     pub failed: usize,
-    /// Did every test stop at an open hole?
+    /// Whether every test stopped at an open hole.
     pub all_open: bool,
 }
 
-/// Runs a part against a program.
+/// Runs the tests of `part` with the worker `program`.
 pub fn judge(stamper: &Stamper, part: &Part, program: Program, options: &Options) -> Result<Verdict> {
     let (_, results) = run_part(part, program, stamper.course(), options, &Silent)?;
     let all_open = results.iter().all(|r| r.status == Status::NotImplemented);
@@ -38,7 +39,7 @@ pub fn judge(stamper: &Stamper, part: &Part, program: Program, options: &Options
     Ok(Verdict { full: failed.is_empty(), failed: failed.len(), first: failed.into_iter().next(), all_open })
 }
 
-/// What caught it: the rule, or the exact test.
+/// Returns the reason why a test failed: an open hole, the way its process ended, or the violated rule.
 pub fn cause(result: &TestResult) -> String {
     let rule = result.failure.as_ref().and_then(|f| f.findings.first()).map(|f| f.rule.clone());
     match (&result.missing, &result.died) {
@@ -48,12 +49,13 @@ pub fn cause(result: &TestResult) -> String {
     }
 }
 
-/// CPU time after which wrong code is taken to run in circles: far more than any test of this kind takes.
+/// Returns the CPU time after which a test of this kind is assumed to be in an endless loop. Correct code
+/// needs far less.
 pub fn patience(kind: TestKind) -> Duration {
     Duration::from_secs(if kind == TestKind::Unit { 1 } else { 30 })
 }
 
-/// Each bug is caught by the part that claims it, at default seeds.
+/// Checks that each planted bug fails its part with the default seeds. Returns the exit status.
 pub fn bugs(root: &Path, shard: Shard) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let zoo = Zoo::open(root, &stamper)?;
@@ -70,8 +72,9 @@ pub fn bugs(root: &Path, shard: Shard) -> Result<u8> {
     Ok(u8::from(missed > 0))
 }
 
-/// Tells for each animal by which test its part notices it, if by any. Several at a time, and exact tests first: they are quick, and notice
-/// most. Returns how many there were, and how many nobody has noticed.
+/// Grades each injection in parallel, and calls `tell` with the first test that fails, if any. Unit tests run
+/// first, because they are quick and catch most bugs. Returns the number of injections and the number that no
+/// test caught.
 fn notice(
     stamper: &Stamper,
     zoo: &Zoo,
@@ -102,7 +105,8 @@ fn notice(
     Ok((animals.len(), missed.into_inner()))
 }
 
-/// No legal variant is failed by any part: or only those whose ids hold `only`, or only by `part`.
+/// Checks that legal variants pass: those whose ids contain `only`, in `part` or in every part. Returns the
+/// exit status.
 pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let zoo = Zoo::open(root, &stamper)?;
@@ -130,7 +134,7 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
         let said = if accused.is_empty() {
             variant.title.clone()
         } else {
-            format!("ACCUSED by {}", accused.join(", "))
+            format!("FAILED WRONGLY by {}", accused.join(", "))
         };
         say(mark, &variant.id, &said);
     }
@@ -138,7 +142,8 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
     Ok(u8::from(failed > 0))
 }
 
-/// Checks that no unit test or simulation enters a hole outside the recorded calls. A judge has no student code.
+/// Checks that unit tests and simulations can be verified from recorded calls. A test that calls a student's
+/// code without recording the call would fail every student in the instructor's grader.
 pub fn judges(root: &Path) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let zoo = Zoo::open(root, &stamper)?;
@@ -149,14 +154,14 @@ pub fn judges(root: &Path) -> Result<u8> {
         let verdict = judge(&stamper, part, zoo.reference(part), &options)?;
         is_fine &= verdict.full;
         match verdict.first {
-            None => say('✔', &part.id, "is judged by evidence alone"),
-            Some(by) => say('✘', &by.info.name, &format!("its judge: {}", cause(&by))),
+            None => say('✔', &part.id, "is verified from recorded calls alone"),
+            Some(by) => say('✘', &by.info.name, &format!("verification failed: {}", cause(&by))),
         }
     }
     Ok(u8::from(!is_fine))
 }
 
-/// Whether the worker of a suite has a crate in it that an animal changes.
+/// Returns whether the worker of `suite` links a crate that the injection changes.
 fn is_linked(root: &Path, stamper: &Stamper, animal: &Animal, suite: &str) -> Result<bool> {
     let manifest: toml::Table =
         toml::from_str(&std::fs::read_to_string(root.join(build::suite_manifest(suite)))?)?;
@@ -165,32 +170,32 @@ fn is_linked(root: &Path, stamper: &Stamper, animal: &Animal, suite: &str) -> Re
     Ok(changed.keys().filter_map(|path| path.split("::").next()).any(|name| needs.get(name).is_some()))
 }
 
-/// Each hole, open alone, makes its part fail. That no earlier part needs it is what the checkpoints show: there all later
-/// holes are open, so that the inert ones keep earlier parts away from the others.
+/// Checks that each part fails when any one of its holes is open. [`parts`] checks the converse, that no
+/// earlier part needs the hole, because all later holes are open in its trees.
 pub fn holes(root: &Path, only: Option<&str>) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let zoo = Zoo::open(root, &stamper)?;
     let wanted = |hole: &&Animal| only.is_none_or(|part| hole.part == part);
     let tell = |hole: &Animal, by: Option<&TestResult>| match by {
         Some(by) => say('✔', &hole.id, &format!("{}  {}", hole.part, short(&by.info.name))),
-        None => say('✘', &hole.id, &format!("{} does not notice that it is open", hole.part)),
+        None => say('✘', &hole.id, &format!("{} passes although this hole is open", hole.part)),
     };
     let (tried, missed) = notice(&stamper, &zoo, zoo.of(Kind::Hole).filter(wanted).collect(), tell)?;
     println!("holes: {}/{tried} needed by their part", tried - missed);
     Ok(u8::from(missed > 0))
 }
 
-/// Which checkpoints are tried, and how hard.
+/// Selects the student trees to check.
 pub struct Checkpoints<'a> {
-    /// Only the one from this part.
+    /// Check only the tree that starts at this part.
     pub only: Option<&'a str>,
-    /// Only some, as for [`bugs`].
+    /// Check only the trees in this shard.
     pub shard: Shard,
-    /// Seeds of each simulation.
+    /// The number of seeds for each simulation, or `None` for the default.
     pub seeds: Option<u64>,
 }
 
-/// Each checkpoint builds without warnings, passes the parts before it, and fails the others.
+/// Checks that each student tree builds without warnings, passes its solved parts and fails its open parts.
 pub fn parts(root: &Path, wanted: &Checkpoints<'_>, is_sealed: bool) -> Result<u8> {
     let stamper = Stamper::new(root)?.in_one_place("stamped");
     let stamper = if is_sealed { stamper.sealed() } else { stamper };
@@ -212,7 +217,7 @@ pub fn parts(root: &Path, wanted: &Checkpoints<'_>, is_sealed: bool) -> Result<u
     }
     println!(
         "checkpoints: {}",
-        if bad == 0 { "all as they should be".into() } else { format!("{bad} complaints") }
+        if bad == 0 { "passed".into() } else { format!("{bad} problems") }
     );
     Ok(u8::from(bad > 0))
 }
@@ -229,23 +234,24 @@ fn checkpoint(
     examine(&Examined { root, stamper, out: &out, name, seeds }, solved)
 }
 
-/// A stamped tree that is tried.
+/// A stamped tree to check.
 #[derive(Clone, Copy)]
 pub struct Examined<'a> {
-    /// The reference.
+    /// The root of the reference tree.
     pub root: &'a Path,
-    /// What stamped the tree.
+    /// The stamper that wrote the tree.
     pub stamper: &'a Stamper,
-    /// Where it is.
+    /// The root of the stamped tree.
     pub out: &'a Path,
-    /// What it is called in the report.
+    /// The tree's name in the report.
     pub name: &'a str,
-    /// Seeds of each simulation.
+    /// The number of seeds for each simulation, or `None` for the default.
     pub seeds: Option<u64>,
 }
 
-/// Builds and grades a stamped tree, and complains about warnings, about a solved part without full points, and about an open
-/// one that says anything but *not implemented yet*. Returns how many complaints there were.
+/// Builds and grades a stamped tree, prints its problems, and returns their number. A problem is a compiler
+/// warning, a solved part without full points, or an open part with any result other than *not implemented
+/// yet*.
 pub fn examine(tree: &Examined<'_>, solved: impl Fn(&Part) -> bool) -> Result<usize> {
     let Examined { root, stamper, out, name, seeds } = *tree;
     let (workers, warnings) =
@@ -273,7 +279,7 @@ pub fn examine(tree: &Examined<'_>, solved: impl Fn(&Part) -> bool) -> Result<us
             (None, false) => complaints.push(format!("{} is open, but has full points", part.id)),
             (Some(by), false) if !verdict.all_open => {
                 complaints.push(format!(
-                    "{} does not only say `not implemented yet` ({})",
+                    "{} is open, and a test has a result other than `not implemented yet` ({})",
                     part.id,
                     cause(by)
                 ));
@@ -287,7 +293,7 @@ pub fn examine(tree: &Examined<'_>, solved: impl Fn(&Part) -> bool) -> Result<us
     Ok(complaints.len())
 }
 
-/// The workers of a stamped tree by suite, and what the compiler warned of.
+/// Builds a stamped tree. Returns its workers by suite, and the compiler's warnings.
 fn build_suites(
     root: &Path,
     stamper: &Stamper,
@@ -297,7 +303,7 @@ fn build_suites(
     for suite in stamper.course().suites() {
         let manifest = out.join(build::suite_manifest(suite));
         let text = std::fs::read_to_string(&manifest)?;
-        // A tree may be built a second time, with other files in it.
+        // The worker is already renamed if this tree was built before with other files.
         if !text.contains(&format!("{suite}-worker-stamped")) {
             std::fs::write(&manifest, build::rename_worker(&text, suite, "stamped")?)?;
         }
@@ -315,7 +321,7 @@ fn build_suites(
     Ok((workers, warned))
 }
 
-/// One line of a test of the course.
+/// Prints one result line of a self-test.
 pub fn say(mark: char, what: &str, how: &str) {
     anstream::println!("  {mark} {what:42}  {how}");
 }

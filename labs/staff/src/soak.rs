@@ -1,4 +1,4 @@
-//! Random runs of the reference for as long as it takes: resumable, counted for each build.
+//! Soak tests: long, resumable series of simulated runs of the reference solution.
 
 use std::path::Path;
 
@@ -14,26 +14,28 @@ use labs::grade::{self, Options, Status};
 use labs::manifest::Course;
 use labs::report::explain;
 
-/// Part of a suite that no student is graded on: what lies beyond the course, with as many seeds as it takes to see all of it.
+/// The name prefix of ungraded simulations, which cover features outside the course. They set their own
+/// number of seeds.
 const BEYOND: &str = "soak";
-/// Seeds of each simulation in one round.
+/// The number of seeds of each graded simulation in one round.
 const ROUND: u64 = 200;
 
-/// How far this build has come.
+/// The saved progress of a soak test.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct State {
-    /// Digest of the worker: another build starts again.
+    /// A digest of the worker. The count starts again for another build.
     build: String,
-    /// Runs that passed.
+    /// The number of runs that have passed.
     runs: u64,
-    /// The round at hand; its base seed.
+    /// The current round, which is also its base seed.
     round: u64,
-    /// Simulations of it that are done.
+    /// The number of simulations that have finished in the current round.
     done: usize,
 }
 
-/// Runs of the parts that `suite` judges, and of what lies beyond the course, until `runs` of this build have passed, over all calls.
-/// With a `test`, only of the simulations that are called so; these are counted apart.
+/// Runs the graded and ungraded simulations of `suite` until `runs` runs of this build have passed, including
+/// those of earlier calls. If `test` is given, runs only the simulations whose names contain it, and keeps a
+/// separate count for them.
 pub fn soak(root: &Path, suite: &str, runs: u64, test: Option<&str>) -> Result<u8> {
     let course = Course::load(root)?;
     ensure!(course.suites().contains(&suite), "there is no suite `{suite}`: {}", course.suites().join(", "));
@@ -47,13 +49,13 @@ pub fn soak(root: &Path, suite: &str, runs: u64, test: Option<&str>) -> Result<u
     let fresh = State { build: digest.clone(), runs: 0, round: 1, done: 0 };
     let mut state = known.filter(|state| state.build == digest).unwrap_or(fresh);
     let started = (std::time::Instant::now(), state.runs);
-    // Virtual time of this call, in ticks of 10 ms.
+    // The virtual time that this call has simulated, in ticks of 10 ms.
     let mut ticks = 0;
     let program = grade::program(worker);
     let simulations = simulations(&course, suite, &program, test.unwrap_or_default())?;
     ensure!(
         !simulations.is_empty(),
-        "no simulation of `{suite}` is called so: leave TEST out to run them all"
+        "no simulation of `{suite}` has a name that contains TEST. Leave TEST out to run them all"
     );
     let progress = Progress::new("soak", runs);
     progress.update(state.runs, "");
@@ -84,7 +86,7 @@ pub fn soak(root: &Path, suite: &str, runs: u64, test: Option<&str>) -> Result<u
     Ok(0)
 }
 
-/// The simulations of a suite whose names hold `wanted`.
+/// Returns the simulations of `suite` whose names contain `wanted`.
 fn simulations(course: &Course, suite: &str, program: &Program, wanted: &str) -> Result<Vec<TestInfo>> {
     let options = Options::bare();
     let runner = Runner::new(program.clone(), course, &options, &|_, _, _| {});

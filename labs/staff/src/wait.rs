@@ -1,8 +1,9 @@
-//! What a student waits for: the time from an edit to the scorecard, in a stamped tree and by the command of the handout.
+//! A benchmark of the time from a student's edit to the scorecard. It runs `make` in a stamped tree.
 //!
-//! Which hole is edited matters. The compiler keeps all instances of one module of the standard library together, and optimises anew
-//! whatever calls any of them when one changes. A closure that can panic and is given to `collect` or `extend` is part of such an
-//! instance, with the number of its line: then every edit above it costs as much as a new kind of collection does.
+//! The time depends on the hole. The compiler puts all instances of one standard library module into one
+//! codegen unit, and recompiles their callers when any instance changes. A closure that can panic and is
+//! passed to `collect` or `extend` is part of such an instance, together with its line number. Every edit
+//! above that closure then costs as much as using a new collection type.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -14,12 +15,14 @@ use labs::manifest::{Hole, Part};
 use labs::stamp::{Open, Stamper};
 use labs::syntax::Crates;
 
-/// The usual edit: a statement more, which moves all lines below it.
+/// A typical edit: one more statement, which moves all the lines below it.
 const STATEMENT: &str = "assert!(std::hint::black_box(true));";
-/// A dear one: a generic type of the standard library, with an argument that the crate has not had yet.
+/// An expensive edit: it instantiates a generic standard library type with an argument that is new to the
+/// crate.
 const COLLECTION: &str = "std::hint::black_box((0..7).map(|n| [n; 3]).collect::<Vec<[u16; 3]>>());";
 
-/// Edits each hole of a part in turn, in a tree that is solved up to there, and prints how long each grading takes.
+/// Edits each hole of `part` in turn, in a tree that is solved up to that part, and prints how long each
+/// grading takes.
 pub fn measure(root: &Path, part: &str) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let part = stamper.course().part(part)?;
@@ -45,7 +48,7 @@ pub fn measure(root: &Path, part: &str) -> Result<u8> {
     Ok(0)
 }
 
-/// Puts a line at the top of a hole.
+/// Inserts `line` at the start of a hole's body.
 fn edit(tree: &Path, hole: &Hole, line: &str) -> Result<()> {
     let place = Crates::find(tree)?.locate(&hole.path)?;
     let body = place.body.with_context(|| format!("`{}` has no body", hole.path))?;
@@ -55,15 +58,15 @@ fn edit(tree: &Path, hole: &Hole, line: &str) -> Result<()> {
     Ok(std::fs::write(file, text)?)
 }
 
-/// How long `make` takes to give the part its full points.
+/// Runs `make` for `part` and returns the elapsed time. Fails unless the part gets full points.
 fn grade(tree: &Path, part: &Part) -> Result<Duration> {
     let mut make = Command::new("make");
-    // The variables of the `make` that has started us are not a student's.
+    // A student's `make` would not inherit the variables of the `make` that started this program.
     make.arg(part.target()).current_dir(tree).env_remove("MAKEFLAGS").stdin(Stdio::null());
     let began = Instant::now();
     let made = make.output().context("cannot run make")?;
     let said = String::from_utf8_lossy(&[made.stdout, made.stderr].concat()).into_owned();
-    ensure!(made.status.success(), "the edited tree has not got its points:\n{said}");
+    ensure!(made.status.success(), "the edited tree did not get full points:\n{said}");
     Ok(began.elapsed())
 }
 

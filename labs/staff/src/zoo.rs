@@ -1,19 +1,20 @@
-//! The zoo: one build of the reference that holds all planted bugs, all legal variants and every hole alone.
+//! The switchable build: one build of the reference that contains all planted bugs, legal variants and open
+//! holes.
 //!
-//! Each function that any of them changes gets a body `match crate::planted::active() { 7 => { … } _ => { original } }`;
-//! the environment variable `TINYKV_PLANTED` says which arm is alive. So trying a hundred bugs costs one build.
+//! Each of these is an [`Injection`], and an environment variable activates one at a time (see
+//! [`crate::planted`]). Testing hundreds of bugs therefore takes a single build.
 //!
-//! Bugs are listed in `labs/bugs/*.toml`, legal variants (other choices that a right implementation may make, and that
-//! must never be failed) in `labs/variants/*.toml`:
+//! Planted bugs are listed in `labs/bugs/*.toml`. Legal variants, which are other correct implementations
+//! that no test may fail, are listed in `labs/variants/*.toml`:
 //!
 //! ```toml
-//! [[bug]]                                         # [[variant]] in the other place
+//! [[bug]]                                         # [[variant]] in labs/variants
 //! id = "vote-twice"
 //! part = "2aa"                                    # the part that must catch it; not for variants
 //! title = "grants every vote request"
 //! misconception = "a vote is a matter of terms only"
 //! path = "raft::election::Raft::handle_request_vote"
-//! find = "self.vote == candidate || free"         # must stand in the body exactly once; layout does not matter
+//! find = "self.vote == candidate || free"         # occurs once in the body, ignoring whitespace
 //! replace = "true"
 //! catalogue = "AA-01"                             # its row in the catalogue of student bugs, if it has one
 //!
@@ -21,7 +22,8 @@
 //! path = "…"                                      # with find and replace
 //! ```
 //!
-//! A variant says `why_legal` instead of `misconception`, and `only = "random"` if exact tests cannot judge it.
+//! A variant has `why_legal` instead of `misconception`. It sets `only = "random"` if the unit tests do not
+//! apply to it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -36,50 +38,50 @@ use labs::grade::worker::Program;
 use labs::manifest::Part;
 use labs::stamp::{Stamper, hole_body};
 
-/// The number of [`Zoo::judges`], which no animal has.
+/// The number that [`Zoo::judges`] activates. No injection has it.
 const JUDGE: u16 = u16::MAX;
 
-/// Something that may be alive in the zoo.
+/// A planted bug, a legal variant or an open hole that can be activated in the switchable build.
 #[derive(Clone, Debug)]
 pub struct Animal {
-    /// Its number, from 1.
+    /// The number that activates the injection, counted from 1.
     pub number: u16,
-    /// What it is.
+    /// The kind of injection.
     pub kind: Kind,
-    /// Its name.
+    /// The unique id of a bug or variant, or the path of a hole.
     pub id: String,
-    /// The part that must fail with it; empty for variants.
+    /// The part that must fail while the injection is active. It is empty for variants.
     pub part: String,
-    /// What it does.
+    /// A one-line description of the changed behaviour.
     pub title: String,
-    /// What somebody who writes this believes; for variants, why it is legal.
+    /// For a bug, the misunderstanding that leads to it. For a variant, the reason why it is correct.
     pub misconception: String,
-    /// Its row in the catalogue of student bugs, if it has one.
+    /// The bug's id in the catalogue of student bugs, or an empty string.
     pub catalogue: String,
-    /// Which tests judge a variant.
+    /// The kinds of test that apply to a variant.
     pub only: Only,
     changes: Vec<Change>,
 }
 
-/// What lives in the zoo.
+/// The kinds of injection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Must be caught.
+    /// A planted bug, which its part must catch.
     Bug,
-    /// Must never be failed.
+    /// A legal variant, which must pass every test.
     Variant,
-    /// A hole, open alone.
+    /// A single open hole in an otherwise solved tree.
     Hole,
 }
 
-/// Which tests judge a variant.
+/// The kinds of test that apply to a variant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Only {
-    /// All.
+    /// All tests.
     #[default]
     All,
-    /// Simulation and search: the exact tests are written for another configuration.
+    /// Only simulations and searches, because the unit tests assume another configuration.
     Random,
 }
 
@@ -119,26 +121,26 @@ struct Entry {
     replace: String,
     #[serde(default, rename = "edit")]
     edits: Vec<Change>,
-    /// `random`: exact tests do not judge this variant, since they are written for another configuration.
+    /// Set to `random` if the unit tests assume another configuration than this variant has.
     #[serde(default)]
     only: Only,
 }
 
-/// Everything that may be alive, and the program that holds it.
+/// The injections, and the workers that contain them.
 pub struct Zoo {
-    /// All animals, by number.
+    /// All injections, ordered by number.
     pub animals: Vec<Animal>,
-    /// By suite.
+    /// The path of each suite's worker.
     programs: BTreeMap<String, PathBuf>,
 }
 
 impl Zoo {
-    /// Reads the lists and builds the program, below `target/zoo`.
+    /// Reads the lists of injections, writes a copy of the tree to `target/zoo`, and builds its workers.
     pub fn open(root: &Path, stamper: &Stamper) -> Result<Zoo> {
         let animals = animals(root, stamper)?;
         let folder = root.join("target/zoo");
         generate(root, stamper, &animals, &folder)?;
-        eprintln!("building the zoo ({} animals)", animals.len());
+        eprintln!("building the workers with {} bugs, variants and holes", animals.len());
         let mut programs = BTreeMap::new();
         for suite in stamper.course().suites() {
             match build::build_copy(root, &folder, suite, "zoo")? {
@@ -146,7 +148,7 @@ impl Zoo {
                 Build::Broken(errors) => {
                     let all: Vec<_> = errors.errors.iter().map(|error| error.rendered.as_str()).collect();
                     bail!(
-                        "the zoo does not compile: is the replacement of a bug not Rust?\n{}",
+                        "the workers do not compile. Check the `replace` text of the bug or variant named below.\n{}",
                         all.join("\n")
                     )
                 }
@@ -155,23 +157,24 @@ impl Zoo {
         Ok(Zoo { animals, programs })
     }
 
-    /// The worker that judges `part`, with this animal alive in it.
+    /// Returns the worker for `part`, with the injection active.
     pub fn with(&self, animal: &Animal, part: &Part) -> Program {
         planted::alive(program(self.programs[&part.suite].clone()), animal.number)
     }
 
-    /// Workers, by suite, that end as soon as they run anything that students write: as good as an instructor's judges, and stricter.
+    /// Returns a worker for each suite that exits with status 9 as soon as it enters a hole. Such a worker
+    /// stands in for the instructor's verifier, which has none of the student's code.
     pub fn judges(&self) -> BTreeMap<String, Program> {
         let judge = |worker: &PathBuf| planted::alive(program(worker.clone()), JUDGE);
         self.programs.iter().map(|(suite, worker)| (suite.clone(), judge(worker))).collect()
     }
 
-    /// The worker of `part`, with nothing alive in it.
+    /// Returns the worker for `part`, with no injection active.
     pub fn reference(&self, part: &Part) -> Program {
         program(self.programs[&part.suite].clone())
     }
 
-    /// Tells these programs from any others.
+    /// Returns a digest of the workers' executables.
     pub fn digest(&self) -> Result<String> {
         let mut hasher = blake3::Hasher::new();
         for program in self.programs.values() {
@@ -180,13 +183,13 @@ impl Zoo {
         Ok(hasher.finalize().to_hex().to_string())
     }
 
-    /// The animals of a kind.
+    /// Returns the injections of one kind.
     pub fn of(&self, kind: Kind) -> impl Iterator<Item = &Animal> {
         self.animals.iter().filter(move |animal| animal.kind == kind)
     }
 }
 
-/// Reads all lists: bugs, variants, holes.
+/// Reads and numbers all planted bugs, legal variants and holes.
 pub fn animals(root: &Path, stamper: &Stamper) -> Result<Vec<Animal>> {
     let mut all = Vec::new();
     for entry in read(&root.join("labs/bugs"))?.bugs {
@@ -252,7 +255,7 @@ fn read(folder: &Path) -> Result<List> {
     Ok(all)
 }
 
-/// Writes the tree with all of them to `folder`.
+/// Writes a copy of the reference that contains all the injections to `folder`.
 pub fn generate(root: &Path, stamper: &Stamper, animals: &[Animal], folder: &Path) -> Result<()> {
     let mut arms: BTreeMap<String, Vec<(u16, String)>> = BTreeMap::new();
     for animal in animals {
@@ -270,13 +273,13 @@ pub fn generate(root: &Path, stamper: &Stamper, animals: &[Animal], folder: &Pat
     planted::write(root, stamper, &arms.into_iter().map(choice).collect::<Result<_>>()?, "zoo", folder)
 }
 
-/// Complaints about entries that do not fit the reference.
+/// Reports planted bugs and variants that do not match the reference's source.
 pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     let unfit = |animal: &Animal| Some(format!("{}: {:#}", animal.id, bodies(stamper, animal).err()?));
     Ok(animals(root, stamper)?.iter().filter_map(unfit).collect())
 }
 
-/// The bodies that functions have while this animal is alive, by path.
+/// Returns the function bodies that an injection changes, by path.
 pub fn bodies(stamper: &Stamper, animal: &Animal) -> Result<BTreeMap<String, String>> {
     let mut bodies = BTreeMap::new();
     if animal.kind == Kind::Hole {
@@ -294,8 +297,8 @@ pub fn bodies(stamper: &Stamper, animal: &Animal) -> Result<BTreeMap<String, Str
     Ok(bodies)
 }
 
-/// Replaces the one place where `find` stands in `body`. Blanks and line ends count as equal, so that reformatting the
-/// reference breaks no bug.
+/// Replaces the only occurrence of `find` in `body` by `with`. Whitespace is ignored, so that reformatting
+/// the reference does not break a planted bug.
 pub fn replace(body: &str, find: &str, with: &str) -> Result<String> {
     let wanted: Vec<char> = find.chars().filter(|c| !c.is_whitespace()).collect();
     ensure!(!wanted.is_empty(), "`find` is empty");
@@ -305,7 +308,7 @@ pub fn replace(body: &str, find: &str, with: &str) -> Result<String> {
         .collect();
     let [place] = places[..] else {
         bail!(
-            "`{find}` stands {} times in the body, not once: adapt it to the reference's code",
+            "`{find}` occurs {} times in the body, but must occur once. Adapt it to the reference's code",
             places.len()
         );
     };

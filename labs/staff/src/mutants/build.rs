@@ -1,5 +1,4 @@
-//! One program for many mutants. Which of them have the right types, the compiler says: it refuses the others, and they are
-//! left out.
+//! Builds one worker that contains many mutants. Mutants that the compiler rejects are left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -12,18 +11,19 @@ use crate::planted;
 use labs::grade::build::{Build, CompileErrors, build_copy};
 use labs::stamp::Stamper;
 
-/// Where it is kept which mutants of a suite the compiler refuses, so that the next build does not ask again.
+/// Returns the file that caches the keys of the mutants that do not compile.
 fn list(root: &Path, suite: &str) -> PathBuf {
     root.join(format!("target/mutants-{suite}-refused.json"))
 }
 
-/// Keys of the mutants that the compiler is known to refuse.
+/// Returns the keys of the mutants that are known not to compile.
 pub fn refused(root: &Path, suite: &str) -> BTreeSet<String> {
     let known = std::fs::read(list(root, suite)).ok();
     known.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
-/// Builds the worker of `suite` with `mutants` and `watched` holes in it, and takes those mutants out that are no Rust.
+/// Builds the worker of `suite` with `mutants` and the instrumented holes in `watched`. Removes the mutants
+/// that do not compile from `mutants`.
 pub fn build(
     root: &Path,
     stamper: &Stamper,
@@ -55,13 +55,13 @@ pub fn build(
                 let numbers = guilty(&folder, &errors)?;
                 refused.extend(mutants.iter().filter(|m| numbers.contains(&m.number)).map(Mutant::key));
                 std::fs::write(list(root, suite), serde_json::to_vec(&refused)?)
-                    .context("cannot write what is refused")?;
+                    .context("cannot save the list of mutants that do not compile")?;
             }
         }
     }
 }
 
-/// Numbers of the arms in which the errors are.
+/// Returns the numbers of the mutants that contain compile errors.
 fn guilty(folder: &Path, errors: &CompileErrors) -> Result<BTreeSet<u16>> {
     let mut texts: BTreeMap<&str, String> = BTreeMap::new();
     let mut numbers = BTreeSet::new();
@@ -73,7 +73,7 @@ fn guilty(folder: &Path, errors: &CompileErrors) -> Result<BTreeSet<u16>> {
         };
         match planted::arm_at(text, line.parse()?) {
             Some(number) => drop(numbers.insert(number)),
-            None => bail!("the mutants' tree does not compile outside of them:\n{}", error.rendered),
+            None => bail!("the tree has a compile error outside the mutants:\n{}", error.rendered),
         }
     }
     Ok(numbers)

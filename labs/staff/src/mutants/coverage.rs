@@ -1,7 +1,7 @@
-//! Which code of the holes do the graded runs of a part enter? What none enters, no test can judge.
+//! Code coverage of the holes. No test can check code that the graded runs of its part never reach.
 //!
-//! In the mutants' program, every statement, every arm and every closure of the reference's own bodies notes that it was entered
-//! ([`planted`]).
+//! In the mutants' worker, each statement, match arm and closure of the original bodies records that it was
+//! reached (see [`planted`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -20,30 +20,31 @@ use labs::manifest::Part;
 use labs::stamp::Stamper;
 use labs::stamp::edit::{self, Edit};
 
-/// Code that a run may enter.
+/// An instrumented statement, match arm or closure.
 #[derive(Clone, Debug)]
 pub struct Place {
-    /// The hole that it belongs to.
+    /// The path of the hole that contains the code.
     pub path: String,
-    /// Its first line.
+    /// The first line of the code.
     pub text: String,
-    /// Where it stands in the body.
+    /// The byte offset of the code in the body.
     at: usize,
-    /// Where the block ends in which it stands: who does not get here does not get there.
+    /// The byte offset at which the enclosing block ends. If this code is not reached, neither is the rest of
+    /// the block.
     until: usize,
 }
 
-/// The holes of a suite's parts, watched.
+/// The instrumented holes of one suite.
 #[derive(Default)]
 pub struct Watched {
-    /// Their places, by number.
+    /// The instrumented places. A place's number is its index.
     pub places: Vec<Place>,
-    /// Their bodies by path, in which each place notes its number.
+    /// The instrumented body of each hole, by path.
     pub bodies: BTreeMap<String, String>,
 }
 
 impl Watched {
-    /// Watches them.
+    /// Instruments all holes of `suite`.
     pub fn new(stamper: &Stamper, suite: &str) -> Result<Watched> {
         let mut watched = Watched::default();
         for hole in
@@ -71,7 +72,7 @@ struct Watch<'a> {
 }
 
 impl Watch<'_> {
-    /// A new place; returns the call that notes it.
+    /// Registers a place, and returns the call that records reaching it.
     fn place(&mut self, code: Range<usize>, until: usize) -> String {
         let text = self.text[code.clone()].lines().next().unwrap_or_default().trim().to_owned();
         self.places.push(Place { path: self.path.into(), text, at: code.start, until });
@@ -82,7 +83,7 @@ impl Watch<'_> {
         self.edits.push(Edit { range: at..at, text });
     }
 
-    /// A value that an arm or a closure gives without a block of its own.
+    /// Instruments the value of a match arm or closure, if it is not already a block.
     fn value(&mut self, value: &Expr) {
         if !matches!(value, Expr::Block(_)) {
             let range = value.span().byte_range();
@@ -119,26 +120,26 @@ impl<'ast> Visit<'ast> for Watch<'_> {
     }
 }
 
-/// What the tests of a part enter.
+/// The places that the tests of one part reach.
 pub struct Entered<'a> {
     /// The part.
     pub part: &'a Part,
-    /// Where the numbers are, for this build of the program without mutants.
+    /// The file that lists the numbers of the reached places, for one build of the worker.
     file: PathBuf,
 }
 
 impl<'a> Entered<'a> {
-    /// For the build with this digest.
+    /// Returns the coverage of `part` for the worker whose digest is `build`.
     pub fn new(root: &Path, part: &'a Part, build: &str) -> Entered<'a> {
         Entered { part, file: root.join(format!("target/mutants-entered/{}-{build}", part.id)) }
     }
 
-    /// Were the tests run already?
+    /// Returns whether the coverage has already been measured.
     pub fn is_known(&self) -> bool {
         self.file.exists()
     }
 
-    /// Runs them.
+    /// Measures the coverage by running the part's tests with the instrumented worker `program`.
     pub fn run(&self, stamper: &Stamper, mut program: Program) -> Result<()> {
         let running = self.file.with_file_name(&self.part.id);
         std::fs::create_dir_all(self.file.parent().context("it is in a folder")?)?;
@@ -150,7 +151,8 @@ impl<'a> Entered<'a> {
         std::fs::rename(&running, &self.file).context("no place was entered")
     }
 
-    /// How many places the part's holes have, and those that were never entered: of code that follows one, only the first.
+    /// Returns the number of places in the part's holes, and the places that no test reached. Places that
+    /// follow an unreached one in the same block are omitted.
     pub fn missing<'p>(&self, places: &'p [Place]) -> Result<(usize, Vec<&'p Place>)> {
         let entered = std::fs::read_to_string(&self.file)?;
         let entered: BTreeSet<usize> = entered.lines().filter_map(|number| number.parse().ok()).collect();
@@ -168,7 +170,7 @@ impl<'a> Entered<'a> {
     }
 }
 
-/// Takes from `missing` what is listed with a reason; returns the entries that fit nothing there.
+/// Removes the `listed` places from `missing`. Returns the listed entries that match no missing place.
 pub fn explain<'a>(missing: &mut Vec<&Place>, listed: &'a [Unreached]) -> Vec<&'a Unreached> {
     let fits = |entry: &Unreached, place: &Place| {
         entry.path == place.path

@@ -1,4 +1,4 @@
-//! What becomes of mutants: which test fails each, as far as it is known.
+//! Runs the tests against a mutant, and saves the results between runs.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,45 +16,45 @@ use labs::manifest::Part;
 use labs::report::scorecard::short;
 use labs::stamp::Stamper;
 
-/// The cheapest first.
+/// The kinds of test, from the fastest to the slowest.
 const KINDS: [TestKind; 3] = [TestKind::Unit, TestKind::Search, TestKind::Simulation];
 
 fn kinds(exact: bool) -> &'static [TestKind] {
     if exact { &KINDS[..1] } else { &KINDS }
 }
 
-/// What has become of a mutant.
+/// The test results of one mutant.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Fate {
-    /// Digest of the program, without mutants, whose tests it met.
+    /// A digest of the worker, without mutants, that produced these results.
     pub build: String,
-    /// What failed it.
+    /// The test that killed the mutant, if any.
     pub killed: Option<Kill>,
-    /// Kinds of tests that it has passed.
+    /// The kinds of test that the mutant has passed.
     pub passed: Vec<TestKind>,
 }
 
-/// A test that failed.
+/// A test that killed a mutant.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Kill {
-    /// Its part: another one than the mutant's if that has no such test.
+    /// The test's part. It is a later part if the mutant passed all tests of its own.
     pub part: String,
-    /// Its name.
+    /// The test's name.
     pub test: String,
-    /// Its kind.
+    /// The test's kind.
     pub kind: TestKind,
-    /// The rule that was broken, or how the process ended.
+    /// The violated rule, or the way in which the process ended.
     pub by: String,
 }
 
 impl Fate {
-    /// Is this all that can be found out, if only exact tests matter, or if all do?
+    /// Returns whether no test is left to run. If `exact` is set, only unit tests count.
     fn is_final(&self, exact: bool) -> bool {
         self.killed.is_some() || kinds(exact).iter().all(|kind| self.passed.contains(kind))
     }
 }
 
-/// The fates of mutants by their keys, kept between calls.
+/// The results of one suite's mutants by key, backed by a file in `target`.
 pub struct Fates {
     file: PathBuf,
     by_key: BTreeMap<String, Fate>,
@@ -62,25 +62,25 @@ pub struct Fates {
 }
 
 impl Fates {
-    /// Those of earlier calls, for the parts of one suite.
+    /// Loads the results that earlier runs saved for `suite`.
     pub fn load(root: &Path, suite: &str) -> Fates {
         let file = root.join(format!("target/mutants-{suite}.json"));
         let known = std::fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok());
         Fates { file, by_key: known.unwrap_or_default(), saved: Instant::now() }
     }
 
-    /// What is known of a mutant, whatever build it was.
+    /// Returns the latest results of a mutant, which may come from an older build.
     pub fn get(&self, mutant: &Mutant) -> Option<&Fate> {
         self.by_key.get(&mutant.key())
     }
 
-    /// Takes note; what a stop could lose is seconds old.
+    /// Records the results of a mutant. Saves the file if the last save was more than two seconds ago.
     pub fn set(&mut self, mutant: &Mutant, fate: Fate) -> Result<()> {
         self.by_key.insert(mutant.key(), fate);
         if self.saved.elapsed() > Duration::from_secs(2) { self.save() } else { Ok(()) }
     }
 
-    /// Writes them.
+    /// Writes all results to the file.
     pub fn save(&mut self) -> Result<()> {
         self.saved = Instant::now();
         std::fs::write(&self.file, serde_json::to_vec(&self.by_key)?)
@@ -88,30 +88,31 @@ impl Fates {
     }
 }
 
-/// What judges mutants of one part.
+/// Runs the tests of one part against its mutants.
 pub struct Judge<'a> {
-    /// The course.
+    /// The stamper, which provides the course's parts.
     pub stamper: &'a Stamper,
-    /// The part.
+    /// The part whose tests run.
     pub part: &'a Part,
-    /// Digest of its program without mutants.
+    /// A digest of the part's worker without mutants.
     pub build: &'a str,
-    /// The section that explains the function: its tests go first.
+    /// The book section that explains the mutated function. Its tests run first.
     pub topic: String,
-    /// Only exact tests.
+    /// Whether only unit tests run.
     pub exact: bool,
-    /// Seeds of each simulation, if not the default number. Who passes those has not passed yet.
+    /// The number of seeds per simulation, or `None` for the default. A pass with another number is not
+    /// recorded.
     pub seeds: Option<u64>,
 }
 
 impl Judge<'_> {
-    /// Is there anything to be learnt about a mutant of which this is known?
+    /// Returns whether a mutant with the `known` results still needs testing.
     pub fn is_needed(&self, known: Option<&Fate>) -> bool {
         known.is_none_or(|fate| fate.build != self.build || !fate.is_final(self.exact))
     }
 
-    /// Runs the part's tests against a program in which the mutant is alive, until one fails. What failed it in an earlier
-    /// build goes first, the exact tests of later parts last.
+    /// Runs tests with the worker `program`, whose mutant is active, until one fails. The test that killed
+    /// the mutant in an earlier build runs first, and the unit tests of later parts run last.
     pub fn run(&self, program: &Program, known: Option<&Fate>) -> Result<Fate> {
         let mut fate = Fate { build: self.build.into(), ..Fate::default() };
         if let Some(kill) =

@@ -1,21 +1,21 @@
-//! Mutants that no test may fail: `labs/mutants/<part>.toml`, each with its reason.
+//! The lists in `labs/mutants/<part>.toml`: mutants that no test may fail, each with a reason.
 //!
 //! ```toml
 //! [[mutant]]
 //! path = "raft::progress::Progress::maybe_update"
-//! find = "index <= self.matched"                  # as for planted bugs: stands in the body once, layout does not matter
-//! replace = ["index < self.matched"]              # one or more, for one reason
-//! why = "an index that is matched already is set again, to what it is"
+//! find = "index <= self.matched"                  # occurs once in the body, ignoring whitespace
+//! replace = ["index < self.matched"]              # one or more mutants with the same reason
+//! why = "an index that is already matched is set to the same value"
 //!
-//! [[later]]                                       # lines that a hole has for a later part, which answers for their mutants
+//! [[later]]                                       # lines whose mutants a later part must kill
 //! path = "raft::raft::Raft::become_leader"
-//! find = "pending_conf_index: last,"              # without it, the whole function
+//! find = "pending_conf_index: last,"              # leave this out for the whole function
 //! part = "3a"
 //!
-//! [[unreached]]                                   # code that no graded run of the part enters
+//! [[unreached]]                                   # code that no graded test of the part reaches
 //! path = "raft::follower::Raft::follow"
 //! find = "log::error!("
-//! why = "two leaders of one term cannot be"
+//! why = "a term cannot have two leaders"
 //! ```
 
 use std::path::Path;
@@ -28,62 +28,62 @@ use crate::planted;
 use crate::zoo::replace;
 use labs::stamp::Stamper;
 
-/// Where the lists are.
+/// The folder of the lists.
 pub const FOLDER: &str = "labs/mutants";
 
-/// One list.
+/// The list of one part.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct List {
     /// Mutants that are equivalent or legal.
     #[serde(default, rename = "mutant")]
     pub mutants: Vec<Legal>,
-    /// Lines for other parts.
+    /// Lines whose mutants belong to later parts.
     #[serde(default)]
     pub later: Vec<Later>,
-    /// Places that no run enters.
+    /// Code that no graded test reaches.
     #[serde(default)]
     pub unreached: Vec<Unreached>,
 }
 
-/// A mutant that is right, too.
+/// One or more mutants that are also correct implementations.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Legal {
-    /// The function.
+    /// The path of the function.
     pub path: String,
     find: String,
     replace: Vec<String>,
-    /// Why nobody can tell it from the reference, or may not.
+    /// The reason why the mutants are equivalent to the reference, or legal.
     pub why: String,
 }
 
-/// Lines of a function that its own part passes over.
+/// Lines of a hole that only a later part tests.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Later {
-    /// The function.
+    /// The path of the function.
     pub path: String,
     #[serde(default)]
     find: String,
-    /// The part that is about them.
+    /// The part that tests the lines.
     pub part: String,
 }
 
-/// Code that no run of its part enters.
+/// Code that no graded test of its part reaches.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Unreached {
-    /// The function.
+    /// The path of the function.
     pub path: String,
-    /// How the code begins.
+    /// The start of the code's first line.
     pub find: String,
-    /// Why it is there.
+    /// The reason why the code exists although no test reaches it.
     pub why: String,
 }
 
 impl List {
-    /// The list of a part; empty if it has none.
+    /// Reads the list of `part`. Returns an empty list if the part has no file.
     pub fn read(root: &Path, part: &str) -> Result<List> {
         let file = root.join(FOLDER).join(format!("{part}.toml"));
         match std::fs::read_to_string(&file) {
@@ -94,10 +94,10 @@ impl List {
 }
 
 impl Legal {
-    /// Those of `mutants` that are meant.
+    /// Returns the mutants that this entry describes.
     ///
     /// # Errors
-    /// The entry is stale: the code has changed, or nobody makes this mutant any more.
+    /// Fails if the entry is stale, because the code has changed or no operator generates the mutant.
     pub fn find<'a>(&self, stamper: &Stamper, mutants: &'a [Mutant]) -> Result<Vec<&'a Mutant>> {
         let body = planted::body(stamper, &self.path)?;
         let find = |with: &String| {
@@ -110,10 +110,10 @@ impl Legal {
 }
 
 impl Later {
-    /// Whether these lines, of the reference's `body`, are all that differs in `changed`.
+    /// Returns whether `changed` differs from the reference's `body` only within this entry's lines.
     ///
     /// # Errors
-    /// The entry is stale: the code has changed.
+    /// Fails if the entry is stale, because the code has changed.
     pub fn covers(&self, body: &str, changed: &str) -> Result<bool> {
         if self.find.is_empty() {
             return Ok(true);
@@ -125,7 +125,7 @@ impl Later {
     }
 }
 
-/// A mutant as an entry of a list, but for the reason.
+/// Formats a mutant as a list entry with an empty reason.
 pub fn entry(mutant: &Mutant) -> String {
     let Mutant { path, find, replace, operator, .. } = mutant;
     format!(
@@ -133,7 +133,7 @@ pub fn entry(mutant: &Mutant) -> String {
     )
 }
 
-/// A text without its layout.
+/// Returns `text` without whitespace.
 pub fn bare(text: &str) -> String {
     text.split_whitespace().collect()
 }

@@ -1,16 +1,18 @@
-//! Mutants: every small mistake that a machine can think of in the functions that students write, each of which their part
-//! must catch. Hand-made lists of bugs find what their authors think of; these do not.
+//! Mutation testing of the functions that students write.
 //!
-//! | module | what it does |
+//! A *mutant* is such a function with one small, generated change. The function's part must fail it, or
+//! *kill* it. Mutants find gaps in the tests that the authors of planted bugs did not think of.
+//!
+//! | module | purpose |
 //! |---|---|
-//! | [`owned`] | the functions that a part answers for |
-//! | [`operators`] | the mistakes |
-//! | [`mutant`] | a function with one of them |
-//! | [`build`] | one program with many |
-//! | [`coverage`] | the code of holes that no run enters |
-//! | [`fate`] | which test fails each |
-//! | [`legal`] | `labs/mutants`: those that no test may fail, with reasons |
-//! | [`table`] | what is published |
+//! | [`owned`] | decides which functions belong to each part |
+//! | [`operators`] | the mutation operators |
+//! | [`mutant`] | generates the mutants |
+//! | [`build`] | builds one worker that contains many mutants |
+//! | [`coverage`] | finds code in holes that no graded test reaches |
+//! | [`fate`] | runs the tests against a mutant, and saves the result |
+//! | [`legal`] | reads `labs/mutants`, which lists equivalent and legal mutants |
+//! | [`table`] | the table of results in the book |
 
 pub mod build;
 pub mod coverage;
@@ -41,28 +43,28 @@ use legal::List;
 use mutant::Mutant;
 use table::Row;
 
-/// Which mutants are tried, and how hard.
+/// The options of `lab mutants`.
 #[derive(clap::Args)]
 pub struct Wanted {
-    /// Only those of this part, or of these, as in `2a`.
+    /// Test only the mutants of this part, or of a group of parts such as `2a`.
     #[arg(long)]
     part: Option<String>,
-    /// Only those in functions whose paths hold this.
+    /// Test only the mutants of functions whose paths contain this text.
     #[arg(long, default_value = "")]
     only: String,
     /// Run only shard `i` of `n`, such as `2/14`.
     #[arg(long, default_value = "0/1")]
     shard: Shard,
-    /// Only those that nothing has failed so far.
+    /// Test only the mutants that no earlier run has killed.
     #[arg(long)]
     survivors: bool,
-    /// None now: tell what earlier calls have found.
+    /// Report the results of earlier runs, without testing any mutant.
     #[arg(long, conflicts_with = "shard")]
     known: bool,
-    /// None: only ask which code of the holes the runs of their parts enter.
+    /// Only report the code in holes that no graded test reaches.
     #[arg(long, conflicts_with = "known")]
     coverage: bool,
-    /// Seeds of each simulation for those that are listed as legal, and pass them all; with 0, only exact tests judge.
+    /// The number of seeds per simulation for mutants that are listed as legal. With 0, only unit tests run.
     #[arg(long)]
     seeds: Option<u64>,
 }
@@ -72,19 +74,20 @@ impl Wanted {
         Ok(stamper.course().target(self.part.as_deref().unwrap_or("course"))?.1)
     }
 
-    /// Nothing is left out that the table tells?
+    /// Returns whether the options select every mutant of every part.
     fn is_all(&self) -> bool {
         self.is_whole() && self.part.is_none() && self.shard.is_all()
     }
 
-    /// Are parts tried as a whole?
+    /// Returns whether the options select all mutants of the chosen parts and shard.
     fn is_whole(&self) -> bool {
         self.only.is_empty() && !self.survivors && !self.known && !self.coverage
     }
 }
 
-/// Tries mutants, tells which are open, and writes the table if these are all. Status 1 if one is open, if a hole has code that
-/// no run enters, or if an entry of a list is wrong.
+/// Tests the selected mutants and prints the survivors. Writes the table if all mutants were selected.
+/// Returns status 1 if an unlisted mutant survives, if a hole has code that no test reaches, or if a list has
+/// a wrong entry.
 pub fn run(root: &Path, wanted: &Wanted) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let all = mutant::all(root, &stamper)?;
@@ -112,7 +115,7 @@ pub fn run(root: &Path, wanted: &Wanted) -> Result<u8> {
     }
     complaints.iter().for_each(|complaint| println!("  ✘ {complaint}"));
     let open: usize = rows.iter().map(|row| row.open).sum();
-    // What exact tests leave open, others may still fail.
+    // With `--seeds 0`, a simulation might still kill the survivors, so the table would be wrong.
     let is_final = wanted.seeds != Some(0) || open == 0;
     if wanted.is_all() && is_final {
         table::write(root, &rows)?;
@@ -121,12 +124,12 @@ pub fn run(root: &Path, wanted: &Wanted) -> Result<u8> {
     Ok(u8::from(open > 0 || !complaints.is_empty()))
 }
 
-/// Complaints about entries of the lists that fit no mutant of the reference.
+/// Reports entries in `labs/mutants` that match no mutant of the reference.
 pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     Ok(listed(root, stamper, &mutant::all(root, stamper)?)?.1)
 }
 
-/// Reasons of the legal mutants by their keys, and what is wrong with the lists.
+/// Reads `labs/mutants`. Returns the reason for each legal mutant by its key, and the problems of the lists.
 fn listed(root: &Path, stamper: &Stamper, all: &[Mutant]) -> Result<(BTreeMap<String, String>, Vec<String>)> {
     let (mut legal, mut complaints) = (BTreeMap::new(), Vec::new());
     for part in &stamper.course().parts {
@@ -147,15 +150,15 @@ fn listed(root: &Path, stamper: &Stamper, all: &[Mutant]) -> Result<(BTreeMap<St
     Ok((legal, complaints))
 }
 
-/// The mutants of one suite's parts, on trial.
+/// A run of the mutants of one suite.
 struct Trial<'a> {
     root: &'a Path,
     stamper: &'a Stamper,
     suite: &'a str,
     legal: &'a BTreeMap<String, String>,
-    /// Parts of which it is asked what their runs enter.
+    /// The parts whose code coverage is measured.
     entered: Vec<Entered<'a>>,
-    /// Digest of the suite's program without mutants.
+    /// A digest of the suite's worker without mutants.
     build: String,
     wanted: &'a Wanted,
 }
@@ -190,7 +193,7 @@ impl<'a> Trial<'a> {
         if !is_done || self.entered.iter().any(|entered| !entered.is_known()) {
             let worker = build::build(self.root, self.stamper, self.suite, &watched, &mut mutants)?;
             for entered in self.entered.iter().filter(|entered| !entered.is_known()) {
-                eprintln!("  {}: which code is entered", entered.part.id);
+                eprintln!("  {}: measuring code coverage", entered.part.id);
                 entered.run(self.stamper, program(worker.clone()))?;
             }
             self.judge_all(&worker, &mutants, fates)?;
@@ -204,9 +207,9 @@ impl<'a> Trial<'a> {
             let list = List::read(self.root, id)?.unreached;
             let stale = coverage::explain(&mut missing, &list);
             complaints
-                .extend(stale.iter().map(|entry| format!("{id}: `{}` is entered, or gone", entry.find)));
+                .extend(stale.iter().map(|entry| format!("{id}: `{}` is listed as unreached, but a test reaches it or it no longer exists", entry.find)));
             complaints.extend(
-                missing.iter().map(|place| format!("{id}: no run enters `{}` of {}", place.text, place.path)),
+                missing.iter().map(|place| format!("{id}: no test reaches `{}` of {}", place.text, place.path)),
             );
             let entered = Some((count - known, count));
             match rows.iter_mut().find(|row| row.part == *id) {
@@ -235,7 +238,8 @@ impl<'a> Trial<'a> {
         self.judge(mutant).is_ok_and(|judge| judge.is_needed(fates.get(mutant)))
     }
 
-    /// What is wrong with a mutant's fate, if something is. One that is open is printed for the lists.
+    /// Reports a mutant that is listed as legal but was killed. Prints an unlisted survivor as an entry for
+    /// `labs/mutants`.
     fn complaint(&self, fates: &Fates, mutant: &Mutant) -> Option<String> {
         let killed = fates.get(mutant).and_then(|fate| fate.killed.as_ref());
         match (self.legal.get(&mutant.key()), killed) {
@@ -251,7 +255,7 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Has all mutants judged of which something is still to be learnt, two at a time.
+    /// Tests every mutant that has no final result yet, on two threads.
     fn judge_all(&self, worker: &Path, mutants: &[Mutant], fates: &mut Fates) -> Result<()> {
         let open: VecDeque<&Mutant> = mutants.iter().filter(|mutant| self.is_open(fates, mutant)).collect();
         let (all, began) = (open.len() as u64, Instant::now());
@@ -278,7 +282,7 @@ impl<'a> Trial<'a> {
     }
 }
 
-/// Tells the program that judges the reference from those of other sources.
+/// Builds the suite's worker without mutants, and returns its digest.
 fn digest(root: &Path, suite: &str) -> Result<String> {
     match build_reference(root, suite)? {
         Build::Done { worker, .. } => Ok(blake3::hash(&std::fs::read(worker)?).to_hex()[..16].to_owned()),

@@ -1,4 +1,4 @@
-//! A mutant: a function of the reference with one small change, made by machine.
+//! Generates the mutants: functions of the reference with one small change each.
 
 use std::path::Path;
 
@@ -14,19 +14,19 @@ use labs::stamp::Stamper;
 /// A function with one change.
 #[derive(Clone, Debug)]
 pub struct Mutant {
-    /// Its number in this build, from 1.
+    /// The number that activates the mutant in this build, counted from 1.
     pub number: u16,
-    /// The part that must fail with it.
+    /// The part that must kill the mutant.
     pub part: String,
-    /// The function.
+    /// The path of the function.
     pub path: String,
-    /// What kind of change it is.
+    /// The name of the mutation operator.
     pub operator: &'static str,
-    /// The whole body.
+    /// The whole mutated body.
     pub body: String,
-    /// The lines that change: as many as it takes to stand only once in the reference's body.
+    /// The original lines, with enough preceding lines to occur only once in the reference's body.
     pub find: String,
-    /// What they change to.
+    /// The same lines after the change.
     pub replace: String,
 }
 
@@ -51,13 +51,13 @@ impl Mutant {
         }
     }
 
-    /// What it is, whatever its number.
+    /// Returns a key that identifies the mutant across builds.
     pub fn key(&self) -> String {
         blake3::hash(format!("{}\n{}", self.path, self.body).as_bytes()).to_hex()[..16].to_owned()
     }
 }
 
-/// All mutants of the reference, in the order of the course. The compiler has not seen them yet.
+/// Returns all mutants in the order of the course, including those that do not compile.
 pub fn all(root: &Path, stamper: &Stamper) -> Result<Vec<Mutant>> {
     let owned = owned::owned(root, stamper)?;
     let mut all = Vec::new();
@@ -67,7 +67,7 @@ pub fn all(root: &Path, stamper: &Stamper) -> Result<Vec<Mutant>> {
             let place = stamper.crates().locate(path)?;
             let text = stamper.read(&place.file)?;
             let item: syn::ImplItemFn =
-                syn::parse_str(&text[place.item]).with_context(|| format!("`{path}` is no function"))?;
+                syn::parse_str(&text[place.item]).with_context(|| format!("`{path}` is not a function"))?;
             let body = planted::body(stamper, path)?;
             let later: Vec<&Later> = later.iter().filter(|later| later.path == *path).collect();
             for change in operators::changes(&body, &item.sig)? {

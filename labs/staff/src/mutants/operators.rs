@@ -1,9 +1,10 @@
-//! Small mistakes, made by machine: each operator looks at one expression or one block, and says what may be changed there.
+//! The mutation operators. Each examines one expression or block and returns the changes that it can make
+//! there.
 //!
-//! Changes are byte ranges of the text, as everywhere in the stamper. Whether a changed body still has the right types is the
-//! compiler's business, not ours ([`super::build`]).
+//! A change replaces a byte range of the source text. The compiler later rejects ill-typed changes (see
+//! [`super::build`]).
 //!
-//! Nothing is changed in macros: what is said to a log is no behaviour, and an assertion that holds is none either.
+//! Macro arguments are not changed, because log messages and assertions that hold do not affect behaviour.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -14,30 +15,30 @@ use syn::{BinOp, Expr, Stmt};
 
 use labs::stamp::edit::Edit;
 
-/// One change of a body.
+/// One change to a function body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The operator that makes it.
+    /// The name of the operator that made the change.
     pub operator: &'static str,
-    /// Where, in the text of the body, and what stands there instead.
+    /// The byte range in the body, and its replacement.
     pub edit: Edit,
 }
 
-/// A body with what operators need to know of it.
+/// A function body, with the facts about it that the operators need.
 struct Body<'a> {
     text: &'a str,
-    /// What a `return` gives back that says nothing.
+    /// A `return` statement that returns the function's default value.
     nothing: &'static str,
-    /// The variables and fields that the body names, in its order.
+    /// The variables and fields that the body uses, in source order.
     places: Vec<&'a str>,
-    /// Expressions that are statements: their value is dropped.
+    /// The offsets of the expressions that are statements, whose values are discarded.
     statements: BTreeSet<usize>,
 }
 
 type OnExpr = fn(&Body<'_>, &Expr) -> Vec<Edit>;
 type OnBlock = fn(&Body<'_>, &syn::Block) -> Vec<Edit>;
 
-/// What is done to an expression.
+/// The operators that apply to expressions.
 const ON_EXPR: [(&str, OnExpr); 13] = [
     ("call left out", omit_call),
     ("operand left out", omit_operand),
@@ -54,11 +55,11 @@ const ON_EXPR: [(&str, OnExpr); 13] = [
     ("branch always taken", always),
 ];
 
-/// What is done to a block.
+/// The operators that apply to blocks.
 const ON_BLOCK: [(&str, OnBlock); 2] =
     [("statement left out", omit_statement), ("early return", return_early)];
 
-/// Every change of the body `text`, a block, of a function with this signature; no two give the same text.
+/// Returns all distinct changes to `text`, the body of a function with this `signature`.
 pub fn changes(text: &str, signature: &syn::Signature) -> syn::Result<Vec<Change>> {
     let block: syn::Block = syn::parse_str(text)?;
     let mut places = Places { text, found: Vec::new(), statements: BTreeSet::new() };
@@ -99,7 +100,7 @@ impl Walk<'_> {
 impl<'ast> Visit<'ast> for Walk<'_> {
     fn visit_block(&mut self, block: &'ast syn::Block) {
         for (name, operator) in ON_BLOCK {
-            // `return` leaves a closure only.
+            // Inside a closure, `return` would leave only the closure.
             if name != "early return" || !self.in_closure {
                 self.add(name, operator(self.body, block));
             }
@@ -120,7 +121,7 @@ impl<'ast> Visit<'ast> for Walk<'_> {
     fn visit_macro(&mut self, _: &'ast syn::Macro) {}
 }
 
-/// Finds what a body names.
+/// Collects the variables and fields that a body uses.
 struct Places<'a> {
     text: &'a str,
     found: Vec<&'a str>,
@@ -150,7 +151,7 @@ impl<'ast> Visit<'ast> for Places<'_> {
     fn visit_macro(&mut self, _: &'ast syn::Macro) {}
 }
 
-/// Is this a variable, or a field of one?
+/// Returns whether `expr` is a variable or a field of a variable.
 fn is_place(expr: &Expr) -> bool {
     match expr {
         Expr::Field(field) => is_place(&field.base),
@@ -175,14 +176,14 @@ impl Body<'_> {
     }
 }
 
-/// Says so little that a default says the same.
+/// Returns whether `text` is already equivalent to a default value.
 fn is_nothing(text: &str) -> bool {
     ["", "0", "false", "None", "NONE", "()", "Ok(())", "Ok(None)", "Ok(false)", "Vec::new()", "Bytes::new()"]
         .contains(&text)
         || text.ends_with("::default()")
 }
 
-/// Calls that change a value's form and not what it says.
+/// Methods that change the representation of a value but not its meaning.
 const FORMS: [&str; 16] = [
     "clone",
     "cloned",
@@ -230,11 +231,11 @@ fn return_early(body: &Body<'_>, block: &syn::Block) -> Vec<Edit> {
     for (n, statement) in block.stmts.iter().enumerate() {
         let Stmt::Expr(expr, end) = statement else { continue };
         let same = match expr {
-            // Has an opposite of its own.
+            // Another operator already changes literals.
             Expr::Lit(_) => true,
             Expr::Return(given) => is_nothing(given.expr.as_ref().map_or("", |value| body.of(value))),
             _ if end.is_none() && is_nothing(body.of(expr)) => true,
-            // Without a value, to return before the last statement is to leave it out.
+            // Without a value, returning before the last statement is the same as deleting it.
             _ => n == last && is_body && body.nothing == "return;",
         };
         if !same {
@@ -253,7 +254,7 @@ fn is_chain(expr: &Expr) -> bool {
     }
 }
 
-/// The condition behind an arm's pattern.
+/// Returns the guard of a match arm.
 fn guard(arm: &syn::Arm) -> Option<&Expr> {
     match &arm.pat {
         syn::Pat::Guard(pattern) => Some(&pattern.guard),
@@ -261,7 +262,7 @@ fn guard(arm: &syn::Arm) -> Option<&Expr> {
     }
 }
 
-/// The opposite of a condition.
+/// Returns the edit that negates `condition`.
 fn negated(body: &Body<'_>, condition: &Expr) -> Option<Edit> {
     if is_chain(condition) {
         return None;
@@ -344,7 +345,7 @@ fn shift_bound(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     }
 }
 
-/// Numbers in the text, and numbers that are handed on: arguments, new values, ends of ranges.
+/// Adds or subtracts one from numeric literals, arguments, assigned values and range bounds.
 fn one_off(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let more = |value: &Expr| is_place(value).then(|| body.put(value, format!("{} + 1", body.of(value))));
     match expr {
@@ -365,7 +366,7 @@ fn one_off(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     }
 }
 
-/// Two neighbours change places: arguments, or the sides of what is not the same both ways.
+/// Swaps adjacent arguments, or the operands of an operator that is not commutative.
 fn exchange(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let swap = |a: &Expr, b: &Expr| {
         let between = &body.text[range(a).end..range(b).start];
@@ -389,7 +390,7 @@ fn exchange(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     }
 }
 
-/// A variable or field gives way to the two that the body names before it, and the two after it.
+/// Replaces a variable or field by each of the two that the body uses before it and the two after it.
 fn another_place(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let sites: Vec<&Expr> = match expr {
         Expr::Call(call) => call.args.iter().collect(),
@@ -433,7 +434,7 @@ fn default_field(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     literal.fields.iter().filter(says).map(put).collect()
 }
 
-/// Arguments that are computed, or variables, say nothing.
+/// Replaces a computed or variable argument by its default value.
 fn default_argument(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let arguments = match expr {
         Expr::Call(call) => &call.args,
@@ -447,7 +448,7 @@ fn default_argument(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     arguments.iter().filter(says).map(|argument| body.put(argument, "Default::default()")).collect()
 }
 
-/// Each arm does what the next one does, of those that do something else.
+/// Replaces the body of a match arm by that of the next arm that differs.
 fn repeat_arm(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     match expr {
         Expr::Match(choice) => {

@@ -1,5 +1,5 @@
-//! Which functions a part answers for: its holes, and what holes alone call in the files where students write. Files that a grader
-//! puts back are left out: nobody can have a mistake there.
+//! Decides which functions belong to a part: its holes, and the helpers that only holes call. Given files are
+//! excluded, because a student cannot change their code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -10,18 +10,17 @@ use syn::visit::Visit;
 
 use labs::stamp::{Stamper, edit, tree};
 
-/// A function of the source, and the names that its body mentions.
+/// A function in the source, with the names that its body mentions.
 struct Function {
     file: String,
     path: String,
     name: String,
-    /// Is it a method of a trait? Who calls those cannot be read from names.
+    /// Whether the function is a trait method. Its callers cannot be found by name.
     of_trait: bool,
     mentions: BTreeSet<String>,
 }
 
-/// Paths of functions, with the part that answers for each: for a hole its own, for a function that holes alone call the
-/// first of theirs.
+/// Returns the part of each function, by path. A helper belongs to the earliest part whose holes call it.
 pub fn owned(root: &Path, stamper: &Stamper) -> Result<BTreeMap<String, String>> {
     let functions = functions(root, stamper)?;
     let parts = &stamper.course().parts;
@@ -32,7 +31,7 @@ pub fn owned(root: &Path, stamper: &Stamper) -> Result<BTreeMap<String, String>>
     let written: BTreeSet<&String> =
         functions.iter().filter(|f| owned.contains_key(&f.path)).map(|f| &f.file).collect();
     let restored = |file: &String| parts.iter().any(|part| part.restore.contains(file));
-    // Calls are told apart by name alone.
+    // Calls are matched by name alone, so a helper counts only if its name is unique.
     let is_unique = |name: &str| functions.iter().filter(|f| f.name == name).count() == 1;
     let mut callers: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for function in &functions {
@@ -61,7 +60,7 @@ pub fn owned(root: &Path, stamper: &Stamper) -> Result<BTreeMap<String, String>>
     }
 }
 
-/// Every function of the packages that make up the product, without their own tests.
+/// Returns every function of the system's crates, excluding tests.
 fn functions(root: &Path, stamper: &Stamper) -> Result<Vec<Function>> {
     let mut found = Vec::new();
     for file in tree::names(root, &["tests/".into(), "labs/".into(), "docs/".into()])? {
@@ -79,7 +78,8 @@ fn functions(root: &Path, stamper: &Stamper) -> Result<Vec<Function>> {
     Ok(found)
 }
 
-/// The path of the module that a file holds, as in `raft::log`; the file's own name for crates without holes.
+/// Returns the module path of a file, such as `raft::log`. For a crate without holes, returns the file's
+/// path.
 fn module(stamper: &Stamper, file: &Path) -> String {
     let inside = |name| Some((name, file.strip_prefix(stamper.crates().folder(name)?).ok()?));
     let Some((name, below)) = stamper.course().student_crates().into_iter().find_map(inside) else {
@@ -132,7 +132,7 @@ fn collect(items: &[syn::Item], module: &str, found: &mut Vec<Function>) {
     }
 }
 
-/// Every name in a piece of code, also in the arguments of macros.
+/// Collects every identifier in a piece of code, including macro arguments.
 #[derive(Default)]
 struct Names(BTreeSet<String>);
 

@@ -1,4 +1,4 @@
-//! What is published of the mutants, beside the kill matrix.
+//! The table of mutation test results, which the book includes.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,26 +14,26 @@ use labs::stamp::Stamper;
 /// The file that holds the table. The book includes it.
 pub const FILE: &str = "labs/mutants/table.md";
 
-/// The mutants of one part.
+/// The results for the mutants of one part.
 #[derive(Debug, Default)]
 pub struct Row {
-    /// The part.
+    /// The id of the part.
     pub part: String,
-    /// How many there are.
+    /// The number of mutants.
     pub mutants: usize,
-    /// Failed by exact tests, by searches that come after them, by simulations that come last.
+    /// The numbers killed by unit tests, by searches and by simulations, which run in this order.
     pub killed: [usize; 3],
-    /// Failed by another part only.
+    /// The number that only a later part kills.
     pub elsewhere: usize,
-    /// Listed as equivalent or legal.
+    /// The number listed as equivalent or legal.
     pub legal: usize,
-    /// Neither.
+    /// The number that survived and are not listed.
     pub open: usize,
-    /// Lines and arms of its holes that its runs enter, of how many.
+    /// The number of reached places in the part's holes, and the total number of places.
     pub entered: Option<(usize, usize)>,
 }
 
-/// A row for each part that has mutants among these.
+/// Returns a row for each part that has any of these `mutants`.
 pub fn rows(
     stamper: &Stamper,
     mutants: &[Mutant],
@@ -62,7 +62,7 @@ pub fn rows(
     rows
 }
 
-/// The table.
+/// Formats the rows as a Markdown table.
 pub fn render(rows: &[Row]) -> String {
     let mut text = String::from(
         "| part | mutants | killed | by exact tests | only by search | only by simulation | only by another part | equivalent or legal | open | code entered |\n\
@@ -93,7 +93,7 @@ pub fn render(rows: &[Row]) -> String {
     text
 }
 
-/// Writes the table to where the book finds it.
+/// Writes the table to [`FILE`].
 pub fn write(root: &Path, rows: &[Row]) -> Result<()> {
     let file = root.join(FILE);
     std::fs::write(&file, render(rows)).with_context(|| format!("cannot write {}", file.display()))
