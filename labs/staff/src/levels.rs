@@ -54,10 +54,7 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
     for (_, name) in of_cores {
         bad += core(&tree, name, &parts)?;
     }
-    println!(
-        "open level: {}",
-        if bad == 0 { "passed".into() } else { format!("{bad} problems") }
-    );
+    println!("open level: {}", if bad == 0 { "passed".into() } else { format!("{bad} problems") });
     Ok(u8::from(bad > 0))
 }
 

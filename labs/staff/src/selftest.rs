@@ -215,10 +215,7 @@ pub fn parts(root: &Path, wanted: &Checkpoints<'_>, is_sealed: bool) -> Result<u
     if wanted.shard.contains(ids.len()) && wanted.only.is_none() {
         bad += checkpoint("all solved", &Open::AllBut(ids.clone()), &ids)?;
     }
-    println!(
-        "checkpoints: {}",
-        if bad == 0 { "passed".into() } else { format!("{bad} problems") }
-    );
+    println!("checkpoints: {}", if bad == 0 { "passed".into() } else { format!("{bad} problems") });
     Ok(u8::from(bad > 0))
 }
 

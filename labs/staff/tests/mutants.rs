@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use labs::stamp::Stamper;
-use staff::mutants::legal::{self, List};
+use staff::mutants::legal::List;
 use staff::mutants::{mutant, owned};
 
 fn tiny() -> PathBuf {
@@ -25,9 +25,9 @@ fn an_entry_names_one_mutant_and_is_stale_without_it() {
     let mutants = mutant::all(&tiny(), &stamper).unwrap();
     assert!(mutants.len() > 10);
     for mutant in &mutants {
-        let list: List = toml::from_str(&legal::entry(mutant)).unwrap();
-        assert_eq!(list.mutants[0].find(&stamper, &mutants).unwrap()[0].key(), mutant.key());
+        let list: List = toml::from_str(&mutant::entry(mutant)).unwrap();
+        assert_eq!(mutant::listed(&list.mutants[0], &stamper, &mutants).unwrap()[0].key(), mutant.key());
         let others: Vec<_> = mutants.iter().filter(|other| other.key() != mutant.key()).cloned().collect();
-        assert!(list.mutants[0].find(&stamper, &others).is_err());
+        assert!(mutant::listed(&list.mutants[0], &stamper, &others).is_err());
     }
 }

@@ -23,10 +23,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::Deserialize;
 
-use super::mutant::Mutant;
-use crate::planted;
 use crate::zoo::replace;
-use labs::stamp::Stamper;
 
 /// The folder of the lists.
 pub const FOLDER: &str = "labs/mutants";
@@ -52,8 +49,10 @@ pub struct List {
 pub struct Legal {
     /// The path of the function.
     pub path: String,
-    find: String,
-    replace: Vec<String>,
+    /// The original code, which occurs once in the body.
+    pub find: String,
+    /// The replacement of each mutant.
+    pub replace: Vec<String>,
     /// The reason why the mutants are equivalent to the reference, or legal.
     pub why: String,
 }
@@ -93,22 +92,6 @@ impl List {
     }
 }
 
-impl Legal {
-    /// Returns the mutants that this entry describes.
-    ///
-    /// # Errors
-    /// Fails if the entry is stale, because the code has changed or no operator generates the mutant.
-    pub fn find<'a>(&self, stamper: &Stamper, mutants: &'a [Mutant]) -> Result<Vec<&'a Mutant>> {
-        let body = planted::body(stamper, &self.path)?;
-        let find = |with: &String| {
-            let meant = bare(&replace(&body, &self.find, with)?);
-            let same = |mutant: &&Mutant| mutant.path == self.path && bare(&mutant.body) == meant;
-            mutants.iter().find(same).with_context(|| format!("no mutant has `{with}` for `{}`", self.find))
-        };
-        self.replace.iter().map(find).collect()
-    }
-}
-
 impl Later {
     /// Returns whether `changed` differs from the reference's `body` only within this entry's lines.
     ///
@@ -123,14 +106,6 @@ impl Later {
         let rest = bare(changed);
         Ok(rest.strip_prefix(before).is_some_and(|rest| rest.ends_with(after)))
     }
-}
-
-/// Formats a mutant as a list entry with an empty reason.
-pub fn entry(mutant: &Mutant) -> String {
-    let Mutant { path, find, replace, operator, .. } = mutant;
-    format!(
-        "# {operator}\n[[mutant]]\npath = \"{path}\"\nfind = '''\n{find}'''\nreplace = ['''\n{replace}''']\nwhy = \"\"\n"
-    )
 }
 
 /// Returns `text` without whitespace.

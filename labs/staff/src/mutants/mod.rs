@@ -134,7 +134,7 @@ fn listed(root: &Path, stamper: &Stamper, all: &[Mutant]) -> Result<(BTreeMap<St
     let (mut legal, mut complaints) = (BTreeMap::new(), Vec::new());
     for part in &stamper.course().parts {
         for entry in List::read(root, &part.id)?.mutants {
-            match entry.find(stamper, all) {
+            match mutant::listed(&entry, stamper, all) {
                 Ok(mutants) => {
                     let strangers = mutants.iter().filter(|mutant| mutant.part != part.id);
                     complaints
@@ -206,10 +206,16 @@ impl<'a> Trial<'a> {
             let known = missing.len();
             let list = List::read(self.root, id)?.unreached;
             let stale = coverage::explain(&mut missing, &list);
-            complaints
-                .extend(stale.iter().map(|entry| format!("{id}: `{}` is listed as unreached, but a test reaches it or it no longer exists", entry.find)));
+            complaints.extend(stale.iter().map(|entry| {
+                format!(
+                    "{id}: `{}` is listed as unreached, but a test reaches it or it no longer exists",
+                    entry.find
+                )
+            }));
             complaints.extend(
-                missing.iter().map(|place| format!("{id}: no test reaches `{}` of {}", place.text, place.path)),
+                missing
+                    .iter()
+                    .map(|place| format!("{id}: no test reaches `{}` of {}", place.text, place.path)),
             );
             let entered = Some((count - known, count));
             match rows.iter_mut().find(|row| row.part == *id) {
@@ -248,7 +254,7 @@ impl<'a> Trial<'a> {
                 mutant.path, mutant.replace, kill.test, kill.by
             )),
             (None, None) => {
-                println!("{}", legal::entry(mutant));
+                println!("{}", mutant::entry(mutant));
                 None
             }
             _ => None,

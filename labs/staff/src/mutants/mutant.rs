@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::legal::{Later, List};
+use super::legal::{Later, Legal, List, bare};
 use super::operators::{self, Change};
 use super::owned;
 use crate::planted;
@@ -85,4 +85,26 @@ pub fn all(root: &Path, stamper: &Stamper) -> Result<Vec<Mutant>> {
         mutant.number = number;
     }
     Ok(all)
+}
+
+/// Returns the mutants that `entry` describes.
+///
+/// # Errors
+/// Fails if the entry is stale, because the code has changed or no operator generates the mutant.
+pub fn listed<'a>(entry: &Legal, stamper: &Stamper, mutants: &'a [Mutant]) -> Result<Vec<&'a Mutant>> {
+    let body = planted::body(stamper, &entry.path)?;
+    let find = |with: &String| {
+        let meant = bare(&replace(&body, &entry.find, with)?);
+        let same = |mutant: &&Mutant| mutant.path == entry.path && bare(&mutant.body) == meant;
+        mutants.iter().find(same).with_context(|| format!("no mutant has `{with}` for `{}`", entry.find))
+    };
+    entry.replace.iter().map(find).collect()
+}
+
+/// Formats a mutant as a list entry with an empty reason.
+pub fn entry(mutant: &Mutant) -> String {
+    let Mutant { path, find, replace, operator, .. } = mutant;
+    format!(
+        "# {operator}\n[[mutant]]\npath = \"{path}\"\nfind = '''\n{find}'''\nreplace = ['''\n{replace}''']\nwhy = \"\"\n"
+    )
 }
