@@ -1,5 +1,4 @@
-//! Bytes that entries hold between two points of their way: from the proposal to the commit, from the handing out to the
-//! state machine's report.
+//! Size accounting for a range of the log, such as the uncommitted or the unapplied entries.
 
 use std::collections::VecDeque;
 
@@ -8,36 +7,35 @@ use proto::eraftpb::Entry;
 use crate::storage::data_bytes;
 use crate::types::Index;
 
-/// The entries of one run of the log, and how many bytes of data they hold.
-///
-/// They come in at its end and leave at its front.
+/// The data size of a contiguous range of entries. Entries are added at the end and removed from the front.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Held {
-    /// Last index and bytes of what leaves together, ascending.
+    /// The last index and the size of each group of entries that is removed together, in ascending order.
     entries: VecDeque<(Index, u64)>,
     bytes: u64,
 }
 
 impl Held {
-    /// Bytes of data that the entries hold; an entry without data counts as one.
+    /// Returns the total data size in bytes. An entry without data counts as one byte.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Adds entries up to `last`, which hold so many `bytes`, at the end. They leave together.
+    /// Adds a group of entries that ends at index `last` and has `bytes` bytes of data. The group is removed
+    /// as a whole.
     pub fn add(&mut self, last: Index, bytes: u64) {
         self.entries.push_back((last, bytes));
         self.bytes += bytes;
     }
 
-    /// Adds entries, which have their indexes, at the end. They leave one by one.
+    /// Adds `entries`, whose indexes must be set, so that they can be removed one by one.
     pub fn add_each(&mut self, entries: &[Entry]) {
         for entry in entries {
             self.add(entry.index, data_bytes(std::slice::from_ref(entry)));
         }
     }
 
-    /// Entries up to `index` leave.
+    /// Removes the entries up to `index`.
     pub fn free_to(&mut self, index: Index) {
         while let Some(&(first, bytes)) = self.entries.front()
             && first <= index

@@ -1,7 +1,8 @@
 //! Membership change, one peer at a time (thesis §4.1).
 //!
-//! Any majority of a group and any majority of the group with one peer more or less have a peer in common, so no joint
-//! configuration is needed, as long as changes do not overtake each other. A change takes effect when it is applied.
+//! If two memberships differ by one peer, any majority of one overlaps any majority of the other. Joint
+//! consensus is therefore unnecessary, as long as only one change is pending at a time. A change takes effect
+//! when it is applied.
 
 use proto::eraftpb::{ConfChange, ConfChangeType, ConfState, Entry, EntryType};
 
@@ -11,12 +12,12 @@ use crate::storage::Storage;
 use crate::types::{Index, NONE, PeerId};
 
 impl<S: Storage> Raft<S> {
-    /// Decides whether the membership change among the proposed `entries` may be appended, and takes note of where it will
-    /// stand.
+    /// Checks that the membership change among the proposed `entries` may be appended, and records the index
+    /// that it will get.
     ///
     /// # Errors
-    /// `ConfChangePending` while one that was appended earlier is not applied here yet, or if `entries` hold two: two changes
-    /// on their way at once could let two majorities form that share no peer.
+    /// `ConfChangePending` if an earlier change is not yet applied on this peer, or if `entries` contains
+    /// more than one change. Two concurrent changes could produce two disjoint majorities.
     pub(crate) fn admit_conf_change(&mut self, entries: &[Entry]) -> Result<()> {
         let is_change = |entry: &Entry| entry.entry_type() == EntryType::EntryConfChange;
         let applied = self.log.applied;
@@ -33,20 +34,21 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Refuses changes that a group cannot make in one step.
+    /// Rejects a change that cannot be made in one step.
     ///
     /// # Errors
-    /// `InvalidConfChange` for making a voter a learner: that is to remove it, and then to add it.
+    /// `InvalidConfChange` for turning a voter into a learner. The voter must be removed first, and then
+    /// added.
     pub(crate) fn check_conf_change(&self, change: &ConfChange) -> Result<()> {
         let demotes = change.change_type() == ConfChangeType::AddLearnerNode
             && self.membership.is_voter(change.node_id);
         if demotes { Err(Error::InvalidConfChange(change.node_id)) } else { Ok(()) }
     }
 
-    /// The entry at `index`, a membership change, has been applied: carries it out, unless our membership shows it already, as a
-    /// snapshot may have overtaken it. Returns the group that results.
+    /// Applies the membership change in the entry at `index`, unless it was already applied or a snapshot
+    /// covers it. Returns the resulting membership.
     pub(crate) fn on_conf_change_applied(&mut self, index: Index, change: &ConfChange) -> ConfState {
-        // What is in a snapshot, waiting or installed, is before the first entry of the log.
+        // An entry that a pending or installed snapshot covers is below the first index.
         if index <= self.conf_index || index < self.log.first_index() {
             return self.membership.to_conf_state();
         }
@@ -56,7 +58,7 @@ impl<S: Storage> Raft<S> {
         conf_state
     }
 
-    /// Carries out a membership change that has been applied, and returns the group that results.
+    /// Updates the membership for an applied change, and returns the resulting membership.
     pub(crate) fn apply_conf_change(&mut self, change: &ConfChange) -> ConfState {
         let peer = change.node_id;
         if peer != NONE {
@@ -70,8 +72,8 @@ impl<S: Storage> Raft<S> {
         self.membership.to_conf_state()
     }
 
-    /// Makes `peer` a voter. Adding a member again changes nothing of what a leader knows of its log. What a learner holds counts
-    /// from now on, so that more may be committed at once.
+    /// Makes `peer` a voter. If it is already a member, a leader keeps its progress. The entries of a
+    /// promoted learner count towards the quorum immediately, so the commit index may advance.
     fn add_node(&mut self, peer: PeerId) {
         self.membership.add_voter(peer);
         self.track(peer);
@@ -85,8 +87,9 @@ impl<S: Storage> Raft<S> {
         self.track(peer);
     }
 
-    /// Takes `peer` out. A leader forgets it, gives up handing over to it, and commits what the smaller group has stored; a
-    /// leader that has removed itself tells the others what is committed, and steps down (thesis §4.2.2).
+    /// Removes `peer` from the membership. A leader also drops its progress, aborts a transfer to it, and
+    /// commits any entries that a majority of the smaller group has. A leader that removes itself sends its
+    /// commit index to the others, and steps down (thesis §4.2.2).
     fn remove_node(&mut self, peer: PeerId) {
         self.membership.remove(peer);
         let Some(leader) = self.role.leader_mut() else { return };

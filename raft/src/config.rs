@@ -1,4 +1,4 @@
-//! How a peer behaves.
+//! The configuration of a Raft peer.
 
 use crate::error::{Error, Result};
 use crate::inflight::InflightMax;
@@ -7,64 +7,73 @@ use crate::types::{Index, NONE, PeerId};
 /// Configuration of one peer. Start from [`Config::new`], and change what you need.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
-    /// This peer; never [`NONE`].
+    /// This peer's id, which must not be [`NONE`].
     pub id: PeerId,
-    /// A follower that hears nothing campaigns after `election_ticks..2 * election_ticks` ticks, drawn at random.
+    /// The minimum election timeout. Each timeout is drawn at random from
+    /// `election_ticks..2 * election_ticks`.
     pub election_ticks: u32,
-    /// A leader sends a heartbeat every so many ticks. Less than `election_ticks`.
+    /// The number of ticks between a leader's heartbeats. It must be less than `election_ticks`.
     pub heartbeat_ticks: u32,
-    /// Decides the random election timeouts. Two peers of a group differ even with equal seeds. Give them equal or unrelated
-    /// ones: a seed that is made of the id may cancel it out.
+    /// The seed for the random election timeouts. It is mixed with the peer's id, so peers may share a seed.
+    /// Do not derive it from the id, because the two could cancel out.
     pub seed: u64,
-    /// Last index that the caller's state machine has applied; 0 on the first start. `Ready` hands out later entries.
+    /// Last index that the caller's state machine has applied; 0 on the first start. `Ready` hands out later
+    /// entries.
     pub applied: Index,
-    /// Limit on the entries of one message, in bytes of their data; one entry always goes. 0: one entry a message.
+    /// The limit on the entry data in one message, in bytes. One entry is always allowed, so 0 means one
+    /// entry per message.
     pub max_message_bytes: u64,
-    /// Limit on the append messages on their way to one follower.
+    /// The maximum number of appends in flight to one follower.
     pub max_inflight_messages: usize,
-    /// Limit on what they hold together, in bytes of their entries' data; at least 1. The message that reaches it still goes.
+    /// The limit on the entry data in flight to one follower, in bytes (at least 1). The append that crosses
+    /// it is still sent.
     pub max_inflight_bytes: u64,
-    /// When as much is on its way to a follower as may be, and it has answered so many heartbeats since its last answer to an append, the
-    /// oldest one counts as lost, and another may go. More than 1 if the network tells of what it loses: then it is most likely slow.
+    /// The number of heartbeat responses after which the oldest append in a full window counts as lost, if no
+    /// append is acknowledged meanwhile. Use more than 1 if the transport reports lost messages, because the
+    /// follower is then probably just slow.
     pub inflight_lost_after: u32,
-    /// Limit on the entries of a leader's log that are not committed, its own and those it took over, in bytes of their data.
-    /// Proposals that would go beyond it are refused; one always goes if there is nothing uncommitted. [`u64::MAX`]: no limit.
+    /// The limit on the data in a leader's uncommitted entries, including inherited ones, in bytes. A
+    /// proposal that would exceed it is rejected, unless nothing is uncommitted. [`u64::MAX`] means no limit.
     pub max_uncommitted_bytes: u64,
-    /// Limit on the committed entries of one `Ready`, in bytes of their data; one entry always goes.
+    /// The limit on the data in the committed entries of one `Ready`, in bytes. One entry is always allowed.
     pub max_ready_bytes: u64,
-    /// Limit on the committed entries that were handed out and are not reported as applied, in bytes of their data; at least 1.
-    /// None is handed out while they hold as much or more. The entry that reaches the limit still goes. [`u64::MAX`]: no limit.
+    /// The limit on the data in entries that were returned for applying but are not yet reported as applied,
+    /// in bytes (at least 1). The entry that crosses it is still returned, but no later one. [`u64::MAX`]
+    /// means no limit.
     pub max_unapplied_bytes: u64,
-    /// Tell the others what is committed with the next append or heartbeat, and not in a message of its own. Fewer messages for a
-    /// busy group; in an idle one, followers apply an entry up to a heartbeat later than the leader.
+    /// Whether a new commit index waits for the next append or heartbeat, instead of getting its own message.
+    /// This saves messages in a busy group. In an idle group, followers apply an entry up to one heartbeat
+    /// interval later.
     pub lazy_commit: bool,
-    /// Whether this peer has never run before, in any process: then it has promised nothing to any leader, and votes at once.
-    /// Otherwise it takes it that it has just done so. Only with `check_quorum`.
+    /// Whether this peer has never run before, and so may vote immediately. Otherwise it assumes at startup
+    /// that it has just heard from a leader. This matters only with `check_quorum`.
     pub is_new: bool,
-    /// Ask for votes before raising the term, so that a peer that was cut off does not disturb (thesis §9.6). Needs
-    /// `check_quorum`.
+    /// Whether a peer asks if it could win before it increases its term, so that a peer that was partitioned
+    /// away does not disrupt the group (thesis §9.6). Requires `check_quorum`.
     pub pre_vote: bool,
-    /// A leader that has not heard from a quorum for `election_ticks` steps down (thesis §6.2), and a peer that has heard a
-    /// leader within `election_ticks` neither votes nor campaigns, unless that leader hands over. A peer that starts again
-    /// takes it that it has just heard one.
+    /// Whether a leader steps down if no quorum has responded for `election_ticks` (thesis §6.2). If set, a
+    /// peer also neither votes nor campaigns for `election_ticks` after it hears from a leader or restarts,
+    /// except in a leader transfer.
     pub check_quorum: bool,
     /// How linearizable reads are confirmed.
     pub read_mode: ReadMode,
 }
 
-/// How a leader makes sure that it still leads before it answers a read (thesis §6.4).
+/// The way in which a leader confirms its leadership before it serves a read (thesis §6.4).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum ReadMode {
-    /// A round of heartbeats for each batch of reads. Needs no clock.
+    /// The leader exchanges heartbeats with a quorum for each batch of reads. This makes no assumption about
+    /// clocks.
     #[default]
     Quorum,
-    /// Trusts that no other leader is elected within `election_ticks`. Needs `check_quorum`, and that no peer's ticks come more
-    /// than a tenth faster than the leader's.
+    /// The leader relies on its lease: no other leader is elected within `election_ticks`. This requires
+    /// `check_quorum`, and that no peer ticks more than 10% faster than the leader.
     Lease,
 }
 
 impl Config {
-    /// The default configuration for peer `id`: election after 10 to 19 ticks, a heartbeat every 2.
+    /// Returns the default configuration for peer `id`, with election timeouts of 10 to 19 ticks and a
+    /// heartbeat every 2 ticks.
     pub fn new(id: PeerId) -> Config {
         Config {
             id,
@@ -87,10 +96,10 @@ impl Config {
         }
     }
 
-    /// Checks that the values make sense together.
+    /// Checks that the values are valid and consistent with each other.
     ///
     /// # Errors
-    /// [`Error::InvalidConfig`] names the first field that does not, and why.
+    /// [`Error::InvalidConfig`], with the first invalid field and the reason.
     pub fn validate(&self) -> Result<()> {
         let invalid = |why: &str| Err(Error::InvalidConfig(why.to_owned()));
         if self.id == NONE {
@@ -130,7 +139,7 @@ impl Config {
         Ok(())
     }
 
-    /// How much may be on its way to one follower.
+    /// Returns the limits on the appends in flight to one follower.
     pub(crate) fn inflight_max(&self) -> InflightMax {
         InflightMax {
             messages: self.max_inflight_messages,
@@ -139,11 +148,11 @@ impl Config {
         }
     }
 
-    /// For how long a leader may trust its lease, in its own ticks, counted from the tick before the round of heartbeats that
-    /// gave it.
+    /// Returns the length of a lease in the leader's ticks, counted from the tick before the heartbeats that
+    /// established it.
     ///
-    /// A peer that has heard a leader waits for `election_ticks` ticks, and the first of them may come at once. A tenth is left
-    /// for clocks that run faster than the leader's.
+    /// A follower waits `election_ticks` ticks before it votes, but the first of them may come immediately. A
+    /// tenth of the rest is subtracted to allow for clocks that run faster than the leader's.
     pub fn lease_ticks(&self) -> u32 {
         let safe = u64::from(self.election_ticks.saturating_sub(1)) * 9 / 10;
         u32::try_from(safe).unwrap_or(u32::MAX)

@@ -1,4 +1,4 @@
-//! Elections: asking for votes, giving them, counting them (paper §5.2, §5.4.1; pre-vote: thesis §9.6).
+//! Elections: requesting, granting and counting votes (paper §5.2, §5.4.1; pre-vote: thesis §9.6).
 
 use bytes::Bytes;
 use proto::eraftpb::{EntryType, Message, MessageType};
@@ -10,17 +10,18 @@ use crate::role::RoleState;
 use crate::storage::Storage;
 use crate::types::{LogId, NONE, PeerId};
 
-/// Marks the vote requests of a campaign that the leader asked for: they are answered even by peers that hear a leader.
+/// The context of vote requests in a leader transfer. Peers respond to them even if they have a live leader.
 const FORCED: &[u8] = b"transfer";
 
 impl<S: Storage> Raft<S> {
-    /// Campaigns because the election timer ran out, or because the caller wants it. Leaders, peers that cannot be elected, and
-    /// peers that have promised to elect nobody now, do nothing.
+    /// Campaigns, because the election timer has expired or the caller asked for it. Does nothing on a
+    /// leader, on a peer that cannot be elected, and on a peer that has promised a leader not to vote yet.
     ///
     /// # Errors
-    /// What the storage reports: a peer that cannot read its log does not campaign.
+    /// An error from the storage. A peer that cannot read its log does not campaign.
     pub(crate) fn hup(&mut self) -> Result<()> {
-        // Who is alone elects nobody without our leader knowing: a leader has no lease while a membership change is on its way.
+        // A sole voter may ignore its promise. A leader has no lease during the membership change that leaves
+        // it alone.
         let bound = self.config.check_quorum && self.is_bound() && self.membership.voters().len() > 1;
         if !bound && self.may_campaign()? {
             if self.config.pre_vote {
@@ -32,7 +33,7 @@ impl<S: Storage> Raft<S> {
         Ok(())
     }
 
-    /// Campaigns at once, and without asking first, because the leader hands over (thesis §3.10).
+    /// Campaigns immediately and without a pre-vote, as the target of a leader transfer (thesis §3.10).
     pub(crate) fn hup_for_transfer(&mut self) {
         match self.may_campaign() {
             Ok(true) => self.campaign(Bytes::from_static(FORCED)),
@@ -42,18 +43,18 @@ impl<S: Storage> Raft<S> {
     }
 
     fn may_campaign(&self) -> Result<bool> {
-        // A membership change that is committed but not applied here could let us win with the voters of a group that is
-        // two changes old, and thus without a voter in common with the current one.
+        // With an unapplied membership change, this peer's membership could be two changes old. A majority of
+        // it need not overlap a majority of the current membership.
         Ok(!self.is_leader() && self.is_promotable() && !self.has_unapplied_conf_change()?)
     }
 
-    /// Whether a membership change is committed and not applied here yet: until it is, this peer does not know the group
-    /// that an election is about.
+    /// Returns whether the log has a membership change that is committed but not yet applied on this peer.
+    /// Until it is applied, the peer does not know the current voters.
     ///
     /// # Errors
-    /// What the storage reports: then it is not known.
+    /// An error from the storage, if the entries cannot be read.
     fn has_unapplied_conf_change(&self) -> Result<bool> {
-        // The backlog may be long: it is looked through page by page.
+        // There may be many unapplied entries, so read them in pages.
         const PAGE_BYTES: u64 = 1 << 20;
         let mut from = (self.log.applied + 1).max(self.log.first_index());
         let until = self.log.committed + 1;
@@ -67,11 +68,11 @@ impl<S: Storage> Raft<S> {
         Ok(false)
     }
 
-    /// Starts an election: enters the next term as a candidate, votes for itself, and asks all other voters. A group of
-    /// one elects itself at once.
+    /// Starts an election: enters the next term as a candidate, votes for itself, and asks all other voters.
+    /// A group of one elects itself at once.
     ///
-    /// The requests name our last entry, so that no voter with a more up-to-date log elects us (paper §5.4.1), and carry
-    /// `context`.
+    /// Each request carries `context`, and the index and term of the last entry, so that voters can compare
+    /// logs (paper §5.4.1).
     pub(crate) fn campaign(&mut self, context: Bytes) {
         self.become_candidate();
         let result = self.record_vote(self.config.id, true);
@@ -89,7 +90,7 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Asks all other voters whether they would vote for us in the next term.
+    /// Asks all other voters whether they would vote for this peer in the next term.
     fn pre_campaign(&mut self) {
         self.become_pre_candidate();
         if self.record_vote(self.config.id, true) == VoteResult::Won {
@@ -108,26 +109,28 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Whether a request for votes is to be ignored because we have heard a leader within `election_ticks`, or lead
-    /// (thesis §4.2.3). Votes proper are withheld only with check-quorum, where a leader that nobody hears steps down by itself;
-    /// pre-votes always, as it is what they ask for (thesis §9.6).
+    /// Returns whether to ignore a vote request because this peer is the leader, or has heard from a leader
+    /// within `election_ticks` (thesis §4.2.3). Pre-vote requests are always subject to this rule (thesis
+    /// §9.6). Real vote requests are subject to it only with check-quorum, which makes an isolated leader
+    /// step down.
     ///
-    /// It does not matter which leader that was, nor in which term we are now: a leader's lease rests on it. Only the leader's
-    /// own wish to hand over goes before.
+    /// The rule holds whichever leader that was and whatever the current term is, because the leader's lease
+    /// depends on it. The only exception is a campaign that the leader requested for a leader transfer.
     pub(crate) fn keeps_promise(&self, request: &Message) -> bool {
         let applies = self.config.check_quorum || request.msg_type() == MessageType::MsgRequestPreVote;
         applies && self.is_bound() && request.context != FORCED
     }
 
-    /// Whether we lead, or have promised a leader to elect nobody else now.
+    /// Returns whether this peer is the leader, or has promised a leader not to vote yet.
     fn is_bound(&self) -> bool {
         self.is_leader() || self.promise.holds(self.config.election_ticks)
     }
 
-    /// Has a vote request, or a refusal, say what we know to be committed: its index and its term.
+    /// Adds the index and term of the last committed entry to a vote request or a vote rejection.
     ///
-    /// A membership change may be committed, known to be so to some, and its leader dead. The others count votes in a group
-    /// that is no more, and may never come to a majority in it; those that know may not be electable. So whoever knows tells.
+    /// A leader can fail when only some peers know that a membership change is committed. The others then
+    /// count votes in an outdated membership, and may never reach a majority, while the peers that know may
+    /// not be electable. Spreading the commit index resolves this.
     pub(crate) fn tell_commit(&self, message: &mut Message) {
         let asks = matches!(message.msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
         let commit = self.log.committed;
@@ -138,24 +141,25 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Takes over what a vote request, or a refusal, says to be committed, if our log holds that entry. That is safe in any
-    /// term and for any log: what is committed stays so, and logs that share an entry are equal up to it (paper §5.3).
+    /// Adopts the commit index from a vote request or rejection, if this peer's log has that entry. This is
+    /// safe in any term, because a committed entry stays committed, and logs that share an entry are equal up
+    /// to it (paper §5.3).
     ///
-    /// A candidate that learns of a membership change in this way gives up: it may be counting the votes of a group that is
-    /// two changes old.
+    /// A candidate that learns of a membership change in this way becomes a follower, because its membership
+    /// may be two changes old.
     fn commit_by_vote(&mut self, message: &Message) {
         let told = LogId { term: message.commit_term, index: message.commit };
         if told.term == 0 || told.index <= self.log.committed || self.is_leader() || !self.log.matches(told) {
             return;
         }
         self.log.commit_to(told.index);
-        // Who cannot read its log does not go on either.
+        // A candidate that cannot read its log gives up too.
         if matches!(self.role, RoleState::Candidate(_)) && self.has_unapplied_conf_change().unwrap_or(true) {
             self.become_follower(self.term, NONE);
         }
     }
 
-    /// The table of vote requests: votes proper, and pre-votes.
+    /// Dispatches a vote request or a pre-vote request.
     pub(crate) fn handle_vote_request(&mut self, request: &Message) {
         self.commit_by_vote(request);
         match request.msg_type() {
@@ -164,9 +168,10 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Answers a candidate of our term. It gets our vote if no other candidate has it already, no leader of the term is
-    /// known, and its log is at least as up to date as ours (paper §5.2, §5.4.1); giving the vote starts the election timer
-    /// anew. Asked again, the same candidate gets the same answer.
+    /// Responds to a vote request of the current term (paper §5.2, §5.4.1). Grants the vote if this peer has
+    /// not voted for another candidate, knows no leader of this term, and the candidate's log is at least as
+    /// up to date as its own. Granting restarts the election timer. A repeated request from the same
+    /// candidate gets the same response.
     fn handle_request_vote(&mut self, request: &Message) {
         let candidate = request.from;
         let free = self.vote == NONE && self.leader_id() == NONE;
@@ -181,20 +186,20 @@ impl<S: Storage> Raft<S> {
         self.send(answer);
     }
 
-    /// Answers whether we would vote for the sender in the term that it names. Changes nothing here.
+    /// Tells the sender whether this peer would vote for it in the requested term. Changes no state.
     fn handle_pre_vote(&mut self, request: &Message) {
         let last = LogId { term: request.log_term, index: request.index };
         let granted = request.term > self.term && self.log.is_up_to_date(last);
         let mut answer = message_to(request.from, MessageType::MsgRequestPreVoteResponse);
         answer.reject = !granted;
         answer.from = self.config.id;
-        // A granted pre-vote is for the asked term; a refusal tells ours.
+        // A granted pre-vote carries the requested term, and a rejection carries the current one.
         answer.term = if granted { request.term } else { self.term };
         self.tell_commit(&mut answer);
         self.outbox.push(answer);
     }
 
-    /// The table of answers to vote requests.
+    /// Dispatches a response to a vote request or a pre-vote request.
     pub(crate) fn handle_vote_response(&mut self, answer: &Message) {
         self.commit_by_vote(answer);
         let RoleState::Candidate(candidate) = &self.role else { return };
@@ -209,8 +214,8 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Counts the answer of one voter to our campaign of this term: becomes leader with a majority; becomes a follower when
-    /// a majority has refused; else goes on waiting.
+    /// Counts one voter's response to the current campaign. Becomes the leader if a majority has granted its
+    /// vote, and a follower if a majority is no longer possible. Otherwise keeps waiting.
     fn handle_request_vote_response(&mut self, answer: &Message) {
         match self.record_vote(answer.from, !answer.reject) {
             VoteResult::Won => self.become_leader(),
@@ -220,7 +225,7 @@ impl<S: Storage> Raft<S> {
     }
 
     fn count_pre_vote(&mut self, answer: &Message) {
-        // An answer for another term than the next one belongs to an earlier question.
+        // A granted pre-vote for any term but the next one belongs to an earlier attempt.
         if !answer.reject && answer.term != self.term + 1 {
             return;
         }
@@ -231,19 +236,21 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// All voters but ourselves.
+    /// Returns all voters except this peer.
     fn other_voters(&self) -> Vec<PeerId> {
         self.membership.voters().iter().copied().filter(|&voter| voter != self.config.id).collect()
     }
 
-    /// Takes note of a vote, the first answer of a voter counting, and says where the election stands.
+    /// Records a voter's response, and returns the state of the election. Only a voter's first response
+    /// counts.
     fn record_vote(&mut self, voter: PeerId, granted: bool) -> VoteResult {
         let RoleState::Candidate(candidate) = &mut self.role else { return VoteResult::Pending };
         candidate.votes.entry(voter).or_insert(granted);
         quorum::vote_result(self.membership.voters(), &candidate.votes)
     }
 
-    /// Steps down unless a quorum, with ourselves, was heard from since the last time (thesis §6.2).
+    /// Steps down unless a quorum, including this leader, has been active since the previous check (thesis
+    /// §6.2).
     pub(crate) fn check_quorum(&mut self) {
         let id = self.config.id;
         let membership = &self.membership;

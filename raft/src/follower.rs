@@ -8,9 +8,9 @@ use crate::storage::Storage;
 use crate::types::{LogId, PeerId, Ticks};
 
 impl<S: Storage> Raft<S> {
-    /// A message that only the leader of our term sends has come from `leader`: follow it, whatever we were (a candidate has
-    /// lost, paper §5.2), and wait a whole election timeout for its next sign. Returns false, and changes nothing, if we lead
-    /// the term ourselves: two leaders of one term cannot be.
+    /// Becomes or remains a follower of `leader`, which has sent a leader's message in the current term, and
+    /// restarts the election timer. A candidate gives up its campaign (paper §5.2). Returns false, and
+    /// changes nothing, if this peer is itself the leader, because a term cannot have two leaders.
     pub(crate) fn follow(&mut self, leader: PeerId) -> bool {
         match &mut self.role {
             RoleState::Follower(follower) => {
@@ -29,8 +29,8 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Handles a heartbeat: takes over its commit index, and answers, so that the leader knows that we are alive. The
-    /// answer carries the heartbeat's context back.
+    /// Handles a heartbeat: adopts its commit index, and sends a response with the same `context`. The
+    /// response shows the leader that this peer is alive.
     pub(crate) fn handle_heartbeat(&mut self, heartbeat: &Message) {
         self.log.commit_to(heartbeat.commit);
         let mut answer = message_to(heartbeat.from, MessageType::MsgHeartbeatResponse);
@@ -38,17 +38,17 @@ impl<S: Storage> Raft<S> {
         self.send(answer);
     }
 
-    /// Handles an append: takes the entries if the logs agree just before them, and commits what the leader has committed,
-    /// as far as our log is *known* to be the leader's: to the last entry of this message, and not to our last one
-    /// (paper, figure 2).
+    /// Handles an append from the leader. Accepts the entries if the logs match at the entry before them.
+    /// Then adopts the leader's commit index, but only as far as the last entry of this message, because
+    /// later entries may not match the leader's (paper, figure 2).
     ///
-    /// Answers with the last index that is known to match, or refuses with a hint: an index, and our term there, at or below
-    /// which the logs may agree.
+    /// Responds with the last index that is known to match. A rejection carries a hint instead: an index at
+    /// or below which the logs may match, and this log's term at that index.
     pub(crate) fn handle_append(&mut self, append: Message) {
         let mut answer = message_to(append.from, MessageType::MsgAppendResponse);
         let prev = LogId { term: append.log_term, index: append.index };
         if prev.index < self.log.committed {
-            // Old news: what is committed matches every leader's log. (It may even be compacted here.)
+            // The append is stale. Committed entries match every leader's log, and may already be compacted.
             answer.index = self.log.committed;
         } else if let Some(last_new) = self.log.try_append(prev, append.entries) {
             self.log.commit_to(append.commit.min(last_new));

@@ -1,60 +1,63 @@
-//! Messages on their way to one peer: how many, and how much.
+//! The window of unacknowledged appends to one peer, limited by count and by size.
 
 use std::collections::VecDeque;
 
 use crate::types::Index;
 
-/// Limits on the append messages with entries that are on their way to one peer.
+/// The limits on the appends with entries that are in flight to one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct InflightMax {
-    /// How many.
+    /// The maximum number of appends.
     pub messages: usize,
-    /// Bytes of data in their entries, together. The message that reaches the limit still goes, so that one always does.
+    /// The limit on their total entry data, in bytes. The append that crosses it is still sent, so that one
+    /// always fits.
     pub bytes: u64,
-    /// Answers to heartbeats without one to an append, after which the oldest append counts as lost.
+    /// The number of heartbeat responses, without an append response, after which the oldest append counts as
+    /// lost.
     pub lost_after: u32,
 }
 
-/// Append messages on their way, in the order of their entries.
+/// The appends in flight to one peer, in log order.
 ///
 /// Invariants ([`Inflight::check`]):
-/// 1. at most `max.messages` are on their way, and those before the last hold less than `max.bytes`;
-/// 2. `bytes` is what they hold together.
+/// 1. There are at most `max.messages`, and all but the last total less than `max.bytes`.
+/// 2. `bytes` is their total size.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Inflight {
-    /// Last index and bytes of each, ascending.
+    /// The last index and the data size of each append, in ascending order.
     messages: VecDeque<(Index, u64)>,
     bytes: u64,
-    /// Answers to heartbeats since the last change, while no more may be sent.
+    /// The number of heartbeat responses received while the window has been full and unchanged.
     doubts: u32,
     max: InflightMax,
 }
 
 impl Inflight {
-    /// Nothing is on its way.
+    /// Creates an empty window.
     pub fn new(max: InflightMax) -> Inflight {
         Inflight { messages: VecDeque::new(), bytes: 0, doubts: 0, max }
     }
 
-    /// Whether no more may be sent now.
+    /// Returns whether the window is full.
     pub fn is_full(&self) -> bool {
         self.messages.len() >= self.max.messages || self.bytes >= self.max.bytes
     }
 
-    /// A message with entries up to `last`, with so many `bytes` of data, is on its way.
+    /// Records an append whose entries end at index `last` and have `bytes` bytes of data.
     pub fn add(&mut self, last: Index, bytes: u64) {
         self.messages.push_back((last, bytes));
         self.bytes += bytes;
     }
 
-    /// Messages with entries up to `index` have been answered.
+    /// Removes the appends up to `index`, which have been acknowledged.
     pub fn free_to(&mut self, index: Index) {
         while self.messages.front().is_some_and(|&(last, _)| last <= index) {
             self.free_oldest();
         }
     }
 
-    /// The peer lives, but no more may be sent to it: gives up waiting for the oldest answer, if that has happened often enough.
+    /// Records a heartbeat response while the window is full. After `lost_after` of them, treats the oldest
+    /// append as lost.
     pub fn doubt_oldest(&mut self) {
         self.doubts += 1;
         if self.doubts >= self.max.lost_after {
@@ -69,13 +72,13 @@ impl Inflight {
         }
     }
 
-    /// Gives up waiting for any.
+    /// Removes all appends from the window.
     pub fn clear(&mut self) {
         self.messages.clear();
         (self.bytes, self.doubts) = (0, 0);
     }
 
-    /// Asserts the invariants above.
+    /// Asserts the invariants of [`Inflight`].
     pub fn check(&self) {
         let last = self.messages.back().map_or(0, |&(_, bytes)| bytes);
         debug_assert!(

@@ -1,4 +1,4 @@
-//! Handing leadership to a chosen peer (thesis §3.10).
+//! Leader transfer: moving the leadership to a chosen peer, the transferee (thesis §3.10).
 
 use proto::eraftpb::{Message, MessageType};
 
@@ -7,12 +7,13 @@ use crate::storage::Storage;
 use crate::types::{NONE, Ticks};
 
 impl<S: Storage> Raft<S> {
-    /// Handles the wish that `message.from` shall lead. A follower passes it on to the leader it knows, still
-    /// from `message.from`, and in its own term: a wish of the caller comes without one.
+    /// Handles a request to transfer the leadership to `message.from`. A follower forwards the request to its
+    /// leader, if it knows one. It leaves `from` unchanged, and fills in its own term, because a request from
+    /// the caller has none.
     ///
-    /// The leader refuses new proposals from now on, brings the peer's log up to date, and then tells it to campaign at
-    /// once. A second wish replaces the first, unless it names the same peer. Wishes for ourselves, for strangers and for
-    /// learners are dropped; one for ourselves ends the hand-over under way.
+    /// The leader stops accepting proposals, brings the transferee's log up to date, and then tells it to
+    /// campaign. A request for another voter replaces the transfer in progress, and a request for the leader
+    /// itself aborts it. Requests for the current transferee, for a learner or for a non-member are ignored.
     pub(crate) fn handle_transfer_leader(&mut self, mut message: Message) {
         let target = message.from;
         if !self.is_leader() {
@@ -30,7 +31,7 @@ impl<S: Storage> Raft<S> {
         if target == self.config.id {
             return;
         }
-        // The hand-over has to be done within an election timeout: the clock that counts it starts now.
+        // Restart the timer, so that the transfer gets one full election timeout.
         self.election_elapsed = Ticks(0);
         if let Some(leader) = self.role.leader_mut() {
             leader.transferee = target;
@@ -40,10 +41,12 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Tells the chosen peer to campaign, if its log is up to date; else it could not win. Returns whether it did.
+    /// Sends `MsgTimeoutNow` to the transferee if its log is up to date, which it must be to win. Returns
+    /// whether the message was sent.
     ///
-    /// Proposals stay refused: they would only make the peer's log stale again. The hand-over ends when we hear of the new
-    /// term, or when it is aborted. Whom we have told may campaign much later: in this term we have no lease any more.
+    /// Proposals are still rejected afterwards, because they would put the transferee behind again. The
+    /// transfer ends when the leader sees the new term, or when it is aborted. The transferee may act on the
+    /// message much later, so the leader has no lease for the rest of the term.
     pub(crate) fn maybe_finish_transfer(&mut self) -> bool {
         let target = self.transferee();
         let caught_up = self.is_caught_up(target);
@@ -53,16 +56,18 @@ impl<S: Storage> Raft<S> {
         caught_up
     }
 
-    /// Gives up handing over: we go on leading, and take proposals again. Called when an election timeout has passed, so that
-    /// a dead peer cannot block the group, and when the chosen peer is removed.
+    /// Aborts the leader transfer, so that the leader accepts proposals again. This is called when the
+    /// transferee is removed, and after an election timeout, so that a failed transferee cannot block the
+    /// group.
     pub(crate) fn abort_leader_transfer(&mut self) {
         if let Some(leader) = self.role.leader_mut() {
             leader.transferee = NONE;
         }
     }
 
-    /// Handles the leader's order to campaign at once (`hup_for_transfer`: peers that have just heard a leader answer such a
-    /// campaign, too). Peers that cannot be elected (any more) ignore it.
+    /// Handles `MsgTimeoutNow` by campaigning immediately (`hup_for_transfer`). Voters respond to this
+    /// campaign even if they have just heard from the leader. A peer that cannot be elected ignores the
+    /// message.
     pub(crate) fn handle_timeout_now(&mut self, _message: &Message) {
         self.hup_for_transfer();
     }

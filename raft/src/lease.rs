@@ -1,70 +1,71 @@
-//! Leases: for how long nobody else can be elected (thesis §6.4.1).
+//! Leader leases: the time during which no other leader can be elected (thesis §6.4.1).
 //!
-//! Two sides keep one bargain. A peer that hears a leader *promises* to elect nobody for `election_ticks` of its own clock,
-//! whatever it learns of terms meanwhile. A leader that a quorum has heard at some moment therefore has a *lease* from that
-//! moment on. The promise is about time: nothing but time, and the leader's own wish to hand over, ends it.
+//! A peer that hears from a leader *promises* not to vote for `election_ticks` of its own clock, even if it
+//! sees higher terms. Once a quorum has received a heartbeat, the leader therefore has a *lease*. A promise
+//! ends only when it expires, or through a leader transfer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::quorum;
 use crate::types::{PeerId, Ticks};
 
-/// What a peer owes to the leaders that it has heard. Volatile: a peer that starts again takes it that it has just promised.
+/// A peer's promise not to vote soon after it has heard from a leader. It is not persisted, so a restarted
+/// peer assumes that it has just made one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Promise {
-    /// Ticks since a leader was last heard, of whatever term.
+    /// Ticks since this peer last heard from a leader of any term.
     since_heard: Ticks,
 }
 
 impl Promise {
-    /// Nobody was promised anything.
+    /// Returns a promise that has already expired.
     pub fn none() -> Promise {
         Promise { since_heard: Ticks(u32::MAX) }
     }
 
-    /// A leader is heard now.
+    /// Returns a promise that starts now.
     pub fn just_given() -> Promise {
         Promise { since_heard: Ticks(0) }
     }
 
-    /// The clock advances.
+    /// Advances the promise's clock by one tick.
     pub fn tick(&mut self) {
         self.since_heard.0 = self.since_heard.0.saturating_add(1);
     }
 
-    /// Whether the promise still holds, given for how long promises do. The leader was heard between two ticks, so this is
-    /// between `election_ticks - 1` and `election_ticks` of our ticks.
+    /// Returns whether the promise still holds. It started between two ticks, so it lasts between
+    /// `election_ticks - 1` and `election_ticks` tick intervals.
     pub fn holds(&self, election_ticks: u32) -> bool {
         self.since_heard.0 < election_ticks
     }
 }
 
-/// What a leader was promised.
-///
-/// It counts from the *sending* of the newest round of heartbeats that a quorum has answered: when the answers come in says
-/// nothing.
+/// A leader's lease. It starts when the latest heartbeats that a quorum has acknowledged were *sent*. The
+/// time at which the responses arrived is irrelevant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Lease {
-    /// Ticks since we lead.
+    /// Ticks since this peer became the leader.
     now: Ticks,
-    /// For each peer, when the newest heartbeat that it has answered was sent.
+    /// For each peer, the send time of the latest heartbeat that it has acknowledged.
     confirmed: BTreeMap<PeerId, Ticks>,
-    /// We have told another peer to campaign at once, and it may do so much later: no lease any more in this term.
+    /// Whether the lease is given up for the rest of the term. A peer that was sent `MsgTimeoutNow` may
+    /// campaign at any later time.
     over: bool,
 }
 
 impl Lease {
-    /// The clock advances.
+    /// Advances the lease's clock by one tick.
     pub fn tick(&mut self) {
         self.now.0 += 1;
     }
 
-    /// What a heartbeat that is sent now carries, and its answer brings back.
+    /// Returns the timestamp for a heartbeat that is sent now. The response repeats it.
     pub fn stamp(&self) -> u32 {
         self.now.0
     }
 
-    /// `peer` has answered the heartbeat with this `stamp`. A stamp from the future is none of ours.
+    /// Records that `peer` has acknowledged the heartbeat with timestamp `stamp`. Ignores a timestamp in the
+    /// future.
     pub fn confirm(&mut self, peer: PeerId, stamp: u32) {
         if stamp <= self.now.0 {
             let newest = self.confirmed.entry(peer).or_default();
@@ -77,10 +78,11 @@ impl Lease {
         self.over = true;
     }
 
-    /// How many ticks have passed since the newest round of heartbeats was sent that most of `voters` have answered; we, `id`,
-    /// answer ourselves at once. `None` if there is none, or the lease was given up.
+    /// Returns the ticks since the latest heartbeats that a majority of `voters` has acknowledged were sent.
+    /// The leader, `id`, always counts as having acknowledged. Returns `None` if there are no such
+    /// heartbeats, or if the lease was given up.
     pub fn age(&self, id: PeerId, voters: &BTreeSet<PeerId>) -> Option<Ticks> {
-        // Counted from 1, as 0 stands for no answer.
+        // Add 1 to each timestamp, so that 0 can mean no response.
         let answered = |&voter: &PeerId| {
             let stamp = if voter == id { Some(&self.now) } else { self.confirmed.get(&voter) };
             stamp.map_or(0, |stamp| u64::from(stamp.0) + 1)

@@ -1,12 +1,14 @@
 //! The Raft consensus algorithm, as a state machine driven by ticks and messages.
 //!
-//! Raft keeps a log of commands equal on several peers, so that a service survives the failure of some of them (*In Search
-//! of an Understandable Consensus Algorithm*, Ongaro and Ousterhout, extended version: "the paper"; *Consensus: Bridging
-//! Theory and Practice*, Ongaro: "the thesis"). This crate is the algorithm and nothing else: no thread, clock, socket or
-//! file. Its caller counts the ticks, carries the messages and writes the disk, which is why a test can do all of that
-//! instead, in any order that it likes.
+//! Raft replicates a log of commands on several peers, so that a service survives the failure of some of
+//! them. Comments cite "the paper" (*In Search of an Understandable Consensus Algorithm*, Ongaro and
+//! Ousterhout, extended version) and "the thesis" (*Consensus: Bridging Theory and Practice*, Ongaro).
 //!
-//! # The loop around it
+//! This crate contains only the algorithm, and uses no threads, clocks, sockets or files. The caller supplies
+//! the ticks, delivers the messages and writes to the disk. A test can therefore take the caller's place, and
+//! control the order of all events.
+//!
+//! # The caller's loop
 //!
 //! ```text
 //! let mut node = RawNode::new(&config, storage)?;
@@ -16,11 +18,11 @@
 //!     node.step(message)?;                 // a message from a peer
 //!     node.propose(command)?;              // a client's command, on the leader
 //!
-//!     // 2. The work that they make:
+//!     // 2. The resulting work:
 //!     if node.has_ready() {
 //!         let mut ready = node.ready();
 //!         // a. Write in one batch: snapshot, entries, hard state. Sync if `must_sync`.
-//!         // b. Only then send: what a message promises must survive a crash of the sender.
+//!         // b. Only then send: the state that a message depends on must be durable.
 //!         send(std::mem::take(&mut ready.messages));
 //!         // c. Apply `committed_entries`, now or on another thread.
 //!         // d. Report back.
@@ -30,82 +32,91 @@
 //! }
 //! ```
 //!
-//! Inputs may come in while a `Ready` is being worked on. The next `Ready` is taken when the last one is done.
+//! Inputs may arrive while the caller processes a `Ready`. The caller must finish one `Ready` before it takes
+//! the next.
 //!
-//! # Where to read on
+//! # Modules
 //!
-//! | file | what it tells |
+//! | file | contents |
 //! |---|---|
-//! | `raw_node.rs`, `ready.rs` | the face to the caller |
-//! | `raft.rs` | the state of a peer, its clock, its changes of role, the table of messages |
-//! | `election.rs` | asking for votes, giving and counting them |
-//! | `replication.rs` | the leader: appending, sending, counting answers |
-//! | `follower.rs` | the follower: taking appends and heartbeats |
-//! | `log.rs`, `unstable.rs` | the log, and the end of it that is not on disk yet |
-//! | `progress.rs`, `inflight.rs` | what a leader knows of a peer's log, and how fast it may send |
-//! | `budget.rs`, `uncommitted.rs` | limits on what is not committed, and on what is not applied |
-//! | `quorum.rs`, `membership.rs` | counting votes and copies; who belongs to the group |
+//! | `raw_node.rs`, `ready.rs` | the public interface |
+//! | `raft.rs` | the state of a peer, its timers, its role changes, and message dispatch |
+//! | `election.rs` | requesting, granting and counting votes |
+//! | `replication.rs` | the leader: appending and sending entries, handling responses |
+//! | `follower.rs` | the follower: handling appends and heartbeats |
+//! | `log.rs`, `unstable.rs` | the log, and its tail that is not persisted yet |
+//! | `progress.rs`, `inflight.rs` | the leader's view of each follower's log, and flow control |
+//! | `budget.rs`, `uncommitted.rs` | size limits for uncommitted and unapplied entries |
+//! | `quorum.rs`, `membership.rs` | majorities; the voters and learners of the group |
 //! | `snapshot.rs` | snapshots for peers that are too far behind |
-//! | `leader_transfer.rs`, `conf_change.rs` | handing over; adding and removing peers |
+//! | `leader_transfer.rs`, `conf_change.rs` | leader transfer; adding and removing peers |
 //! | `read_index.rs`, `read_queue.rs` | reads without a log entry |
-//! | `lease.rs` | for how long nobody else can be elected |
-//! | `malformed.rs` | messages that cannot be right |
-//! | `config.rs`, `storage.rs`, `status.rs`, `types.rs`, `error.rs` | what goes in and what can be seen |
+//! | `lease.rs` | leader leases |
+//! | `malformed.rs` | validation of incoming messages |
+//! | `config.rs`, `storage.rs`, `status.rs`, `types.rs`, `error.rs` | configuration, the storage trait, and other public types |
 //!
 //! # Messages
 //!
-//! | message | from → to | carries | answered by |
+//! | message | from → to | carries | causes |
 //! |---|---|---|---|
 //! | `MsgHup` | local | | a campaign |
 //! | `MsgBeat` | local | | heartbeats to all |
 //! | `MsgPropose` | local, at the leader | `entries` without index and term | appends to all |
-//! | `MsgRequestVote` | candidate → voters | `index`, `log_term`: its last entry; `commit`, `commit_term`: what it knows to be committed | `MsgRequestVoteResponse` |
-//! | `MsgRequestVoteResponse` | voter → candidate | `reject`, and then `commit`, `commit_term` | |
+//! | `MsgRequestVote` | candidate → voters | `index`, `log_term`: its last entry; `commit`, `commit_term`: its last committed entry | `MsgRequestVoteResponse` |
+//! | `MsgRequestVoteResponse` | voter → candidate | `reject`; a rejection also has `commit`, `commit_term` | |
 //! | `MsgAppend` | leader → member | `index`, `log_term`: the entry before; `entries`; `commit` | `MsgAppendResponse` |
-//! | `MsgAppendResponse` | member → leader | `index`: matches up to here; or `reject`, `index`: refused, `reject_hint`, `log_term`: try here | more appends |
-//! | `MsgHeartbeat` | leader → member | `commit`, capped by what the member holds; `context` | `MsgHeartbeatResponse` |
+//! | `MsgAppendResponse` | member → leader | `index`: the last matching entry; or `reject` with the rejected `index`, and a hint in `reject_hint` and `log_term` | more appends |
+//! | `MsgHeartbeat` | leader → member | `commit`, capped at the member's matched index; `context` | `MsgHeartbeatResponse` |
 //! | `MsgHeartbeatResponse` | member → leader | `context` | an append, if something is missing |
 //! | `MsgSnapshot` | leader → member | `snapshot` | `MsgAppendResponse` |
-//! | `MsgTransferLeader` | anybody → leader | `from`: who shall lead | `MsgTimeoutNow`, once caught up |
-//! | `MsgTimeoutNow` | leader → chosen member | | a campaign |
+//! | `MsgTransferLeader` | any peer → leader | `from`: the transferee | `MsgTimeoutNow`, once caught up |
+//! | `MsgTimeoutNow` | leader → transferee | | a campaign |
 //! | `MsgUnreachable`, `MsgSnapStatus` | local | `from`: the peer; `reject`: failed | |
-//! | `MsgCheckQuorum` | local, at the leader | | steps down if nobody hears it |
-//! | `MsgRequestPreVote`, `MsgRequestPreVoteResponse` | as votes | `term`: the one that would be entered | |
-//! | `MsgReadIndex`, `MsgReadIndexResp` | member → leader → member | `entries[0].data`: names the read; `index` | |
+//! | `MsgCheckQuorum` | local, at the leader | | stepping down, if no quorum has responded |
+//! | `MsgRequestPreVote`, `MsgRequestPreVoteResponse` | as votes | `term`: the term of the planned campaign | |
+//! | `MsgReadIndex`, `MsgReadIndexResp` | member → leader → member | `entries[0].data`: identifies the read; `index` | |
 //!
-//! Every message from a peer carries its sender's term. A higher one makes the receiver a follower in that term first; a
-//! lower one is answered, so that its sender learns of ours, and otherwise ignored.
+//! Every message from a peer carries the sender's term. If that term is higher, the receiver first becomes a
+//! follower in it. A request with a lower term is rejected, so that its sender learns the current term. A
+//! response with a lower term is dropped.
 //!
-//! # What always holds
+//! # Invariants
 //!
-//! 1. At most one leader in a term (§5.2): a peer votes once in a term, and its vote is on disk before it is sent.
-//! 2. A leader never changes or drops an entry of its own log (§5.3).
-//! 3. Two logs that hold the same index and term are equal up to there (§5.3, Log Matching).
-//! 4. A leader's log holds every entry that was committed in an earlier term (§5.4, Leader Completeness).
-//! 5. `applied ≤ committed ≤ last`, and none of the three but the last ever falls.
-//! 6. What is acknowledged is durable: messages leave after the writes that they speak of.
+//! 1. A term has at most one leader (§5.2), because a peer votes once per term and persists its vote before
+//!    sending it.
+//! 2. A leader never changes or deletes an entry in its own log (§5.3).
+//! 3. Two logs that have an entry with the same index and term are equal up to that entry (§5.3, Log
+//!    Matching).
+//! 4. A leader's log has every entry that was committed in an earlier term (§5.4, Leader Completeness).
+//! 5. `applied ≤ committed ≤ last`, and only `last` can decrease.
+//! 6. Acknowledged state is durable, because messages are sent after the writes that they depend on.
 //!
-//! With check-quorum also:
+//! With check-quorum, one more invariant holds:
 //!
-//! 7. Who has heard a leader elects nobody, itself included, for `election_ticks` of its own clock, whatever terms it learns of
-//!    meanwhile; only that leader's wish to hand over goes before (thesis §4.2.3, §6.4.1).
+//! 7. A peer that has heard from a leader votes for no candidate, including itself, for `election_ticks` of
+//!    its own clock, even if it sees higher terms. The only exception is a leader transfer (thesis §4.2.3,
+//!    §6.4.1).
 //!
 //! Each type's doc lists its own invariants, and `check` asserts them in the same order.
 //!
 //! # How it differs from the paper
 //!
-//! - Heartbeats are messages of their own, without a log position; a heartbeat alone never makes a log grow.
-//! - Refused appends come back with a hint, so that a leader skips a whole conflicting term at once (the end of §5.3).
-//! - Appends are pipelined: the next one leaves before the last one is answered.
-//! - A membership change takes effect when it is *applied*, not when it is appended (thesis §4.1). So that no two changes
-//!   overlap, the next one may be proposed only once the last is applied, and nobody campaigns with one unapplied.
-//! - Vote requests and refusals say what is committed, so that a group whose leader dies in the middle of a membership change
-//!   finds out where it stands.
+//! - Heartbeats are separate messages without a log position, so a heartbeat never appends entries.
+//! - A rejected append carries a hint, so that the leader can skip a whole conflicting term at once (end of
+//!   §5.3).
+//! - Appends are pipelined: the leader sends the next one before the previous one is acknowledged.
+//! - A membership change takes effect when it is *applied*, whereas in thesis §4.1 it does so when it is
+//!   appended. To keep changes from overlapping, the leader accepts a change only after it has applied the
+//!   previous one, and a peer with a committed but unapplied change does not campaign.
+//! - Vote requests and rejections carry the commit index, so that the group can recover if its leader fails
+//!   during a membership change.
 //!
-//! # What we left out
+//! # Not implemented
 //!
-//! Joint consensus (§6): single-step changes suffice. Merging snapshots into chunks (§7): the caller sends them as it likes.
-//! Client sessions (§8): a matter for the state machine. Forwarding proposals: the caller knows who leads.
+//! - Joint consensus (§6). Single-server changes are sufficient.
+//! - Sending snapshots in chunks (§7). The caller decides how to transfer them.
+//! - Client sessions (§8). They belong in the state machine.
+//! - Forwarding proposals to the leader. The caller can find out which peer is the leader.
 
 mod budget;
 mod conf_change;

@@ -1,4 +1,4 @@
-//! The replicated log: what is on disk, what is not yet, and how far it is committed and applied.
+//! The replicated log: its persisted and unpersisted entries, and its commit and applied indexes.
 
 use proto::eraftpb::{Entry, HardState, Snapshot};
 
@@ -20,20 +20,21 @@ use crate::unstable::Unstable;
 ///
 /// Invariants ([`RaftLog::check`]):
 /// 1. `applied ≤ applying ≤ committed ≤ last_index()`;
-/// 2. the unstable entries follow each other and what is on disk without a gap.
+/// 2. the unstable entries have consecutive indexes, and continue the persisted log without a gap.
 #[derive(Clone, Debug, Hash)]
 pub struct RaftLog<S: Storage> {
     storage: S,
     unstable: Unstable,
-    /// Highest index known to be stored by a majority. Persisted in the hard state, and may fall behind in a crash.
+    /// The highest index known to be committed. It is persisted in the hard state, but a crash may lose its
+    /// latest value.
     pub committed: Index,
-    /// Highest index handed out for applying. Volatile.
+    /// The highest index that has been returned to the caller for applying. It is not persisted.
     pub applying: Index,
     /// Highest index that the caller's state machine has applied. The caller persists it.
     pub applied: Index,
-    /// Entries that were handed out and are not reported as applied.
+    /// The sizes of the entries that were returned for applying but are not yet reported as applied.
     unapplied: Held,
-    /// As in [`Config`](crate::Config).
+    /// The limit on the total size of `unapplied`, copied from [`Config`](crate::Config).
     pub(crate) max_unapplied_bytes: u64,
 }
 
@@ -41,7 +42,7 @@ impl<S: Storage> RaftLog<S> {
     /// Opens the log that `storage` holds. Everything up to its snapshot counts as committed and applied.
     ///
     /// # Errors
-    /// What the storage reports; `CorruptState` if that makes no sense.
+    /// An error from the storage, or `CorruptState` if its first and last index are inconsistent.
     pub fn new(storage: S) -> Result<RaftLog<S>> {
         let (first, last) = (storage.first_index()?, storage.last_index()?);
         let Some(snapshot) = first.checked_sub(1).filter(|snapshot| last >= *snapshot) else {
@@ -59,10 +60,11 @@ impl<S: Storage> RaftLog<S> {
         })
     }
 
-    /// Refuses a hard state that cannot go with this log: nothing is committed beyond its end, and no entry is of a later term.
+    /// Checks that `hard_state` is consistent with this log: its commit index is within the log, and no entry
+    /// has a higher term.
     ///
     /// # Errors
-    /// `CorruptState`, or what the storage reports.
+    /// `CorruptState`, or an error from the storage.
     pub(crate) fn check_hard_state(&self, hard_state: &HardState) -> Result<()> {
         let HardState { term, commit, .. } = *hard_state;
         let last = LogId { index: self.last_index(), term: self.term(self.last_index())? };
@@ -75,7 +77,7 @@ impl<S: Storage> RaftLog<S> {
         Ok(())
     }
 
-    /// First index whose entry is still in the log.
+    /// Returns the first index that has not been compacted.
     pub fn first_index(&self) -> Index {
         match self.unstable.snapshot_id() {
             Some(id) => id.index + 1,
@@ -83,7 +85,7 @@ impl<S: Storage> RaftLog<S> {
         }
     }
 
-    /// Last index of the log; that of the snapshot if no entry follows it.
+    /// Returns the last index of the log, which is the snapshot's index if no entry follows the snapshot.
     pub fn last_index(&self) -> Index {
         match self.unstable.last_index() {
             Some(index) => index,
@@ -91,16 +93,16 @@ impl<S: Storage> RaftLog<S> {
         }
     }
 
-    /// Term and index of the last entry.
+    /// Returns the term and index of the last entry.
     pub fn last_id(&self) -> LogId {
         let index = self.last_index();
         LogId { term: self.term(index).expect("the last entry has a term"), index }
     }
 
-    /// Term of the entry at `index`. Known for the whole log, and for the last index of the snapshot before it.
+    /// Returns the term of the entry at `index`. The term of the last compacted entry is also available.
     ///
     /// # Errors
-    /// `Compacted` below that, `Unavailable` beyond the last entry.
+    /// `Compacted` for an earlier index, and `Unavailable` for an index after the last entry.
     pub fn term(&self, index: Index) -> Result<Term> {
         if let Some(term) = self.unstable.term(index) {
             return Ok(term);
@@ -114,10 +116,10 @@ impl<S: Storage> RaftLog<S> {
         self.storage.term(index)
     }
 
-    /// Whether the log holds the entry that `id` names.
+    /// Returns whether the log has an entry with the index and term of `id`.
     ///
     /// # Panics
-    /// If the storage fails: an entry that is there would be taken for one that is not, and what was acknowledged be replaced.
+    /// If the storage fails. Returning false instead could cause acknowledged entries to be overwritten.
     pub fn matches(&self, id: LogId) -> bool {
         match self.term(id.index) {
             Ok(term) => term == id.term,
@@ -126,7 +128,7 @@ impl<S: Storage> RaftLog<S> {
         }
     }
 
-    /// Entries from `low` on, cut to `max_bytes` of data, but not to nothing if there are any.
+    /// Returns the entries from `low` on, up to `max_bytes` of data, but at least one if there is any.
     ///
     /// # Errors
     /// `Compacted` if the snapshot covers `low`.
@@ -134,7 +136,7 @@ impl<S: Storage> RaftLog<S> {
         self.slice(low, self.last_index() + 1, max_bytes)
     }
 
-    /// Entries `low..high`, cut to `max_bytes` of data, but not to nothing if there are any.
+    /// Returns the entries `low..high`, up to `max_bytes` of data, but at least one if there is any.
     ///
     /// # Errors
     /// `Compacted` if the snapshot covers `low`.
@@ -159,16 +161,18 @@ impl<S: Storage> RaftLog<S> {
         Ok(entries)
     }
 
-    /// Whether a log that ends with `other` is at least as up to date as ours: its last term is higher, or equal with a
-    /// last index that is not lower (paper §5.4.1).
+    /// Returns whether a log whose last entry is `other` is at least as up to date as this one. That is the
+    /// case if its last term is higher, or if the terms are equal and its last index is not lower (paper
+    /// §5.4.1).
     pub fn is_up_to_date(&self, other: LogId) -> bool {
         // `LogId` is ordered by term first.
         other >= self.last_id()
     }
 
-    /// Adds entries behind `entries[0].index - 1`, and drops what stood there. Nothing committed may be dropped.
+    /// Appends `entries`, replacing any existing entries from `entries[0].index` on. Committed entries must
+    /// never be replaced.
     ///
-    /// A leader appends behind its last entry; a follower only through [`RaftLog::try_append`].
+    /// A leader appends after its last entry. A follower appends only through [`RaftLog::try_append`].
     pub fn append(&mut self, entries: Vec<Entry>) {
         let Some(first) = entries.first() else { return };
         assert!(first.index > self.committed, "entry {} would replace a committed one", first.index);
@@ -176,11 +180,12 @@ impl<S: Storage> RaftLog<S> {
         self.unstable.truncate_and_append(entries);
     }
 
-    /// A follower's append: takes `entries`, which follow `prev` in the leader's log, if we hold `prev`, and returns the
-    /// last index that is now known to match the leader's log; `None` if we do not hold `prev`.
+    /// Appends `entries` on a follower. `prev` is the entry that precedes them in the leader's log. Returns
+    /// the last index that is now known to match the leader's log, or `None` if this log does not contain
+    /// `prev`.
     ///
-    /// Only entries that *conflict* (same index, another term) are replaced, with all that follow them. An old message
-    /// must not shorten a log that is longer, and right (paper §5.3).
+    /// Existing entries are deleted only from the first *conflict* (same index, different term) on. A delayed
+    /// message must not shorten a correct log (paper §5.3).
     pub fn try_append(&mut self, prev: LogId, entries: Vec<Entry>) -> Option<Index> {
         if !self.matches(prev) {
             return None;
@@ -193,8 +198,9 @@ impl<S: Storage> RaftLog<S> {
         Some(last_new)
     }
 
-    /// The highest index at or below `index` whose entry here has a term of at most `term`: below it the logs may agree,
-    /// between it and `index` they cannot. Also returns that entry's term; 0 if it is compacted.
+    /// Finds the highest index, at or below `index`, whose entry has a term of at most `term`. Another log
+    /// with `term` at `index` may match this one up to there, but cannot match the skipped entries. Returns
+    /// that index and its term. The term is 0 if the entry has been compacted.
     pub fn last_agreeable(&self, index: Index, term: Term) -> LogId {
         let mut index = index.min(self.last_index());
         loop {
@@ -214,11 +220,12 @@ impl<S: Storage> RaftLog<S> {
         }
     }
 
-    /// A leader's commit rule: raises the commit index to `index`, which a majority has stored, if the entry there is of
-    /// `term`, the leader's own (paper §5.4.2). Returns whether it did.
+    /// Applies the leader's commit rule to `index`, which a majority has stored. Advances the commit index to
+    /// it if its entry is from `term`, the leader's current term (paper §5.4.2). Returns whether the commit
+    /// index changed.
     pub fn maybe_commit(&mut self, index: Index, term: Term) -> bool {
-        // An entry of an older term may be stored by a majority and still be overwritten (figure 8). It is committed by
-        // an entry of our own term behind it.
+        // An entry of an older term can be stored on a majority and still be overwritten (figure 8). It is
+        // committed only together with a later entry of the current term.
         let own = self.matches(LogId { term, index });
         if index <= self.committed || !own {
             return false;
@@ -227,26 +234,28 @@ impl<S: Storage> RaftLog<S> {
         true
     }
 
-    /// Whether there are committed entries to hand out, and what was handed out leaves room for them.
+    /// Returns whether there are committed entries to return for applying, and the limit on unapplied bytes
+    /// allows it.
     pub fn has_next_committed(&self) -> bool {
-        // A snapshot that is not installed yet comes before everything else.
+        // A pending snapshot must be installed before any entry is applied.
         self.committed > self.applying
             && self.unstable.snapshot.is_none()
             && self.unapplied.bytes() < self.max_unapplied_bytes
     }
 
-    /// Bytes of data in the entries that were handed out and are not reported as applied.
+    /// Returns the data size of the entries that were returned for applying but are not yet reported as
+    /// applied.
     pub fn unapplied_bytes(&self) -> u64 {
         self.unapplied.bytes()
     }
 
-    /// `entries` were handed out.
+    /// Counts `entries`, which were just returned for applying, as unapplied.
     pub fn on_handed_out(&mut self, entries: &[Entry]) {
         self.unapplied.add_each(entries);
     }
 
-    /// Hands out committed entries for applying, each once and in order: as many as fit into `max_bytes`, at least one if
-    /// there is one.
+    /// Returns the next committed entries to apply, each only once and in order. Returns as many as fit into
+    /// `max_bytes`, but at least one if there is any.
     pub fn next_committed_entries(&mut self, max_bytes: u64) -> Vec<Entry> {
         if !self.has_next_committed() {
             return Vec::new();
@@ -258,7 +267,7 @@ impl<S: Storage> RaftLog<S> {
         entries
     }
 
-    /// The state machine has applied everything up to `index`.
+    /// Records that the state machine has applied all entries up to `index`.
     pub fn applied_to(&mut self, index: Index) {
         assert!(index <= self.committed, "applied {index} before it was committed ({})", self.committed);
         self.applied = self.applied.max(index);
@@ -266,44 +275,45 @@ impl<S: Storage> RaftLog<S> {
         self.applying = self.applying.max(index);
     }
 
-    /// Entries that are not on disk yet.
+    /// Returns the entries that are not persisted yet.
     pub fn unstable_entries(&self) -> &[Entry] {
         &self.unstable.entries
     }
 
-    /// Snapshot that is not installed yet.
+    /// Returns the snapshot that is waiting to be installed, if any.
     pub fn unstable_snapshot(&self) -> Option<&Snapshot> {
         self.unstable.snapshot.as_ref()
     }
 
-    /// The entries up to `id` are on disk.
+    /// Records that the entries up to `id` are persisted.
     pub fn stable_to(&mut self, id: LogId) {
         self.unstable.stable_to(id);
     }
 
-    /// The snapshot at `index` is installed.
+    /// Records that the snapshot at `index` is installed.
     pub fn stable_snapshot_to(&mut self, index: Index) {
         self.unstable.stable_snapshot_to(index);
     }
 
-    /// Replaces the whole log by a snapshot. What it covers counts as committed, and as handed out for applying.
+    /// Replaces the whole log with `snapshot`. The entries that it covers count as committed, and as already
+    /// returned for applying.
     pub fn restore(&mut self, snapshot: Snapshot) {
         self.unstable.restore(snapshot);
         self.committed = self.unstable.offset - 1;
         self.applying = self.committed;
     }
 
-    /// The disk below.
+    /// Returns the underlying storage.
     pub fn storage(&self) -> &S {
         &self.storage
     }
 
-    /// The disk below, for the caller, who writes it.
+    /// Returns the underlying storage, so that the caller can write to it.
     pub fn storage_mut(&mut self) -> &mut S {
         &mut self.storage
     }
 
-    /// Asserts the invariants above.
+    /// Asserts the invariants of [`RaftLog`].
     pub fn check(&self) {
         debug_assert!(
             self.applied <= self.applying,

@@ -1,7 +1,8 @@
-//! What no correct peer of the group sends: one check before a message is looked at any further.
+//! Validation of incoming messages, before Raft acts on them.
 //!
-//! A peer with another's disk, another version, a flipped bit: whatever comes in, a peer neither panics over it nor believes it.
-//! Not every lie can be seen (a vote that was not given looks like one that was), but numbers that cannot be are.
+//! A message can be malformed because its sender has the wrong disk or another version, or because it was
+//! corrupted. Such a message must not cause a panic or change any state. These checks detect impossible
+//! values. They cannot detect a plausible but false message, such as a vote that was never granted.
 
 use proto::eraftpb::{Message, MessageType, Snapshot};
 
@@ -10,22 +11,23 @@ use crate::raft::Raft;
 use crate::storage::Storage;
 use crate::types::{NONE, Term};
 
-/// Terms and indexes beyond this are never reached by counting up from 0. Below it, one more is always a number.
+/// The largest term or index that is accepted. Real counters never reach it, and adding 1 to it cannot
+/// overflow.
 const COUNT_MAX: u64 = u64::MAX / 2;
 
 impl<S: Storage> Raft<S> {
-    /// Refuses a message from a peer that cannot be right, whatever our own state.
+    /// Rejects a message that no correct peer could have sent.
     ///
     /// # Errors
-    /// `Malformed`, with the kind of the message, and what is wrong with it.
+    /// `Malformed`, with the type of the message and the problem.
     pub(crate) fn check_message(&self, message: &Message) -> Result<()> {
         let wrong = self.wrong_envelope(message).or_else(|| self.wrong_content(message));
         wrong.map_or(Ok(()), |what| Err(Error::Malformed(message.msg_type().as_str_name(), what)))
     }
 
-    /// What is wrong with sender, receiver and numbers.
+    /// Returns the problem with the message's sender, receiver or numeric fields, if any.
     fn wrong_envelope(&self, message: &Message) -> Option<&'static str> {
-        // A wish for a new leader names that one as its sender, and may name us.
+        // A leader transfer request has the transferee in `from`, which may be this peer.
         let wish = message.msg_type() == MessageType::MsgTransferLeader;
         let Message { term, index, log_term, commit, commit_term, reject_hint, .. } = *message;
         let counts = [term, index, log_term, commit, commit_term, reject_hint];
@@ -37,7 +39,7 @@ impl<S: Storage> Raft<S> {
         ])
     }
 
-    /// The table of kinds: what is wrong with what they carry.
+    /// Returns the problem with the fields that are specific to the message's type, if any.
     fn wrong_content(&self, message: &Message) -> Option<&'static str> {
         use MessageType::*;
         match message.msg_type() {
@@ -74,7 +76,8 @@ impl<S: Storage> Raft<S> {
     }
 }
 
-/// What is wrong with an append: its entries follow the one before them and each other, and terms never fall.
+/// Returns the problem with an append, if any. Its indexes must be consecutive, and its terms must not
+/// decrease.
 fn wrong_append(message: &Message) -> Option<&'static str> {
     let mut before = (message.index, message.log_term);
     for entry in &message.entries {
@@ -93,7 +96,7 @@ fn wrong_append(message: &Message) -> Option<&'static str> {
     ])
 }
 
-/// What is wrong with a snapshot that the leader of `term` sent.
+/// Returns the problem with a snapshot from the leader of `term`, if any.
 fn wrong_snapshot(term: Term, snapshot: Option<&Snapshot>) -> Option<&'static str> {
     let Some(meta) = snapshot.and_then(|snapshot| snapshot.metadata.as_ref()) else {
         return Some("it does not say where it stands");
@@ -106,7 +109,7 @@ fn wrong_snapshot(term: Term, snapshot: Option<&Snapshot>) -> Option<&'static st
     ])
 }
 
-/// The first of the complaints that is true.
+/// Returns the text of the first complaint whose condition is true.
 fn first_wrong(complaints: &[(bool, &'static str)]) -> Option<&'static str> {
     complaints.iter().find(|(wrong, _)| *wrong).map(|(_, what)| *what)
 }

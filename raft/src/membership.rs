@@ -1,4 +1,4 @@
-//! Who belongs to the group.
+//! The voters and learners of a Raft group.
 
 use std::collections::BTreeSet;
 
@@ -7,16 +7,16 @@ use proto::eraftpb::ConfState;
 use crate::quorum;
 use crate::types::PeerId;
 
-/// The group as of the last applied index. Followers need it to campaign, leaders to count.
+/// The members of the group as of the last applied index. Elections and commits count its voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Membership {
     voters: BTreeSet<PeerId>,
-    /// Receive the log, and count for nothing (thesis §4.2.1).
+    /// The members that receive the log but do not count towards a quorum (thesis §4.2.1).
     learners: BTreeSet<PeerId>,
 }
 
 impl Membership {
-    /// The persisted form, taken apart.
+    /// Builds the membership from its persisted form.
     pub fn from_conf_state(conf_state: &ConfState) -> Membership {
         Membership {
             voters: conf_state.voters.iter().copied().collect(),
@@ -24,7 +24,7 @@ impl Membership {
         }
     }
 
-    /// The persisted form; ids in ascending order.
+    /// Returns the persisted form, with the ids in ascending order.
     pub fn to_conf_state(&self) -> ConfState {
         ConfState {
             voters: self.voters.iter().copied().collect(),
@@ -32,27 +32,27 @@ impl Membership {
         }
     }
 
-    /// The peers whose votes and logs count.
+    /// Returns the voters.
     pub fn voters(&self) -> &BTreeSet<PeerId> {
         &self.voters
     }
 
-    /// All members, voters first.
+    /// Returns all members, voters first.
     pub fn peers(&self) -> impl Iterator<Item = PeerId> + '_ {
         self.voters.iter().chain(&self.learners).copied()
     }
 
-    /// Whether `peer` votes.
+    /// Returns whether `peer` is a voter.
     pub fn is_voter(&self, peer: PeerId) -> bool {
         self.voters.contains(&peer)
     }
 
-    /// Whether `peer` belongs to the group at all.
+    /// Returns whether `peer` is a voter or a learner.
     pub fn contains(&self, peer: PeerId) -> bool {
         self.voters.contains(&peer) || self.learners.contains(&peer)
     }
 
-    /// How many voters make a decision.
+    /// Returns the size of a majority of the voters.
     pub fn quorum(&self) -> usize {
         quorum::majority(self.voters.len())
     }
@@ -63,14 +63,14 @@ impl Membership {
         self.voters.insert(peer);
     }
 
-    /// Makes `peer` a learner. A voter stays a voter: demotion is a removal first.
+    /// Adds `peer` as a learner. A voter stays a voter, and must be removed before it can become a learner.
     pub fn add_learner(&mut self, peer: PeerId) {
         if !self.voters.contains(&peer) {
             self.learners.insert(peer);
         }
     }
 
-    /// Takes `peer` out.
+    /// Removes `peer` from the group.
     pub fn remove(&mut self, peer: PeerId) {
         self.voters.remove(&peer);
         self.learners.remove(&peer);

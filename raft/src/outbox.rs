@@ -1,8 +1,8 @@
-//! Messages that wait for the next `Ready`.
+//! The outgoing messages that wait for the next `Ready`.
 
 use proto::eraftpb::Message;
 
-/// Messages in the order in which they were made.
+/// A queue of outgoing messages, in the order of their creation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Outbox {
     messages: Vec<Message>,
@@ -14,12 +14,12 @@ impl Outbox {
         self.messages.push(message);
     }
 
-    /// Whether nothing waits.
+    /// Returns whether the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.messages.is_empty()
     }
 
-    /// Takes everything out.
+    /// Removes and returns all messages.
     pub fn take(&mut self) -> Vec<Message> {
         std::mem::take(&mut self.messages)
     }

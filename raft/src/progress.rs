@@ -1,4 +1,4 @@
-//! What a leader knows of another peer's log, and how fast it may send to it.
+//! The leader's replication progress and flow control for one peer.
 
 use crate::inflight::{Inflight, InflightMax};
 use crate::status::{ProgressState, ProgressStatus};
@@ -8,27 +8,28 @@ use crate::types::Index;
 ///
 /// Invariants ([`Progress::check`]):
 /// 1. `matched < next`;
-/// 2. in `Replicate`, no more is on its way than is configured (see `inflight.rs`).
+/// 2. in `Replicate`, the appends in flight stay within the configured limits (see `inflight.rs`).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Progress {
-    /// The peer's log is known to equal ours up to here. Never decreases while we lead.
+    /// The last index at which the peer's log is known to match the leader's. It never decreases during a
+    /// term.
     pub matched: Index,
-    /// Next entry to send.
+    /// The index of the next entry to send.
     pub next: Index,
-    /// How to send it.
+    /// The mode in which the leader sends to this peer.
     pub state: ProgressState,
-    /// In `Probe`: the one append is out.
+    /// Whether the single append that the `Probe` state allows has been sent.
     pub probe_sent: bool,
-    /// In `Snapshot`: index of the snapshot on its way.
+    /// In the `Snapshot` state, the index of the snapshot in flight.
     pub pending_snapshot: Index,
-    /// The peer was heard from since the last quorum check.
+    /// Whether the peer has responded since the last quorum check.
     pub recent_active: bool,
-    /// In `Replicate`: the appends on their way.
+    /// In the `Replicate` state, the appends in flight.
     inflight: Inflight,
 }
 
 impl Progress {
-    /// A peer of whose log nothing is known; sending starts at `next`.
+    /// Creates the progress of a peer whose log is unknown. Probing starts at `next`.
     pub fn new(next: Index, max_inflight: InflightMax) -> Progress {
         Progress {
             matched: 0,
@@ -41,26 +42,27 @@ impl Progress {
         }
     }
 
-    /// What others may see of it.
+    /// Returns the public summary of this progress.
     pub fn status(&self) -> ProgressStatus {
         ProgressStatus { matched: self.matched, next: self.next, state: self.state, paused: self.is_paused() }
     }
 
-    /// Sends one append at a time from now on, starting after what is known to match. A snapshot on its way is taken to
-    /// have arrived; if it has not, the probe will tell.
+    /// Enters the `Probe` state, which sends one append at a time, starting after `matched`. If a snapshot
+    /// was in flight, assumes that it has arrived and starts after it. The probe is rejected if it has not.
     pub fn become_probe(&mut self) {
         let snapshot = if self.state == ProgressState::Snapshot { self.pending_snapshot } else { 0 };
         self.reset(ProgressState::Probe);
         self.next = self.matched.max(snapshot) + 1;
     }
 
-    /// Sends without waiting from now on.
+    /// Enters the `Replicate` state, which sends appends without waiting for responses.
     pub fn become_replicate(&mut self) {
         self.reset(ProgressState::Replicate);
         self.next = self.matched + 1;
     }
 
-    /// Sends nothing until the snapshot at `index` has arrived or failed.
+    /// Enters the `Snapshot` state, which sends no appends until the snapshot at `index` has arrived or
+    /// failed.
     pub fn become_snapshot(&mut self, index: Index) {
         self.reset(ProgressState::Snapshot);
         self.pending_snapshot = index;
@@ -73,7 +75,7 @@ impl Progress {
         self.inflight.clear();
     }
 
-    /// Whether no append may be sent now.
+    /// Returns whether the leader must wait before it sends this peer another append.
     pub fn is_paused(&self) -> bool {
         match self.state {
             ProgressState::Probe => self.probe_sent,
@@ -82,13 +84,14 @@ impl Progress {
         }
     }
 
-    /// Takes note of an append with entries up to `last` (the entry before `next` if it had none), which hold so many `bytes` of
-    /// data. While probing, any append is the one that waits for its answer; while replicating, one without entries takes no
-    /// place among those on their way.
+    /// Records that an append was sent. `last` is the index of its last entry, or `next - 1` if it had none,
+    /// and `bytes` is the size of its data. In the `Probe` state, any append pauses the peer. In the
+    /// `Replicate` state, an append with entries advances `next` and takes a slot in the window, and an empty
+    /// one does neither.
     pub fn on_sent(&mut self, last: Index, bytes: u64) {
         match self.state {
             ProgressState::Probe => self.probe_sent = true,
-            // The follower will most likely accept: go on behind it. If not, its rejection takes `next` back.
+            // Assume that the follower will accept. If it rejects, `next` moves back.
             ProgressState::Replicate if last >= self.next => {
                 self.next = last + 1;
                 self.inflight.add(last, bytes);
@@ -97,7 +100,8 @@ impl Progress {
         }
     }
 
-    /// The peer holds our log up to `index`. Returns whether that is news; old answers change nothing.
+    /// Records that the peer's log matches the leader's up to `index`. Returns whether `matched` increased. A
+    /// stale acknowledgement changes nothing.
     pub fn maybe_update(&mut self, index: Index) -> bool {
         self.next = self.next.max(index + 1);
         if index <= self.matched {
@@ -108,8 +112,8 @@ impl Progress {
         true
     }
 
-    /// The peer refused the append behind `rejected`; its log may agree with ours at or below `hint`. Takes `next` back,
-    /// and returns whether it did: answers that were overtaken change nothing.
+    /// Moves `next` back after the peer rejected the append that followed index `rejected`. The logs may
+    /// match at or below `hint`. Returns false, and changes nothing, if the rejection is stale.
     pub fn maybe_decrease(&mut self, rejected: Index, hint: Index) -> bool {
         if self.state == ProgressState::Replicate {
             if rejected <= self.matched {
@@ -118,7 +122,7 @@ impl Progress {
             self.next = self.matched + 1;
             return true;
         }
-        // A probe goes out once: only the answer to the last one counts.
+        // Only one probe is outstanding, so only a rejection of that probe counts.
         if self.next - 1 != rejected {
             return false;
         }
@@ -127,19 +131,20 @@ impl Progress {
         true
     }
 
-    /// Appends up to `index` have been answered.
+    /// Frees the window slots of the appends up to `index`, which have been acknowledged.
     pub fn free_inflight(&mut self, index: Index) {
         self.inflight.free_to(index);
     }
 
-    /// Gives up waiting for the oldest answer, so that a lost one cannot stop us for ever; at once, or later ([`InflightMax`]).
+    /// Frees the oldest slot of a full window, so that lost responses cannot stall replication. This may take
+    /// several calls, depending on [`InflightMax`].
     pub fn free_oldest_inflight(&mut self) {
         if self.inflight.is_full() {
             self.inflight.doubt_oldest();
         }
     }
 
-    /// Asserts the invariants above.
+    /// Asserts the invariants of [`Progress`].
     pub fn check(&self) {
         debug_assert!(self.matched < self.next, "1: matched {} but next {}", self.matched, self.next);
         self.inflight.check();

@@ -1,28 +1,28 @@
-//! Counting: when is an election won, and what has a majority stored? Pure functions.
+//! Pure functions that compute the result of an election, and the index that a majority has stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::types::{Index, PeerId};
 
-/// Where an election stands.
+/// The state of an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VoteResult {
-    /// Open: the votes still to come decide.
+    /// The outcome depends on votes that are still missing.
     Pending,
-    /// A majority said yes.
+    /// A majority has granted its vote.
     Won,
-    /// So many said no that a majority cannot come together any more.
+    /// Enough voters have rejected the candidate to make a majority impossible.
     Lost,
 }
 
-/// The smallest number of `voters` such that any two sets of that size share a member (paper §5.2). 1 of 1, 2 of 2 and
-/// of 3, 3 of 4 and of 5.
+/// Returns the size of a majority of `voters` peers. Any two sets of this size share a member (paper §5.2).
+/// It is 1 of 1, 2 of 2 or 3, and 3 of 4 or 5.
 pub fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// Where an election among `voters` stands after the given `votes` (true: granted). Votes of anybody else count for
-/// nothing.
+/// Returns the state of an election among `voters`. `votes` maps each peer that has responded to whether it
+/// granted its vote. Responses from non-voters are ignored.
 pub fn vote_result(voters: &BTreeSet<PeerId>, votes: &BTreeMap<PeerId, bool>) -> VoteResult {
     let count = |answer| voters.iter().filter(|&voter| votes.get(voter) == Some(&answer)).count();
     let needed = majority(voters.len());
@@ -35,13 +35,13 @@ pub fn vote_result(voters: &BTreeSet<PeerId>, votes: &BTreeMap<PeerId, bool>) ->
     }
 }
 
-/// The highest index that a majority has stored, given what each voter has stored up to; 0 if there are no voters. The
-/// slice is sorted on the way.
+/// Returns the highest index that a majority has stored, or 0 if there are no voters. `matched` has the last
+/// stored index of each voter, and may be reordered.
 pub fn committed_index(matched: &mut [Index]) -> Index {
     if matched.is_empty() {
         return 0;
     }
-    // Sorted downwards, the entry at position `majority - 1` is stored by that voter and by all before it.
+    // In descending order, the index at position `majority - 1` is stored by that voter and all before it.
     matched.sort_unstable_by(|a, b| b.cmp(a));
     matched[majority(matched.len()) - 1]
 }

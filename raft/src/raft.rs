@@ -1,4 +1,4 @@
-//! The state of one peer, its clock, its changes of role, and the table that says who handles which message.
+//! The `Raft` struct: the state of one peer, its timers, its role changes, and message dispatch.
 
 use std::collections::BTreeMap;
 
@@ -22,9 +22,9 @@ use crate::types::{Index, NONE, PeerId, Term, Ticks};
 /// One peer of a Raft group.
 ///
 /// Invariants ([`Raft::check`]):
-/// 1. a leader and a candidate are voters, unless a leader is about to learn of its removal;
-/// 2. a candidate (not a pre-candidate) and a leader voted for themselves;
-/// 3. a leader knows the progress of exactly the members, and holds all of its own log.
+/// 1. A leader or candidate is a voter, unless it is a leader that is about to apply its own removal.
+/// 2. A leader or candidate (but not a pre-candidate) has voted for itself.
+/// 3. A leader has a progress for each member and for no other peer, and it has its whole log.
 #[derive(Clone, Debug, Hash)]
 pub struct Raft<S: Storage> {
     pub(crate) config: Config,
@@ -32,26 +32,28 @@ pub struct Raft<S: Storage> {
     // ---- persisted in the hard state, with the log's commit index ----
     /// Current term. Never decreases.
     pub(crate) term: Term,
-    /// Candidate voted for in `term`, or [`NONE`].
+    /// The candidate that this peer voted for in `term`, or [`NONE`].
     pub(crate) vote: PeerId,
-    /// The log, most of it persisted.
+    /// The log, including the entries that are not persisted yet.
     pub log: RaftLog<S>,
 
     // ---- persisted by the caller, who gets it from `apply_conf_change` and from snapshots ----
-    /// The group as of the last applied index.
+    /// The voters and learners as of the last applied index.
     pub(crate) membership: Membership,
-    /// Index of the last entry whose membership change was carried out, or that was applied at the start.
+    /// The index of the last applied membership change, or the applied index at startup.
     pub(crate) conf_index: Index,
 
     // ---- volatile ----
     pub(crate) role: RoleState,
-    /// Ticks since the last sign of a leader or candidate worth waiting for; for a leader, since its last quorum check.
+    /// Ticks since the election timer restarted. On a leader, ticks since the last quorum check or the start
+    /// of a leader transfer.
     pub(crate) election_elapsed: Ticks,
     /// Ticks since a leader's last heartbeat.
     pub(crate) heartbeat_elapsed: Ticks,
-    /// A follower campaigns after so many ticks: drawn anew for each term.
+    /// The number of ticks after which a follower campaigns. It is drawn at random for each term.
     pub(crate) election_timeout: Ticks,
-    /// What we owe to the leaders that we have heard; kept across terms and roles.
+    /// This peer's promise not to vote soon after contact with a leader. It outlasts changes of term and
+    /// role.
     pub(crate) promise: Promise,
     pub(crate) outbox: Outbox,
     /// Confirmed reads that wait for the next `Ready`.
@@ -59,10 +61,10 @@ pub struct Raft<S: Storage> {
 }
 
 impl<S: Storage> Raft<S> {
-    /// Starts a peer from what is on disk, as a follower.
+    /// Creates a peer from the persisted state in `storage`. The peer starts as a follower.
     ///
     /// # Errors
-    /// `InvalidConfig`, `CorruptState` if what is on disk contradicts itself, or what the storage reports.
+    /// `InvalidConfig`, `CorruptState` if the persisted state is inconsistent, or an error from the storage.
     pub fn new(config: &Config, storage: S) -> Result<Raft<S>> {
         config.validate()?;
         let state = storage.initial_state()?;
@@ -92,7 +94,8 @@ impl<S: Storage> Raft<S> {
         };
         raft.become_follower(raft.term, NONE);
         if raft.config.check_quorum && raft.term > 0 && !raft.config.is_new {
-            // We may have answered a leader just before we stopped, and it counts on that.
+            // This peer may have responded to a leader just before it stopped, and that leader's lease
+            // depends on it.
             raft.promise = Promise::just_given();
         }
         raft.check();
@@ -112,8 +115,8 @@ impl<S: Storage> Raft<S> {
         self.check();
     }
 
-    /// A tick of anybody but the leader: campaigns when nothing worth waiting for was heard for the whole election timeout
-    /// (paper §5.2), and waits a whole timeout again before the next campaign. Peers that cannot be elected only count.
+    /// Advances the election timer of a peer that is not the leader. When the election timeout expires,
+    /// restarts the timer and campaigns (paper §5.2). A peer that cannot be elected only counts the ticks.
     fn tick_election(&mut self) {
         self.election_elapsed.0 += 1;
         if self.election_elapsed >= self.election_timeout && self.is_promotable() {
@@ -124,7 +127,8 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// A tick of the leader: sends heartbeats every `heartbeat_ticks`, so that nobody campaigns while it lives.
+    /// Advances the leader's heartbeat timer. Sends heartbeats every `heartbeat_ticks`, which keeps the
+    /// followers from campaigning.
     fn tick_heartbeat(&mut self) {
         self.heartbeat_elapsed.0 += 1;
         if self.heartbeat_elapsed.0 >= self.config.heartbeat_ticks {
@@ -133,7 +137,8 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// A tick of the leader, once in `election_ticks`: does a quorum still hear us, and has a hand-over taken too long?
+    /// Runs the leader's periodic checks every `election_ticks`: aborts an unfinished leader transfer, and
+    /// checks the quorum.
     fn tick_leadership(&mut self) {
         self.election_elapsed.0 += 1;
         if self.election_elapsed.0 < self.config.election_ticks {
@@ -151,9 +156,10 @@ impl<S: Storage> Raft<S> {
     /// Handles one message: from another peer, or a local one (`MsgHup`, `MsgBeat`, `MsgPropose`, ...).
     ///
     /// # Errors
-    /// `ProposalDropped`, `ConfChangePending` or `TooMuchUncommitted` for a refused proposal, `Malformed` for a message that no
-    /// correct peer can have sent. Other messages from peers never fail: what cannot be used is dropped, as the network might
-    /// have done. `Storage` if the log cannot be read.
+    /// - `ProposalDropped`, `ConfChangePending` or `TooMuchUncommitted` for a rejected proposal.
+    /// - `Malformed` for a message that no correct peer could have sent. Other unusable messages are dropped
+    ///   without an error.
+    /// - `Storage` if the log cannot be read.
     pub fn step(&mut self, message: Message) -> Result<()> {
         let handled = if is_local(message.msg_type()) {
             self.step_local(message)
@@ -172,7 +178,7 @@ impl<S: Storage> Raft<S> {
         Ok(())
     }
 
-    /// The table of local messages.
+    /// Dispatches a local message to its handler.
     fn step_local(&mut self, message: Message) -> Result<()> {
         match message.msg_type() {
             MessageType::MsgHup => return self.hup(),
@@ -186,7 +192,7 @@ impl<S: Storage> Raft<S> {
         Ok(())
     }
 
-    /// The table of messages from peers. Here the message's term is our own.
+    /// Dispatches a message from another peer to its handler, after the term check.
     fn step_peer(&mut self, message: Message) {
         use MessageType::*;
         match message.msg_type() {
@@ -211,8 +217,8 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// A message that only the leader of our term sends has come from `leader`: follows it, and promises to elect nobody else
-    /// for a while. Returns false if we lead the term ourselves.
+    /// Follows `leader`, which has sent a leader's message in the current term, and promises not to vote for
+    /// a while. Returns false if this peer is itself the leader.
     fn hear(&mut self, leader: PeerId) -> bool {
         let follows = self.follow(leader);
         if follows {
@@ -221,8 +227,9 @@ impl<S: Storage> Raft<S> {
         follows
     }
 
-    /// Compares the message's term with our own, and says whether the message is for our term, after adopting a higher one
-    /// (paper §5.1). Pre-votes are asked and granted for a term that nobody has entered yet.
+    /// Compares the message's term with this peer's, adopts a higher one, and returns whether the message
+    /// should be handled (paper §5.1). Pre-vote requests and granted pre-votes carry a future term, which is
+    /// not adopted.
     fn admit(&mut self, message: &Message) -> bool {
         use MessageType::*;
         let kind = message.msg_type();
@@ -245,8 +252,9 @@ impl<S: Storage> Raft<S> {
         true
     }
 
-    /// Adopts the higher term of `message`, as a follower. Of its leader, if the message is one that only leaders send;
-    /// else of nobody yet: then the wait for an election goes on, but for a deposed leader, who waits a whole timeout.
+    /// Adopts the higher term of `message`, and becomes a follower. If only leaders send this type of
+    /// message, the sender is the new leader. Otherwise the leader is unknown, and the election timer keeps
+    /// running, except that a deposed leader restarts it.
     fn on_higher_term(&mut self, message: &Message) {
         if is_from_leader(message.msg_type()) {
             self.become_follower(message.term, message.from);
@@ -256,13 +264,13 @@ impl<S: Storage> Raft<S> {
         let was_leader = self.is_leader();
         self.become_follower(message.term, NONE);
         if !was_leader {
-            // Only a granted vote is worth waiting for. A peer that keeps asking in vain must not keep us from campaigning.
+            // Only a granted vote restarts the timer, so a losing candidate cannot block elections.
             self.election_elapsed = waited;
         }
     }
 
-    /// Answers whoever is behind, so that it learns of our term and steps down or stops asking; uses nothing of what it
-    /// says. Answers of an earlier term are dropped.
+    /// Handles a message from an older term, without changing any state. A request gets a rejection, so that
+    /// its sender learns the current term. A response is dropped.
     fn on_stale_message(&mut self, message: &Message) {
         use MessageType::*;
         let kind = match message.msg_type() {
@@ -277,7 +285,8 @@ impl<S: Storage> Raft<S> {
         self.send(answer);
     }
 
-    /// Becomes a follower of `leader` ([`NONE`]: not known yet) in `term`, which is our own or a higher one.
+    /// Becomes a follower of `leader` in `term`, which is the current term or a higher one. `leader` is
+    /// [`NONE`] if it is not known yet.
     pub(crate) fn become_follower(&mut self, term: Term, leader: PeerId) {
         self.reset(term);
         self.role = RoleState::Follower(Follower { leader_id: leader });
@@ -291,14 +300,16 @@ impl<S: Storage> Raft<S> {
         self.role = RoleState::Candidate(Candidate::default());
     }
 
-    /// Starts to ask whether an election could be won. Neither term nor vote change (thesis §9.6).
+    /// Becomes a pre-candidate, which asks whether it could win an election. The term and the vote do not
+    /// change (thesis §9.6).
     pub(crate) fn become_pre_candidate(&mut self) {
         assert!(!self.is_leader(), "a leader does not campaign");
         self.role = RoleState::Candidate(Candidate { votes: BTreeMap::new(), pre_vote: true });
     }
 
-    /// Leads the current term: nothing is known of the others' logs. An empty entry is appended and sent to all others: it
-    /// tells them who leads, and commits all entries of earlier terms with it (paper §5.4.2, §8).
+    /// Becomes the leader of the current term, with no knowledge of the followers' logs. Appends an empty
+    /// entry and sends it to all other members. That entry announces the new leader, and committing it
+    /// commits all entries of earlier terms (paper §5.4.2, §8).
     pub(crate) fn become_leader(&mut self) {
         assert_eq!(self.role(), Role::Candidate, "only a candidate is elected");
         self.reset(self.term);
@@ -307,7 +318,7 @@ impl<S: Storage> Raft<S> {
         let progress = self.membership.peers().map(|peer| (peer, Progress::new(last + 1, max_inflight)));
         self.role = RoleState::Leader(Leader {
             progress: progress.collect(),
-            // The tail may hold a membership change that we do not know to be applied: wait for all of it.
+            // The log may contain an unapplied membership change, so treat all of it as pending.
             pending_conf_index: last,
             ..Leader::default()
         });
@@ -315,7 +326,8 @@ impl<S: Storage> Raft<S> {
         self.bcast_append();
     }
 
-    /// Starts afresh in `term`: a new term has no vote yet, and the election timer starts again, with a timeout of its own.
+    /// Enters `term`, and clears the vote if the term is new. Restarts the timers, and draws an election
+    /// timeout.
     fn reset(&mut self, term: Term) {
         assert!(term >= self.term, "term regression {} → {term}", self.term);
         if term > self.term {
@@ -327,45 +339,45 @@ impl<S: Storage> Raft<S> {
         self.election_timeout = self.draw_election_timeout();
     }
 
-    /// An election timeout from `election_ticks..2 * election_ticks`, at random: different for each peer and each term, so
-    /// that votes are rarely split (paper §5.2), and the same for the same seed.
+    /// Returns a random election timeout in `election_ticks..2 * election_ticks`. It varies with the peer and
+    /// the term, so that split votes are rare (paper §5.2), but is reproducible from the seed.
     fn draw_election_timeout(&self) -> Ticks {
         let seed = self.config.seed ^ self.config.id.rotate_left(48) ^ self.term.rotate_left(16);
         let ticks = self.config.election_ticks;
         Ticks(ChaCha8Rng::seed_from_u64(seed).random_range(ticks..2 * ticks))
     }
 
-    /// Whether this peer may campaign: it is a voter, and no snapshot waits to be installed.
+    /// Returns whether this peer can be elected: it is a voter, and has no snapshot waiting to be installed.
     pub(crate) fn is_promotable(&self) -> bool {
         self.membership.is_voter(self.config.id) && self.log.unstable_snapshot().is_none()
     }
 
-    /// This peer.
+    /// Returns this peer's id.
     pub(crate) fn id(&self) -> PeerId {
         self.config.id
     }
 
-    /// What this peer is.
+    /// Returns this peer's role.
     pub fn role(&self) -> Role {
         self.role.role()
     }
 
-    /// Whether this peer leads.
+    /// Returns whether this peer is the leader.
     pub(crate) fn is_leader(&self) -> bool {
         self.role.leader().is_some()
     }
 
-    /// Leader of the term, or [`NONE`] if not known.
+    /// Returns the leader of the current term, or [`NONE`] if it is not known.
     pub fn leader_id(&self) -> PeerId {
         if self.is_leader() { self.config.id } else { self.role.followed() }
     }
 
-    /// Peer that leadership is being handed to, or [`NONE`].
+    /// Returns the target of the leader transfer in progress, or [`NONE`].
     pub(crate) fn transferee(&self) -> PeerId {
         self.role.leader().map_or(NONE, |leader| leader.transferee)
     }
 
-    /// Puts a message into the outbox, from us and of our term.
+    /// Puts a message into the outbox, with this peer's id and term filled in.
     pub(crate) fn send(&mut self, mut message: Message) {
         if message.msg_type() == MessageType::MsgTimeoutNow
             && let Some(leader) = self.role.leader_mut()
@@ -380,14 +392,14 @@ impl<S: Storage> Raft<S> {
         self.outbox.push(message);
     }
 
-    /// Takes the messages made so far. They may go out once everything before them is durable.
+    /// Takes the messages from the outbox. The caller may send them once the current state is durable.
     pub fn take_messages(&mut self) -> Vec<Message> {
         self.send_proposed();
         self.outbox.take()
     }
 
-    /// Hands out committed entries, each once, as many as `Config::max_ready_bytes` and what is left of
-    /// `Config::max_unapplied_bytes` allow.
+    /// Returns the next committed entries to apply, each only once. Their size is limited by
+    /// `Config::max_ready_bytes` and by the remainder of `Config::max_unapplied_bytes`.
     pub fn next_committed_entries(&mut self) -> Vec<Entry> {
         let left = self.config.max_unapplied_bytes.saturating_sub(self.log.unapplied_bytes());
         if left == 0 {
@@ -403,28 +415,28 @@ impl<S: Storage> Raft<S> {
         std::mem::take(&mut self.read_states)
     }
 
-    /// Whether messages or confirmed reads wait to be taken.
+    /// Returns whether there are messages or confirmed reads for the caller to take.
     pub fn has_output(&self) -> bool {
         let unsent = self.role.leader().is_some_and(|leader| leader.unsent);
         unsent || !self.outbox.is_empty() || !self.read_states.is_empty()
     }
 
-    /// The group as of the last applied change.
+    /// Returns the membership as of the last applied change.
     pub fn conf_state(&self) -> ConfState {
         self.membership.to_conf_state()
     }
 
-    /// What must be on disk before the next message goes out.
+    /// Returns the state that the caller must persist: the term, the vote and the commit index.
     pub fn hard_state(&self) -> HardState {
         HardState { term: self.term, vote: self.vote, commit: self.log.committed }
     }
 
-    /// Leader and role.
+    /// Returns the current leader and this peer's role.
     pub fn soft_state(&self) -> SoftState {
         SoftState { leader_id: self.leader_id(), role: self.role() }
     }
 
-    /// This peer at this moment.
+    /// Returns a summary of this peer's current state.
     pub fn status(&self) -> Status {
         Status {
             id: self.config.id,
@@ -440,12 +452,13 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// What the leader knows of `peer`; `None` if this is no leader, or `peer` no member.
+    /// Returns the replication progress of `peer`, or `None` if this peer is not the leader or `peer` is not
+    /// a member.
     pub fn progress(&self, peer: PeerId) -> Option<ProgressStatus> {
         Some(self.role.leader()?.progress.get(&peer)?.status())
     }
 
-    /// Asserts the invariants above, and those of log and progress.
+    /// Asserts the invariants of [`Raft`], of the log, and of each progress.
     pub fn check(&self) {
         self.log.check();
         let id = self.config.id;
@@ -466,17 +479,17 @@ impl<S: Storage> Raft<S> {
     }
 }
 
-/// A message of the given kind, to be filled in and sent.
+/// Creates a message of type `kind` for peer `to`, with all other fields empty.
 pub(crate) fn message_to(to: PeerId, kind: MessageType) -> Message {
     Message { to, msg_type: kind as i32, ..Message::default() }
 }
 
-/// Whether only leaders send messages of this kind.
+/// Returns whether only leaders send messages of this type.
 fn is_from_leader(kind: MessageType) -> bool {
     matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot)
 }
 
-/// Whether messages of this kind come from our own process, and never from a peer. They carry no term.
+/// Returns whether this message type is local: it comes from the caller, never from a peer, and has no term.
 pub(crate) fn is_local(kind: MessageType) -> bool {
     use MessageType::*;
     matches!(kind, MsgHup | MsgBeat | MsgPropose | MsgUnreachable | MsgSnapStatus | MsgCheckQuorum)

@@ -1,4 +1,5 @@
-//! The face that the core shows to its caller: inputs, and [`Ready`], the work that they make.
+//! [`RawNode`], the public interface of the Raft core. It accepts inputs, and returns the resulting work as a
+//! [`Ready`].
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -12,20 +13,22 @@ use crate::status::{ProgressStatus, Role, Status};
 use crate::storage::{Storage, position};
 use crate::types::{Index, LogId, PeerId, Term, Ticks};
 
-/// One peer of a Raft group, as its caller sees it. See the crate's guide for the loop around it.
+/// One peer of a Raft group, as the application uses it. The crate documentation shows the loop that drives
+/// it.
 #[derive(Clone, Debug, Hash)]
 pub struct RawNode<S: Storage> {
     raft: Raft<S>,
-    /// What the last `Ready` that had any said of them: news is what differs.
+    /// The soft state and the hard state as last reported in a `Ready`. They are reported again only if they
+    /// change.
     soft_state: SoftState,
     hard_state: HardState,
 }
 
 impl<S: Storage> RawNode<S> {
-    /// Starts a peer from what is on disk.
+    /// Creates a peer from the persisted state in `storage`.
     ///
     /// # Errors
-    /// `InvalidConfig`, `CorruptState` if what is on disk contradicts itself, or what the storage reports.
+    /// `InvalidConfig`, `CorruptState` if the persisted state is inconsistent, or an error from the storage.
     pub fn new(config: &Config, storage: S) -> Result<RawNode<S>> {
         let raft = Raft::new(config, storage)?;
         Ok(RawNode { soft_state: raft.soft_state(), hard_state: raft.hard_state(), raft })
@@ -36,9 +39,9 @@ impl<S: Storage> RawNode<S> {
         self.raft.tick();
     }
 
-    /// Campaigns now, as if the election timer had run out. A peer that may not campaign does nothing: a leader, a learner, one
-    /// with a membership change to apply, and, with `check_quorum`, one of several voters that has heard a leader within
-    /// `election_ticks`.
+    /// Campaigns now, as if the election timer had expired. Does nothing on a leader, on a learner, or on a
+    /// peer with an unapplied membership change. With `check_quorum`, it also does nothing if the group has
+    /// several voters and this peer has heard from a leader within `election_ticks`.
     ///
     /// # Errors
     /// `Storage` if the log cannot be read.
@@ -46,21 +49,23 @@ impl<S: Storage> RawNode<S> {
         self.raft.step(message_to(0, MessageType::MsgHup))
     }
 
-    /// Proposes a command. It is committed when it comes out of a `Ready`, and may be lost without a trace before that.
+    /// Proposes a command. The command is committed once a `Ready` returns it in `committed_entries`. Until
+    /// then it may be lost without notice.
     ///
     /// # Errors
-    /// `ProposalDropped` unless this peer leads, and is not handing over; `TooMuchUncommitted` while there is no room for it
-    /// (`Config::max_uncommitted_bytes`).
+    /// `ProposalDropped` if this peer is not the leader, or is transferring its leadership.
+    /// `TooMuchUncommitted` if the command would exceed `Config::max_uncommitted_bytes`.
     pub fn propose(&mut self, data: impl Into<Bytes>) -> Result<()> {
         let entry = Entry { data: data.into(), ..Entry::default() };
         self.raft.step(Message { entries: vec![entry], ..message_to(0, MessageType::MsgPropose) })
     }
 
-    /// Proposes a membership change. It takes effect through [`RawNode::apply_conf_change`], when its entry is applied.
+    /// Proposes a membership change. It takes effect through [`RawNode::apply_conf_change`], when its entry
+    /// is applied.
     ///
     /// # Errors
-    /// As [`RawNode::propose`], `ConfChangePending` while another change is on its way, and `InvalidConfChange` for a change that
-    /// a group cannot make in one step.
+    /// The errors of [`RawNode::propose`], `ConfChangePending` while another change is pending, and
+    /// `InvalidConfChange` for a change that cannot be made in one step.
     pub fn propose_conf_change(&mut self, change: &ConfChange) -> Result<()> {
         if self.is_leader() {
             self.raft.check_conf_change(change)?;
@@ -73,9 +78,9 @@ impl<S: Storage> RawNode<S> {
         self.raft.step(Message { entries: vec![entry], ..message_to(0, MessageType::MsgPropose) })
     }
 
-    /// Carries out a membership change whose entry, at `index`, has been applied, and returns the group that results, for the
-    /// disk. Nothing happens if the membership shows the change already: if it came with a snapshot that stands at or behind
-    /// `index`, or was applied before. Making a voter a learner changes nothing either.
+    /// Applies the membership change in the entry at `index`, and returns the resulting membership for the
+    /// caller to persist. Changes nothing if that entry was already applied or is covered by a snapshot, or
+    /// if the change would turn a voter into a learner.
     pub fn apply_conf_change(&mut self, index: Index, change: &ConfChange) -> ConfState {
         self.raft.on_conf_change_applied(index, change)
     }
@@ -83,9 +88,12 @@ impl<S: Storage> RawNode<S> {
     /// Handles a message from another peer.
     ///
     /// # Errors
-    /// `LocalMessage` for a kind that no peer may send, `Malformed` for a message that no correct peer of this group can have sent:
-    /// at least, one for somebody else, one from this peer itself (but a `MsgTransferLeader`), and a request of term 0.
-    /// It was dropped, and nothing has changed.
+    /// The message is dropped and nothing changes if an error is returned.
+    ///
+    /// - `LocalMessage` for a message type that only the application may use.
+    /// - `Malformed` for a message that no correct peer of this group could have sent. This includes a
+    ///   message for another peer, a message from this peer itself (except `MsgTransferLeader`), and a
+    ///   request with term 0.
     pub fn step(&mut self, message: Message) -> Result<()> {
         if is_local(message.msg_type()) {
             return Err(Error::LocalMessage(message.msg_type().as_str_name()));
@@ -93,36 +101,39 @@ impl<S: Storage> RawNode<S> {
         self.raft.step(message)
     }
 
-    /// Asks for handing leadership to `target`. May fail silently: watch who leads.
+    /// Requests a leader transfer to `target`. It may fail silently, so check later which peer is the leader.
     pub fn transfer_leader(&mut self, target: PeerId) {
         let message = Message { from: target, ..message_to(0, MessageType::MsgTransferLeader) };
         self.raft.handle_transfer_leader(message);
     }
 
-    /// Asks for an index that a linearizable read may wait for; it comes in a later `Ready`, named by `context`, or never.
+    /// Requests a read index: a linearizable read is safe once that index is applied. The index is returned
+    /// with `context` in a later `Ready`, unless the request is lost.
     ///
-    /// Names are to be unique among the reads of a peer, as an answer to an earlier read of the same name cannot be told from
-    /// one to this. Asked again while it waits, a read starts anew, and is answered once.
+    /// Each read of a peer should have a unique `context`, because responses with the same context cannot be
+    /// told apart. Repeating a pending request restarts it, and produces one response.
     pub fn read_index(&mut self, context: impl Into<Bytes>) {
         self.raft.read_index(context.into());
     }
 
-    /// How many ticks ago the newest round of heartbeats was sent that a quorum has answered: 0 if no tick has passed since.
+    /// Returns the age of the leader's lease: the number of ticks since it sent the latest heartbeats that a
+    /// quorum has acknowledged. The age is 0 if there has been no tick since.
     ///
-    /// `None` unless this is a leader with [`ReadMode::Lease`](crate::ReadMode::Lease) that has a lease at all: not before an
-    /// entry of its own term is committed, nor while a membership change is on its way, nor while it hands over, nor, in that
-    /// term, after it has told another peer to campaign. A caller that has told others of a lease takes it back then, before it
-    /// sends the messages of the next `Ready`.
+    /// Returns `None` unless this peer is a leader with [`ReadMode::Lease`](crate::ReadMode::Lease) and has a
+    /// lease. It has none before it commits an entry of its own term, during a membership change or a leader
+    /// transfer, and for the rest of the term after it sends `MsgTimeoutNow`. A caller that has shared the
+    /// lease with other threads must then revoke it, before it sends the messages of the next `Ready`.
     ///
-    /// The round was sent after the tick that came this many ticks before the last one, and before the next. No other peer is
-    /// elected in a time of `election_ticks - 1` ticks of the fastest clock from then on; [`Config::lease_ticks`](crate::Config::lease_ticks) leaves a
-    /// tenth of that. A caller whose ticks may come late, as those of a process that was stopped, counts by its clock: from when
-    /// that tick came, which it has to remember.
+    /// For an age of `n`, the heartbeats were sent between the tick `n` ticks before the latest one and the
+    /// tick after that. From then on, no other peer is elected for `election_ticks - 1` ticks of the fastest
+    /// clock. [`Config::lease_ticks`](crate::Config::lease_ticks) subtracts a tenth as a margin. If ticks can
+    /// be late, for example because the process was paused, the caller must record the time of each tick and
+    /// measure the lease with its own clock.
     pub fn lease_age(&self) -> Option<Ticks> {
         self.raft.lease_age()
     }
 
-    /// Reports how sending a snapshot to `peer` ended.
+    /// Reports whether the snapshot for `peer` was delivered.
     pub fn report_snapshot(&mut self, peer: PeerId, status: SnapshotStatus) {
         self.raft.on_snapshot_status(peer, status == SnapshotStatus::Failure);
     }
@@ -132,7 +143,7 @@ impl<S: Storage> RawNode<S> {
         self.raft.on_unreachable(peer);
     }
 
-    /// Whether there is work for the caller: whether [`RawNode::ready`] would hand out anything.
+    /// Returns whether [`RawNode::ready`] would return any work.
     pub fn has_ready(&self) -> bool {
         let raft = &self.raft;
         raft.soft_state() != self.soft_state
@@ -143,8 +154,9 @@ impl<S: Storage> RawNode<S> {
             || raft.has_output()
     }
 
-    /// Hands out the work that has come up since the last `Ready`. Messages, committed entries and read states are handed
-    /// out once. The next `Ready` may be taken when this one is done, and reported by [`RawNode::advance`].
+    /// Returns the work that has accumulated since the last `Ready`. Messages, committed entries and read
+    /// states are each returned only once. The caller must finish this `Ready` and pass it to
+    /// [`RawNode::advance`] before it takes the next one.
     pub fn ready(&mut self) -> Ready {
         let (soft_state, hard_state) = (self.raft.soft_state(), self.raft.hard_state());
         let entries = self.raft.log.unstable_entries().to_vec();
@@ -165,7 +177,8 @@ impl<S: Storage> RawNode<S> {
         ready
     }
 
-    /// Reports that the last `Ready`'s writes are durable and its messages sent. What came up in between stays for the next.
+    /// Reports that the writes of `ready` are durable and its messages are sent. Work that has arisen since
+    /// `ready` was taken remains for the next `Ready`.
     pub fn advance(&mut self, ready: Ready) {
         if let Some(snapshot) = &ready.snapshot {
             self.raft.log.stable_snapshot_to(position(snapshot).index);
@@ -181,88 +194,90 @@ impl<S: Storage> RawNode<S> {
         self.raft.log.applied_to(index);
     }
 
-    /// This peer.
+    /// Returns this peer's id.
     pub fn id(&self) -> PeerId {
         self.raft.id()
     }
 
-    /// Its current term.
+    /// Returns the current term.
     pub fn term(&self) -> Term {
         self.raft.term
     }
 
-    /// What it is.
+    /// Returns this peer's role.
     pub fn role(&self) -> Role {
         self.raft.role()
     }
 
-    /// Whether it leads.
+    /// Returns whether this peer is the leader.
     pub fn is_leader(&self) -> bool {
         self.role() == Role::Leader
     }
 
-    /// Leader of the term, or [`NONE`](crate::NONE) if not known.
+    /// Returns the leader of the current term, or [`NONE`](crate::NONE) if it is not known.
     pub fn leader_id(&self) -> PeerId {
         self.raft.leader_id()
     }
 
-    /// Peer that leadership is being handed to, or [`NONE`](crate::NONE).
+    /// Returns the target of the leader transfer in progress, or [`NONE`](crate::NONE).
     pub fn transferee(&self) -> PeerId {
         self.raft.transferee()
     }
 
-    /// Highest index known to be committed.
+    /// Returns the highest index known to be committed.
     pub fn commit_index(&self) -> Index {
         self.raft.log.committed
     }
 
-    /// Highest index that the caller reported as applied.
+    /// Returns the highest index that the caller has reported as applied.
     pub fn applied_index(&self) -> Index {
         self.raft.log.applied
     }
 
-    /// First entry in the log; what came before is in a snapshot.
+    /// Returns the first index of the log. Earlier entries have been compacted.
     pub fn first_index(&self) -> Index {
         self.raft.log.first_index()
     }
 
-    /// Last entry in the log, whether on disk or not.
+    /// Returns the last index of the log, including entries that are not persisted yet.
     pub fn last_index(&self) -> Index {
         self.raft.log.last_index()
     }
 
-    /// Bytes of data in the entries that were handed out and are not reported as applied. See `Config::max_unapplied_bytes`.
+    /// Returns the data size of the entries that were returned for applying but are not yet reported as
+    /// applied. See `Config::max_unapplied_bytes`.
     pub fn unapplied_bytes(&self) -> u64 {
         self.raft.log.unapplied_bytes()
     }
 
-    /// This peer at this moment, all of it. Who needs one thing of it asks for that: the term of the last entry, which is in
-    /// here, may have to be read from disk.
+    /// Returns a summary of this peer's state. This may read the last entry's term from disk, so prefer the
+    /// individual getters if you need only one value.
     pub fn status(&self) -> Status {
         self.raft.status()
     }
 
-    /// What the leader knows of `peer`; `None` if this is no leader, or `peer` no member.
+    /// Returns the replication progress of `peer`, or `None` if this peer is not the leader or `peer` is not
+    /// a member.
     pub fn progress(&self, peer: PeerId) -> Option<ProgressStatus> {
         self.raft.progress(peer)
     }
 
-    /// Term of the entry at `index`, on disk or not; `None` if the log does not hold it.
+    /// Returns the term of the entry at `index`, persisted or not, or `None` if the log does not have it.
     pub fn log_term(&self, index: Index) -> Option<Term> {
         self.raft.log.term(index).ok()
     }
 
-    /// The group as of the last applied change.
+    /// Returns the membership as of the last applied change.
     pub fn conf_state(&self) -> ConfState {
         self.raft.conf_state()
     }
 
-    /// The disk below.
+    /// Returns the underlying storage.
     pub fn storage(&self) -> &S {
         self.raft.log.storage()
     }
 
-    /// The disk below, for the caller, who writes it.
+    /// Returns the underlying storage, so that the caller can write to it.
     pub fn storage_mut(&mut self) -> &mut S {
         self.raft.log.storage_mut()
     }

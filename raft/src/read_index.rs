@@ -14,8 +14,8 @@ use crate::storage::Storage;
 use crate::types::{NONE, PeerId, Ticks};
 
 impl<S: Storage> Raft<S> {
-    /// Starts a read on behalf of our own caller: as leader here, else at the leader we know. A read that cannot be started
-    /// is dropped; the caller asks again.
+    /// Starts a read for this peer's caller. A follower forwards it to the leader. A read that cannot be
+    /// started is dropped, and the caller must retry.
     pub(crate) fn read_index(&mut self, context: Bytes) {
         if self.is_leader() {
             self.start_read(self.config.id, context);
@@ -29,7 +29,7 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Handles a follower's read. It is for the leader of the term; nobody else passes it on.
+    /// Handles a read that a follower has forwarded. A peer that is not the leader drops it.
     pub(crate) fn handle_read_index(&mut self, mut request: Message) {
         if self.is_leader()
             && let Some(entry) = request.entries.pop()
@@ -40,7 +40,7 @@ impl<S: Storage> Raft<S> {
 
     fn start_read(&mut self, from: PeerId, context: Bytes) {
         if !self.has_committed_own_entry() {
-            // Earlier leaders may have committed more than we know.
+            // Earlier leaders may have committed entries beyond this leader's commit index.
             return;
         }
         let index = self.log.committed;
@@ -54,14 +54,14 @@ impl<S: Storage> Raft<S> {
         self.bcast_heartbeat();
     }
 
-    /// Whether `peers` and ourselves are a quorum.
+    /// Returns whether `peers` and this peer together form a quorum.
     fn is_quorum(&self, peers: &BTreeSet<PeerId>) -> bool {
         let votes = peers.iter().copied().chain([self.config.id]).map(|peer| (peer, true)).collect();
         quorum::vote_result(self.membership.voters(), &votes) == quorum::VoteResult::Won
     }
 
-    /// Whether a read may be answered by lease. The round's age is more by one in time: it was sent right after a tick, and the
-    /// next may be about to come.
+    /// Returns whether the lease is valid. The comparison is strict, because the real age can be almost one
+    /// tick more than the counted age.
     fn has_lease(&self) -> bool {
         self.lease_age().is_some_and(|age| age.0 < self.config.lease_ticks())
     }
@@ -69,15 +69,15 @@ impl<S: Storage> Raft<S> {
     /// See [`RawNode::lease_age`](crate::RawNode::lease_age).
     pub(crate) fn lease_age(&self) -> Option<Ticks> {
         let leader = self.role.leader()?;
-        // A membership change under way: others may have applied it already, and elect in another group than ours. A hand-over:
-        // the chosen peer will not wait.
+        // During a membership change, other peers may already hold elections with the new membership. During
+        // a leader transfer, the transferee campaigns without waiting.
         let settled = leader.pending_conf_index <= self.log.applied && leader.transferee == NONE;
         let leases = self.config.read_mode == ReadMode::Lease && settled && self.has_committed_own_entry();
         leases.then(|| leader.lease.age(self.config.id, self.membership.voters()))?
     }
 
-    /// What goes out with every heartbeat and comes back with its answer: the lease's stamp, if there are leases, and the
-    /// round of the youngest waiting read.
+    /// Returns the context for a heartbeat, which its response repeats. It consists of the lease timestamp,
+    /// if leases are enabled, and the round number of the most recent pending read.
     pub(crate) fn heartbeat_context(&self) -> Bytes {
         let Some(leader) = self.role.leader() else { return Bytes::new() };
         let read = leader.reads.last_round().unwrap_or_default();
@@ -87,7 +87,8 @@ impl<S: Storage> Raft<S> {
         [&leader.lease.stamp().to_be_bytes(), read.as_ref()].concat().into()
     }
 
-    /// A heartbeat came back: the peer still followed us when it was sent, and when it saw the read that it carried.
+    /// Handles the context of a heartbeat response. It extends the lease, and confirms the reads that were
+    /// pending when the heartbeat was sent.
     pub(crate) fn on_heartbeat_context(&mut self, answer: &Message) {
         let mut read = answer.context.clone();
         let Some(leader) = self.role.leader_mut() else { return };
@@ -101,8 +102,8 @@ impl<S: Storage> Raft<S> {
         self.answer_confirmed_reads();
     }
 
-    /// Answers the waiting reads that a quorum has confirmed: after an answer, and after a membership change, as a smaller group
-    /// needs fewer of them.
+    /// Responds to the pending reads that a quorum has confirmed. This runs after each heartbeat response,
+    /// and after a membership change, which may have made the quorum smaller.
     pub(crate) fn answer_confirmed_reads(&mut self) {
         let Some(leader) = self.role.leader_mut() else { return };
         let mut reads = std::mem::take(&mut leader.reads);
@@ -126,7 +127,7 @@ impl<S: Storage> Raft<S> {
         self.send(answer);
     }
 
-    /// Handles the leader's answer to a read that we passed on.
+    /// Handles the leader's response to a read that this peer forwarded.
     pub(crate) fn handle_read_index_response(&mut self, mut answer: Message) {
         if let Some(entry) = answer.entries.pop() {
             self.read_states.push(ReadState { index: answer.index, context: entry.data });

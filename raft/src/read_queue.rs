@@ -1,4 +1,4 @@
-//! Reads that wait for a quorum to say that their leader still leads (thesis §6.4).
+//! The reads that wait for a quorum to confirm the leader's leadership (thesis §6.4).
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -6,53 +6,55 @@ use bytes::Bytes;
 
 use crate::types::{Index, PeerId};
 
-/// One read on its way.
+/// A read that waits for confirmation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PendingRead {
-    /// Who asked: ourselves, or a follower that forwarded the request.
+    /// The peer that requested the read: the leader itself, or a follower that forwarded it.
     pub from: PeerId,
-    /// Names the read; unique for its asker.
+    /// The requester's identifier for the read, unique among its reads.
     pub context: Bytes,
-    /// Commit index when the read came in: what it must see.
+    /// The commit index when the read arrived. The read must see all entries up to it.
     pub index: Index,
-    /// Names the read in heartbeats; unique for this leader, which contexts are not.
+    /// The number that identifies the read in heartbeats. Unlike `context`, it is unique on this leader.
     round: u64,
-    /// Who has confirmed our leadership since then.
+    /// The peers that have confirmed the leadership since the read arrived.
     acks: BTreeSet<PeerId>,
 }
 
-/// Reads in the order in which they came in.
+/// The pending reads, in order of arrival.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ReadQueue {
     reads: VecDeque<PendingRead>,
-    /// Round of the youngest read so far.
+    /// The round number of the most recent read.
     rounds: u64,
 }
 
 impl ReadQueue {
-    /// Adds a read that sees everything up to `index`. If one of the same name waits, it starts anew as this one: whoever gets
-    /// the answer cannot tell which of the two was meant, so it must be right for the later.
+    /// Adds a read that must see all entries up to `index`. It replaces a pending read with the same
+    /// requester and context. The requester cannot tell the two apart, so the response must be valid for the
+    /// later one.
     pub fn push(&mut self, from: PeerId, context: Bytes, index: Index) {
         self.reads.retain(|read| (read.from, &read.context) != (from, &context));
-        // An answer to an earlier read of the same name says nothing about this one: hence a number of our own.
+        // Use a new round number, because confirmations of an earlier read do not count for this one.
         self.rounds += 1;
         self.reads.push_back(PendingRead { from, context, index, round: self.rounds, acks: BTreeSet::new() });
     }
 
-    /// Names the youngest read: a heartbeat that carries it confirms all reads at once.
+    /// Returns the round number of the most recent read. A heartbeat that carries it confirms all pending
+    /// reads.
     pub fn last_round(&self) -> Option<Bytes> {
         self.reads.back().map(|read| Bytes::copy_from_slice(&read.round.to_be_bytes()))
     }
 
-    /// `peer` has confirmed the read named by `round`; an unknown one changes nothing.
+    /// Records that `peer` has confirmed the read with number `round`. Ignores an unknown number.
     pub fn ack(&mut self, peer: PeerId, round: &[u8]) {
         if let Some(read) = self.reads.iter_mut().find(|read| read.round.to_be_bytes() == *round) {
             read.acks.insert(peer);
         }
     }
 
-    /// Takes out the reads that are confirmed, given `enough`, which tells whether a set of peers, without the leader, makes a
-    /// quorum. A confirmed read confirms all before it.
+    /// Removes and returns the confirmed reads. `enough` decides whether a set of peers forms a quorum
+    /// together with the leader. Confirming a read also confirms all earlier ones.
     pub fn take_confirmed(&mut self, enough: impl Fn(&BTreeSet<PeerId>) -> bool) -> Vec<PendingRead> {
         let confirmed = self.reads.iter().rposition(|read| enough(&read.acks));
         confirmed.map_or(Vec::new(), |last| self.reads.drain(..=last).collect())

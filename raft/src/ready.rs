@@ -1,4 +1,4 @@
-//! What [`RawNode::ready`](crate::RawNode::ready) hands to the caller.
+//! The work that [`RawNode::ready`](crate::RawNode::ready) returns to the caller.
 
 use bytes::Bytes;
 use proto::eraftpb::{Entry, HardState, Message, Snapshot};
@@ -8,59 +8,63 @@ use crate::types::{Index, PeerId};
 
 /// Work for the caller, in this order:
 ///
-/// 1. install `snapshot`, append `entries`, store `hard_state`; sync if `must_sync`;
-/// 2. send `messages`;
-/// 3. apply `committed_entries` (now, or later on another thread), and answer `read_states` once applied that far;
-/// 4. [`advance`](crate::RawNode::advance), and [`advance_apply`](crate::RawNode::advance_apply) as the state machine
-///    moves.
+/// 1. Install `snapshot`, append `entries`, and store `hard_state`. Sync if `must_sync` is set.
+/// 2. Send `messages`.
+/// 3. Apply `committed_entries`, now or later on another thread. Serve each of `read_states` once its index
+///    is applied.
+/// 4. Call [`advance`](crate::RawNode::advance), and call [`advance_apply`](crate::RawNode::advance_apply) as
+///    entries are applied.
 ///
-/// Sending before the sync is unsafe: a vote or an acknowledgement that a crash can take back elects two leaders, or
-/// loses a committed entry. Only a leader may, if term and vote are on disk and none of `entries` is committed: its appends
-/// promise nothing, and the next `step` comes after the write anyway (thesis §10.2.1).
+/// Sending before the sync is unsafe. If a crash undoes a vote or an acknowledgement that was already sent,
+/// the group can elect two leaders or lose a committed entry. The exception is a leader whose term and vote
+/// are durable, if none of `entries` is committed. Its appends do not depend on its own write, provided that
+/// the write finishes before the next `step` (thesis §10.2.1).
 #[derive(Clone, Debug, Default)]
 pub struct Ready {
     /// Leader and role, if either changed since the last `Ready`. Not persisted.
     pub soft_state: Option<SoftState>,
-    /// Term, vote and commit index, if any changed since the last `Ready`. Goes to disk.
+    /// The term, vote and commit index, if any of them changed since the last `Ready`. The caller persists
+    /// them.
     pub hard_state: Option<HardState>,
-    /// A snapshot that replaces the log and the state machine. Goes to disk before `entries`.
+    /// A snapshot that replaces the log and the state machine. The caller persists it before `entries`.
     pub snapshot: Option<Snapshot>,
-    /// Entries that are not on disk yet. The first of them replaces what stands there, and all that follows it.
+    /// The entries to persist. They replace any stored entries from the index of the first one on.
     pub entries: Vec<Entry>,
-    /// The writes must be synced before `messages` go out: term, vote, entries or a snapshot changed. A changed commit
-    /// index alone may be lost.
+    /// Whether the writes must be synced before `messages` are sent. It is set for a new term, vote, entry or
+    /// snapshot, but not for a change of only the commit index.
     pub must_sync: bool,
-    /// For other peers, after the writes: all that wait.
+    /// All pending messages to other peers, to be sent after the writes.
     pub messages: Vec<Message>,
-    /// For the state machine, each once and in order. Some may also be in `entries`: write first.
+    /// The entries to apply, each returned once and in order. Some may also be in `entries`, so persist those
+    /// first.
     pub committed_entries: Vec<Entry>,
     /// Reads that may be served once the state machine has applied their index.
     pub read_states: Vec<ReadState>,
 }
 
-/// What other parts of the store like to know at once. Volatile.
+/// The part of a peer's state that the caller may want to observe, but does not persist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SoftState {
     /// Leader of the current term; [`NONE`](crate::NONE) if not known.
     pub leader_id: PeerId,
-    /// What this peer is.
+    /// This peer's role.
     pub role: Role,
 }
 
 /// A confirmed read (thesis §6.4).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ReadState {
-    /// The read sees everything up to this index; serve it once that is applied.
+    /// The read index. The read may be served once the state machine has applied it.
     pub index: Index,
-    /// What [`RawNode::read_index`](crate::RawNode::read_index) was given.
+    /// The context that was passed to [`RawNode::read_index`](crate::RawNode::read_index).
     pub context: Bytes,
 }
 
-/// How sending a snapshot ended, for [`RawNode::report_snapshot`](crate::RawNode::report_snapshot).
+/// The outcome of sending a snapshot, for [`RawNode::report_snapshot`](crate::RawNode::report_snapshot).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SnapshotStatus {
-    /// It arrived.
+    /// The snapshot was delivered.
     Finish,
-    /// It did not; the core sends another.
+    /// The snapshot was not delivered. The leader will send another one.
     Failure,
 }

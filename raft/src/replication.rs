@@ -1,4 +1,5 @@
-//! The leader's side of replication: appending, sending, counting answers, heartbeats (paper §5.3, §5.4.2).
+//! The leader's side of replication: appending and sending entries, handling responses, and heartbeats (paper
+//! §5.3, §5.4.2).
 
 use bytes::Bytes;
 use proto::eraftpb::{Entry, EntryType, Message, MessageType};
@@ -13,11 +14,15 @@ use crate::storage::{Storage, data_bytes};
 use crate::types::{Index, LogId, NONE, PeerId};
 
 impl<S: Storage> Raft<S> {
-    /// Appends what a client proposed, and has it sent to all others (`send_later`).
+    /// Appends proposed entries to the log, and schedules them to be sent to all other members
+    /// (`send_later`).
     ///
     /// # Errors
-    /// `ProposalDropped` unless this is a leader, still a member, and not handing over, or if there are no entries;
-    /// `ConfChangePending` for a membership change while another is pending. Nothing is appended then.
+    /// Nothing is appended if an error is returned.
+    ///
+    /// - `ProposalDropped` if this peer is not the leader, is no longer a member, or is transferring its
+    ///   leadership, or if `entries` is empty.
+    /// - `ConfChangePending` for a membership change while another one is pending.
     pub(crate) fn handle_propose(&mut self, entries: Vec<Entry>) -> Result<()> {
         let accepts =
             self.is_leader() && self.transferee() == NONE && self.membership.contains(self.config.id);
@@ -32,14 +37,15 @@ impl<S: Storage> Raft<S> {
         Ok(())
     }
 
-    /// Has our new entries sent when the messages are next taken. What was proposed until then travels together.
+    /// Schedules the new entries to be sent when the caller next takes the messages, so that proposals are
+    /// batched.
     fn send_later(&mut self) {
         if let Some(leader) = self.role.leader_mut() {
             leader.unsent = true;
         }
     }
 
-    /// Sends what `send_later` put off.
+    /// Sends the entries that `send_later` scheduled.
     pub(crate) fn send_proposed(&mut self) {
         let unsent = self.role.leader_mut().is_some_and(|leader| std::mem::take(&mut leader.unsent));
         if unsent {
@@ -49,8 +55,8 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Adds entries behind our last one, numbered and of our term. We are a voter like any other: what we hold counts, and
-    /// in a group of one it is committed at once.
+    /// Appends `entries` to the leader's log, giving them consecutive indexes and the current term. The
+    /// leader's own copy counts towards the quorum, so in a group of one they are committed immediately.
     pub(crate) fn append_entries(&mut self, mut entries: Vec<Entry>) {
         let mut index = self.log.last_index();
         for entry in &mut entries {
@@ -63,19 +69,20 @@ impl<S: Storage> Raft<S> {
         if let Some(ours) = self.role.leader_mut().and_then(|leader| leader.progress.get_mut(&id)) {
             ours.maybe_update(index);
         }
-        // Nobody else holds it yet: only a group of one has a majority already.
+        // No follower has the entries yet, so only a group of one already has a majority.
         if self.membership.quorum() == 1 {
             self.maybe_commit();
         }
     }
 
-    /// Raises the commit index to what a majority holds, if that is of our own term (paper §5.4.2). Returns whether it rose.
+    /// Advances the commit index to the last entry that a majority has stored, if that entry is from the
+    /// current term (paper §5.4.2). Returns whether the commit index changed.
     pub(crate) fn maybe_commit(&mut self) -> bool {
         let index = self.quorum_index();
         self.log.maybe_commit(index, self.term)
     }
 
-    /// Index of the last entry that a quorum has stored, as far as the leader knows.
+    /// Returns the last index that a quorum is known to have stored.
     fn quorum_index(&self) -> Index {
         let Some(leader) = self.role.leader() else { return 0 };
         let voters = self.membership.voters().iter();
@@ -84,15 +91,17 @@ impl<S: Storage> Raft<S> {
         quorum::committed_index(&mut matched)
     }
 
-    /// Sends every other member what it lacks, as far as it may be sent to now; with nothing to send, our commit index.
+    /// Sends an append to every other member that is not paused. The append has the entries that the member
+    /// lacks, or only the commit index if it lacks none.
     pub(crate) fn bcast_append(&mut self) {
         for peer in self.other_members() {
             self.send_append(peer);
         }
     }
 
-    /// The commit index rose: tells all others, unless that is left to the next append or heartbeat. A membership change is not left to
-    /// them: whom it removes gets none any more.
+    /// Announces a new commit index to all other members, unless `lazy_commit` leaves that to the next append
+    /// or heartbeat. A committed membership change is always announced immediately, because a removed peer
+    /// gets no later messages.
     fn bcast_commit(&mut self) {
         let pending = self.role.leader().map_or(0, |leader| leader.pending_conf_index);
         let changes_members = (self.log.applied + 1..=self.log.committed).contains(&pending);
@@ -101,16 +110,19 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Sends `to` what it lacks, or else our commit index; nothing if it may not be sent to now.
+    /// Sends peer `to` the entries that it lacks, or only the commit index if it lacks none. Does nothing if
+    /// the peer is paused.
     pub(crate) fn send_append(&mut self, to: PeerId) {
         self.maybe_send_append(to, true);
     }
 
-    /// Sends `to` the entries from its `next` on, as many as fit into a message, along with the entry before them, which it
-    /// must hold to take them, and our commit index. An append without entries is sent only if `allow_empty`.
+    /// Sends peer `to` an append with the entries from its `next` on, as many as fit into one message. The
+    /// append also carries the index and term of the preceding entry, and the commit index. An append without
+    /// entries is sent only if `allow_empty` is true.
     ///
-    /// A peer whose next entry is compacted gets a snapshot instead. Returns whether an append was sent: it is not to peers
-    /// that are paused (see [`Progress`]), or that nothing can be sent to.
+    /// If the peer's next entry has been compacted, sends a snapshot instead. Returns whether an append was
+    /// sent. None is sent if the peer is paused (see [`Progress`]), is not a member, or its entries cannot be
+    /// read.
     fn maybe_send_append(&mut self, to: PeerId, allow_empty: bool) -> bool {
         let RoleState::Leader(leader) = &mut self.role else { return false };
         let Some(progress) = leader.progress.get_mut(&to).filter(|progress| !progress.is_paused()) else {
@@ -146,18 +158,22 @@ impl<S: Storage> Raft<S> {
         true
     }
 
-    /// Handles a follower's answer to an append, or to a snapshot.
+    /// Handles a follower's response to an append or a snapshot.
     ///
-    /// A success says that its log equals ours up to `index`: take note, commit what a majority holds now and tell all others
-    /// (`bcast_commit`), and send this one what entries it still lacks, as long as it may be sent to (`maybe_send_append`,
-    /// nothing without entries). A refusal says that it does not hold the entry before `entries`: go back, no further
-    /// than the hint needs, and try again. Answers that were overtaken, or from strangers, change nothing (they may come twice,
-    /// late and in any order). If leadership is being handed to this follower, it may hold all that it needs now
+    /// - An acknowledgement means that the follower's log matches up to `index`. The leader records this,
+    ///   commits what a majority now has, and announces a new commit index (`bcast_commit`). It then sends
+    ///   the follower more entries until it is paused or has them all (`maybe_send_append`, without empty
+    ///   appends).
+    /// - A rejection means that the follower lacks the entry before the appended ones. The leader goes back
+    ///   no further than the hint requires, and retries.
+    ///
+    /// Responses may be duplicated, delayed and reordered. Stale responses and responses from non-members
+    /// change nothing. If the follower is the target of a leader transfer, it may now have caught up
     /// (`maybe_finish_transfer`).
     pub(crate) fn handle_append_response(&mut self, answer: &Message) {
         let Some(was_paused) = self.on_response_from(answer.from) else { return };
         if answer.reject {
-            // Entries of higher terms than the follower's at the hint cannot be in its log: skip them all at once.
+            // Skip all entries whose term is higher than the follower's term at the hint. They cannot match.
             let hint = self.log.last_agreeable(answer.reject_hint, answer.log_term).index;
             self.on_rejected(answer.from, answer.index, hint);
             return;
@@ -168,7 +184,7 @@ impl<S: Storage> Raft<S> {
         if self.maybe_commit() {
             self.bcast_commit();
         } else if was_paused {
-            // What was committed while it was paused has not been told to it.
+            // The follower missed any commit index that was announced while it was paused.
             self.send_append(answer.from);
         }
         while self.maybe_send_append(answer.from, false) {}
@@ -177,24 +193,24 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// A member answered: it is alive. Returns whether it was paused before; `None` if this is no leader, or the peer no
-    /// member.
+    /// Marks `peer` as active, and returns whether it is paused. Returns `None` if this peer is not the
+    /// leader or `peer` is not a member.
     fn on_response_from(&mut self, peer: PeerId) -> Option<bool> {
         let progress = self.role.leader_mut()?.progress.get_mut(&peer)?;
         progress.recent_active = true;
         Some(progress.is_paused())
     }
 
-    /// The peer's log equals ours up to `index`. Returns whether that is news, or ends the probing: then the peer is sent to
-    /// without waiting from now on.
+    /// Records that the log of `peer` matches the leader's up to `index`. If that answers a probe, the peer
+    /// moves to the Replicate state. Returns whether `index` was new information or ended the probing.
     fn on_accepted(&mut self, peer: PeerId, index: u64) -> bool {
         let Some(progress) = self.role.leader_mut().and_then(|leader| leader.progress.get_mut(&peer)) else {
             return false;
         };
         let news = progress.maybe_update(index);
         match progress.state {
-            // The logs agree at `matched`, which is where a probe goes back to.
-            // An answer from before the probe, or from who did not take its snapshot, says nothing of it.
+            // The probe has found where the logs match. A response from before the probe, or from a peer that
+            // did not accept its snapshot, does not show that.
             ProgressState::Probe if progress.matched == index && index + 1 >= progress.next => {
                 progress.become_replicate();
                 return true;
@@ -208,8 +224,8 @@ impl<S: Storage> Raft<S> {
         news
     }
 
-    /// The peer refused the append behind `rejected`; its log may agree with ours at or below `hint`. If that is news, it is
-    /// probed from there, at once.
+    /// Handles a rejection by `peer` of the append that followed index `rejected`. The logs may match at or
+    /// below `hint`. Unless the rejection is stale, the leader immediately probes from there.
     fn on_rejected(&mut self, peer: PeerId, rejected: u64, hint: u64) {
         let Some(progress) = self.role.leader_mut().and_then(|leader| leader.progress.get_mut(&peer)) else {
             return;
@@ -222,7 +238,8 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// As leader, sends a heartbeat to every other member, with the `heartbeat_context` of this moment.
+    /// Sends a heartbeat with the current `heartbeat_context` to every other member. Does nothing unless this
+    /// peer is the leader.
     pub(crate) fn bcast_heartbeat(&mut self) {
         if !self.is_leader() {
             return;
@@ -233,8 +250,8 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Sends one heartbeat. It carries our commit index, but none beyond what the peer is known to hold: what it holds
-    /// behind that may not be ours.
+    /// Sends a heartbeat to peer `to`. Its commit index is capped at the peer's `matched`, because later
+    /// entries in that peer's log may differ from the leader's.
     pub(crate) fn send_heartbeat(&mut self, to: PeerId, context: Bytes) {
         let Some(matched) = self.progress(to).map(|progress| progress.matched) else { return };
         let mut heartbeat = message_to(to, MessageType::MsgHeartbeat);
@@ -243,8 +260,9 @@ impl<S: Storage> Raft<S> {
         self.send(heartbeat);
     }
 
-    /// Handles a follower's answer to a heartbeat. It is alive, and may have missed messages: one more append may go out,
-    /// and does if the follower is not known to hold all of our log.
+    /// Handles a follower's response to a heartbeat. The follower is alive but may have missed messages, so
+    /// one more append is allowed even if it was paused. That append is sent unless the follower is known to
+    /// have the whole log.
     pub(crate) fn handle_heartbeat_response(&mut self, answer: &Message) {
         if self.on_response_from(answer.from).is_none() {
             return;
@@ -261,8 +279,8 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// The last append to `peer` got lost: its log is not known any more beyond what it has acknowledged. If that is all that was sent,
-    /// nothing is lost.
+    /// Handles a report that a message to `peer` was lost. If the peer has unacknowledged appends in flight,
+    /// the leader goes back to probing it.
     pub(crate) fn on_unreachable(&mut self, peer: PeerId) {
         let Some(progress) = self.role.leader_mut().and_then(|leader| leader.progress.get_mut(&peer)) else {
             return;
@@ -272,29 +290,29 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// All members but ourselves.
+    /// Returns all members except this peer.
     pub(crate) fn other_members(&self) -> Vec<PeerId> {
         self.membership.peers().filter(|&peer| peer != self.config.id).collect()
     }
 
-    /// Whether `peer` is known to hold our whole log.
+    /// Returns whether `peer` is known to have the leader's whole log.
     pub(crate) fn is_caught_up(&self, peer: PeerId) -> bool {
         self.progress(peer).is_some_and(|progress| progress.matched == self.log.last_index())
     }
 
-    /// Whether an entry of our own term is committed: before that, the commit index may be behind what earlier leaders
-    /// committed.
+    /// Returns whether an entry of the current term is committed. Until then, a new leader's commit index may
+    /// be lower than its predecessors'.
     pub(crate) fn has_committed_own_entry(&self) -> bool {
         self.log.matches(LogId { term: self.term, index: self.log.committed })
     }
 
-    /// Starts to track a member that joined.
+    /// Creates a progress for a new member, unless it already has one.
     pub(crate) fn track(&mut self, peer: PeerId) {
         let next = self.log.last_index() + 1;
         let max_inflight = self.config.inflight_max();
         let Some(leader) = self.role.leader_mut() else { return };
         let progress = leader.progress.entry(peer).or_insert_with(|| Progress::new(next, max_inflight));
-        // Counts as heard from, or the next quorum check could depose us before it had a chance to answer.
+        // Mark it as active, or the next quorum check could depose the leader before the peer can respond.
         progress.recent_active = true;
     }
 }

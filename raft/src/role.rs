@@ -1,4 +1,4 @@
-//! What a peer is, with the state that belongs to it: a follower *cannot* hold stale progress.
+//! The roles of a peer. Each role owns its state, so that the state is dropped when the role changes.
 
 use std::collections::BTreeMap;
 
@@ -9,50 +9,50 @@ use crate::read_queue::ReadQueue;
 use crate::status::Role;
 use crate::types::{Index, NONE, PeerId};
 
-/// Role with its state.
+/// A peer's role, together with the state of that role.
 #[derive(Clone, Debug, Hash)]
 pub enum RoleState {
-    /// Answers others.
+    /// A peer that responds to leaders and candidates.
     Follower(Follower),
-    /// Asks for votes, or (pre-vote) whether it would get them.
+    /// A peer that is requesting votes or pre-votes.
     Candidate(Candidate),
-    /// Replicates its log.
+    /// The peer that replicates its log to the others.
     Leader(Leader),
 }
 
 /// State of a follower.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Follower {
-    /// Leader of the term, or [`NONE`] until it shows itself.
+    /// The leader of the current term, or [`NONE`] until a message from it arrives.
     pub leader_id: PeerId,
 }
 
 /// State of a candidate.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Candidate {
-    /// Answers so far; true means granted.
+    /// The responses received so far, by voter. True means that the vote was granted.
     pub votes: BTreeMap<PeerId, bool>,
-    /// Only asking: the term is not raised yet (thesis §9.6).
+    /// Whether this is a pre-vote campaign, which has not increased the term (thesis §9.6).
     pub pre_vote: bool,
 }
 
 /// State of a leader.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Leader {
-    /// What is known of each member's log, our own included.
+    /// The replication progress of each member, including the leader.
     pub progress: BTreeMap<PeerId, Progress>,
-    /// Entries were proposed since the last appends were made.
+    /// Whether entries have been proposed since appends were last sent.
     pub unsent: bool,
-    /// Peer that leadership is being handed to, or [`NONE`]. Proposals are refused meanwhile.
+    /// The target of the leader transfer in progress, or [`NONE`]. Proposals are rejected during a transfer.
     pub transferee: PeerId,
-    /// Index of the last membership change in the log, or an index behind which none is. Until it is applied, no other
-    /// may be proposed.
+    /// An index at or after the last membership change in the log. No further change is accepted until this
+    /// index is applied.
     pub pending_conf_index: Index,
-    /// What is not committed of the log; not counted yet before the first proposal.
+    /// The sizes of the uncommitted entries, or `None` before the first proposal of the term.
     pub uncommitted: Option<Held>,
-    /// Reads that wait for a quorum to confirm that we still lead.
+    /// The reads that wait for a quorum to confirm the leadership.
     pub reads: ReadQueue,
-    /// What others promised us. Only for [`ReadMode::Lease`](crate::ReadMode::Lease).
+    /// The leader's lease. It is used only with [`ReadMode::Lease`](crate::ReadMode::Lease).
     pub lease: Lease,
 }
 
@@ -63,7 +63,7 @@ impl Default for RoleState {
 }
 
 impl RoleState {
-    /// The role without its state.
+    /// Returns the role without its state.
     pub fn role(&self) -> Role {
         match self {
             RoleState::Follower(_) => Role::Follower,
@@ -73,7 +73,7 @@ impl RoleState {
         }
     }
 
-    /// The leader's state, if this is a leader.
+    /// Returns the leader state, if this peer is the leader.
     pub fn leader(&self) -> Option<&Leader> {
         match self {
             RoleState::Leader(leader) => Some(leader),
@@ -81,7 +81,7 @@ impl RoleState {
         }
     }
 
-    /// The leader's state, if this is a leader, to change.
+    /// Returns the leader state mutably, if this peer is the leader.
     pub fn leader_mut(&mut self) -> Option<&mut Leader> {
         match self {
             RoleState::Leader(leader) => Some(leader),
@@ -89,7 +89,7 @@ impl RoleState {
         }
     }
 
-    /// Whom a follower follows; [`NONE`] for other roles.
+    /// Returns a follower's leader, or [`NONE`] for the other roles.
     pub fn followed(&self) -> PeerId {
         match self {
             RoleState::Follower(follower) => follower.leader_id,

@@ -1,4 +1,4 @@
-//! Snapshots: what a follower gets whose next entry is compacted (paper §7).
+//! Sending and restoring snapshots, for followers whose next entry has been compacted (paper §7).
 
 use proto::eraftpb::{Message, MessageType, Snapshot};
 
@@ -9,8 +9,10 @@ use crate::storage::{Storage, position};
 use crate::types::PeerId;
 
 impl<S: Storage> Raft<S> {
-    /// Sends `to` a snapshot, and no appends until it has arrived or failed. Nothing happens if the storage has none ready:
-    /// the next heartbeat's answer asks again. Peers that are not alive get none either, as making one is dear.
+    /// Sends a snapshot to peer `to`, and pauses its appends until the snapshot has arrived or failed. Does
+    /// nothing if the storage has no snapshot ready, in which case the next heartbeat response triggers a
+    /// retry. Also does nothing if the peer has not responded recently, because generating a snapshot is
+    /// expensive.
     pub(crate) fn send_snapshot(&mut self, to: PeerId) {
         let Some(progress) = self.role.leader_mut().and_then(|leader| leader.progress.get_mut(&to)) else {
             return;
@@ -32,8 +34,8 @@ impl<S: Storage> Raft<S> {
         self.send(message);
     }
 
-    /// Handles a snapshot from the leader, and answers with the last index that is now known to match its log: the
-    /// snapshot's if it is taken, else our commit index.
+    /// Handles a snapshot from the leader. Responds with the last index that is now known to match: the
+    /// snapshot's index if it was restored, and the commit index otherwise.
     pub(crate) fn handle_snapshot(&mut self, message: Message) {
         let mut answer = message_to(message.from, MessageType::MsgAppendResponse);
         let restored = message.snapshot.is_some_and(|snapshot| self.restore(snapshot));
@@ -41,11 +43,15 @@ impl<S: Storage> Raft<S> {
         self.send(answer);
     }
 
-    /// Replaces log and membership by `snapshot`, and returns true; the next `Ready` hands it out for installing.
+    /// Replaces the log and the membership with those of `snapshot`, and returns true. The next `Ready`
+    /// returns the snapshot for installation.
     ///
-    /// Returns false, and keeps what we have, if the snapshot is not ahead of our commit index, if we are not among its
-    /// members, or if our log holds its last entry: then only the commit index moves up, and the entries behind it stay
-    /// (paper §7).
+    /// Returns false, and keeps the log and the membership, in these cases:
+    ///
+    /// - The snapshot's index is not above the commit index.
+    /// - This peer is not among the snapshot's members.
+    /// - The log already has the snapshot's last entry. The commit index then advances to that entry, and
+    ///   later entries are kept (paper §7).
     fn restore(&mut self, snapshot: Snapshot) -> bool {
         let id = position(&snapshot);
         let conf_state =
@@ -55,7 +61,7 @@ impl<S: Storage> Raft<S> {
             return false;
         }
         if self.log.matches(id) {
-            // Throwing away the entries behind it could lose some that we have acknowledged.
+            // Discarding the later entries could lose some that this peer has acknowledged.
             self.log.commit_to(id.index);
             return false;
         }
@@ -64,9 +70,9 @@ impl<S: Storage> Raft<S> {
         true
     }
 
-    /// Handles the caller's report on the snapshot that was sent to `peer`: in either case, a probe finds out where its log
-    /// stands now, but not before its next sign of life. If the snapshot has arrived, the answer to it is on its way; a report that
-    /// comes after that answer changes nothing.
+    /// Handles the caller's report on whether the snapshot for `peer` was delivered. In both cases the leader
+    /// returns to probing, but waits for the peer's next response before it sends the probe. A report that
+    /// arrives after the peer has acknowledged the snapshot changes nothing.
     pub(crate) fn on_snapshot_status(&mut self, peer: PeerId, failed: bool) {
         let Some(progress) = self.role.leader_mut().and_then(|leader| leader.progress.get_mut(&peer)) else {
             return;
@@ -78,7 +84,7 @@ impl<S: Storage> Raft<S> {
             progress.pending_snapshot = 0;
         }
         progress.become_probe();
-        // At once, a peer that does not take its snapshot would get another, and another.
+        // Without this pause, a peer that does not accept its snapshot would get one after another.
         progress.probe_sent = true;
     }
 }

@@ -1,31 +1,31 @@
-//! What a peer shows of itself: read-only, cheap, and enough to check it from outside.
+//! Read-only summaries of a peer's state, for callers and tests.
 
 use crate::types::{Index, LogId, PeerId, Term};
 
-/// What a peer is (paper §5.1, figure 4).
+/// The role of a peer (paper §5.1, figure 4).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
-    /// Answers others.
+    /// A peer that responds to leaders and candidates.
     #[default]
     Follower,
-    /// Asks whether it could win an election, without raising its term (thesis §9.6).
+    /// A peer that asks whether it could win an election, without increasing its term (thesis §9.6).
     PreCandidate,
-    /// Asks for votes.
+    /// A peer that is requesting votes.
     Candidate,
-    /// Replicates its log to all others.
+    /// The peer that replicates its log to all others.
     Leader,
 }
 
-/// One peer at one moment.
+/// A summary of one peer's state at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Status {
-    /// This peer.
+    /// The peer's id.
     pub id: PeerId,
     /// Current term.
     pub term: Term,
     /// Candidate voted for in `term`, or [`NONE`](crate::NONE).
     pub vote: PeerId,
-    /// What it is.
+    /// The peer's role.
     pub role: Role,
     /// Leader of `term`, or [`NONE`](crate::NONE) if not known.
     pub leader_id: PeerId,
@@ -33,28 +33,28 @@ pub struct Status {
     pub commit: Index,
     /// Highest index that the caller reported as applied.
     pub applied: Index,
-    /// First entry in the log; what came before is in a snapshot.
+    /// The first index of the log. Earlier entries have been compacted.
     pub first_index: Index,
     /// Last entry in the log, whether on disk or not.
     pub last: LogId,
-    /// Peer that leadership is being handed to, or [`NONE`](crate::NONE).
+    /// The target of the leader transfer in progress, or [`NONE`](crate::NONE).
     pub transferee: PeerId,
 }
 
-/// What a leader knows of one peer's log.
+/// A summary of the leader's replication progress for one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ProgressStatus {
-    /// The peer's log is known to equal the leader's up to here.
+    /// The last index at which the peer's log is known to match the leader's.
     pub matched: Index,
-    /// Next entry to send to it.
+    /// The index of the next entry to send to the peer.
     pub next: Index,
-    /// How it is being sent to.
+    /// The mode in which the leader sends to the peer.
     pub state: ProgressState,
-    /// No append may be sent now: a probe is out, too many messages are, or a snapshot is.
+    /// Whether appends are paused, because a probe or a snapshot is in flight, or the window is full.
     pub paused: bool,
 }
 
-/// How a peer is being sent to.
+/// The mode in which a leader sends entries to a peer.
 ///
 /// ```text
 ///               success                     next entry compacted
@@ -65,11 +65,11 @@ pub struct ProgressStatus {
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProgressState {
-    /// Where the logs agree is not known: one append at a time, until one succeeds.
+    /// The leader does not know where the logs match, and sends one append at a time until one succeeds.
     #[default]
     Probe,
-    /// The peer keeps up: appends follow each other without waiting for the answers.
+    /// The peer is keeping up, and the leader pipelines appends without waiting for responses.
     Replicate,
-    /// A snapshot is on its way: no appends until it has arrived or failed.
+    /// A snapshot is in flight. The leader sends no appends until it has arrived or failed.
     Snapshot,
 }

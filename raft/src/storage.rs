@@ -1,11 +1,11 @@
-//! What is on disk: the [`Storage`] trait, and [`MemStorage`], its simplest implementation.
+//! The [`Storage`] trait, through which Raft reads its persisted state, and the in-memory [`MemStorage`].
 
 use proto::eraftpb::{ConfState, Entry, HardState, Snapshot};
 
 use crate::error::{Result, StorageError};
 use crate::types::{Index, LogId, Term};
 
-/// What a peer finds on disk when it starts.
+/// The persisted state that a peer reads at startup.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RaftState {
     /// Term, vote and commit index; all 0 on the first start.
@@ -14,40 +14,41 @@ pub struct RaftState {
     pub conf_state: ConfState,
 }
 
-/// The part of the log that is on disk. The core only reads it; the caller writes what [`Ready`](crate::Ready) hands out.
+/// The persisted part of the log. The Raft core only reads it, and the caller writes the contents of each
+/// [`Ready`](crate::Ready) to it.
 ///
-/// The log is one contiguous run of entries `first_index()..=last_index()`. What came before is in the snapshot, whose
-/// index is `first_index() - 1`; only the *term* of that index is still known.
+/// The log is the contiguous range `first_index()..=last_index()`. Earlier entries have been compacted into a
+/// snapshot at index `first_index() - 1`, and only the *term* of that index is still known.
 pub trait Storage {
-    /// State as of the last write.
+    /// Returns the persisted hard state and membership.
     fn initial_state(&self) -> Result<RaftState>;
 
-    /// Entries `low..high`, cut to `max_bytes` of entry data, but never to nothing if `low < high`.
+    /// Returns the entries `low..high`, up to `max_bytes` of entry data, but at least one if `low < high`.
     ///
     /// # Errors
     /// `Compacted` if `low < first_index()`, `Unavailable` if `high > last_index() + 1`.
     fn entries(&self, low: Index, high: Index, max_bytes: u64) -> Result<Vec<Entry>>;
 
-    /// Term of the entry at `index`, which may be `first_index() - 1`.
+    /// Returns the term of the entry at `index`, which may be `first_index() - 1`.
     ///
     /// # Errors
-    /// `Compacted` below that, `Unavailable` above `last_index()`.
+    /// `Compacted` if `index < first_index() - 1`, `Unavailable` if `index > last_index()`.
     fn term(&self, index: Index) -> Result<Term>;
 
-    /// Index of the first entry that is still there; 1 while nothing was compacted.
+    /// Returns the first index that has not been compacted, which is 1 before any compaction.
     fn first_index(&self) -> Result<Index>;
 
-    /// Index of the last entry; `first_index() - 1` if there is none.
+    /// Returns the index of the last entry, or `first_index() - 1` if the log is empty.
     fn last_index(&self) -> Result<Index>;
 
-    /// A snapshot to send to a peer that needs entries below `first_index()`.
+    /// Returns a snapshot for a peer that needs entries below `first_index()`.
     ///
     /// # Errors
-    /// `SnapshotTemporarilyUnavailable` while it is being made: the core asks again later.
+    /// `SnapshotTemporarilyUnavailable` while the snapshot is being generated. Raft retries later.
     fn snapshot(&self) -> Result<Snapshot>;
 }
 
-/// Keeps everything in memory. For tests, benchmarks and examples: what it holds is lost with the process.
+/// A [`Storage`] in memory, for tests, benchmarks and examples. Its contents are lost when the process exits.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MemStorage {
     hard_state: HardState,
@@ -58,7 +59,7 @@ pub struct MemStorage {
 }
 
 impl MemStorage {
-    /// An empty log of a group with the given voters.
+    /// Creates an empty log for a group with the given voters.
     pub fn new(voters: &[u64]) -> MemStorage {
         let conf_state = ConfState { voters: voters.to_vec(), learners: Vec::new() };
         MemStorage {
@@ -79,7 +80,7 @@ impl MemStorage {
         self.conf_state = conf_state;
     }
 
-    /// Writes `entries`, replacing what stands at and after the first of them.
+    /// Appends `entries`, replacing any stored entries from the index of the first one on.
     ///
     /// # Panics
     /// If they would leave a gap, or overwrite the snapshot.
@@ -173,18 +174,18 @@ impl Storage for MemStorage {
     }
 }
 
-/// Where a snapshot stands in the log.
+/// Returns the index and term of the last entry that `snapshot` covers.
 pub(crate) fn position(snapshot: &Snapshot) -> LogId {
     snapshot.metadata.as_ref().map_or(LogId::default(), |meta| LogId { term: meta.term, index: meta.index })
 }
 
-/// Bytes of data in `entries`, as all limits count them. An entry without data counts as one byte.
+/// Returns the data size of `entries`, as used by all size limits. An entry without data counts as one byte.
 pub fn data_bytes(entries: &[Entry]) -> u64 {
     entries.iter().map(|entry| entry.data.len().max(1) as u64).sum()
 }
 
-/// How many of `entries`, from the front, fit into `max_bytes` of data: at least one, if there is one. An entry without
-/// data counts as one byte.
+/// Returns how many entries at the start of `entries` fit into `max_bytes` of data, but at least one if there
+/// is any. An entry without data counts as one byte.
 pub fn limit_bytes(entries: &[Entry], max_bytes: u64) -> usize {
     let mut bytes = 0;
     let fits = |entry: &&Entry| {

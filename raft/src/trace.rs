@@ -1,10 +1,11 @@
-//! One-line texts for what a peer sends, stores and shows: for traces, golden scripts and error messages.
+//! One-line formatting of messages, entries and states, for traces, golden scripts and error messages.
 //!
 //! ```text
 //! n1@2 → n2 MsgAppend base=5@2 [6@2 7@2] commit=4
 //! ```
 //!
-//! reads: peer 1, in term 2, sends peer 2 the entries 6 and 7 of term 2, which follow entry 5 of term 2.
+//! In this example, peer 1 (in term 2) sends peer 2 the entries 6 and 7 of term 2, which follow entry 5 of
+//! term 2.
 
 use std::fmt::{Display, Formatter, Result};
 
@@ -21,12 +22,12 @@ use crate::types::{LogId, NONE, PeerId};
 #[derive(Clone, Copy, Debug)]
 pub struct Brief<'a, T: ?Sized>(&'a T);
 
-/// The one-line text of `value`, to be formatted with `{}`.
+/// Wraps `value` so that `{}` formats it on one line.
 pub fn brief<T: ?Sized>(value: &T) -> Brief<'_, T> {
     Brief(value)
 }
 
-/// `index@term`.
+/// Formats the id as `index@term`.
 impl Display for LogId {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         write!(f, "{}@{}", self.index, self.term)
@@ -54,7 +55,7 @@ impl Display for ProgressState {
     }
 }
 
-/// Sender, term, receiver, kind, and the fields that the kind uses.
+/// Formats the sender, the term, the receiver, the type, and the fields that this type uses.
 impl Display for Brief<'_, Message> {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         let message = self.0;
@@ -109,13 +110,14 @@ fn fields(f: &mut Formatter<'_>, message: &Message) -> Result {
     }
 }
 
-/// What a vote request, or a refusal, says to be committed, if anything.
+/// Writes the committed entry that a vote request or rejection carries, if any.
 fn told_commit(f: &mut Formatter<'_>, message: &Message) -> Result {
     let told = LogId { term: message.commit_term, index: message.commit };
     if told.term == 0 { Ok(()) } else { write!(f, " commit={told}") }
 }
 
-/// What a heartbeat confirms, if anything: four bytes are the lease's stamp, eight the round of a read.
+/// Writes a heartbeat's context, if any: a lease timestamp of four bytes, a read round of eight bytes, or
+/// both.
 fn round(f: &mut Formatter<'_>, message: &Message) -> Result {
     let mut rest = message.context.as_ref();
     if let Some((stamp, read)) = rest.split_first_chunk()
@@ -131,7 +133,7 @@ fn round(f: &mut Formatter<'_>, message: &Message) -> Result {
     }
 }
 
-/// `index@term`, and what the entry carries: nothing, a command, or a membership change.
+/// Formats the entry as `index@term`, followed by its command or membership change.
 impl Display for Brief<'_, Entry> {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         let entry = self.0;
@@ -145,7 +147,7 @@ impl Display for Brief<'_, Entry> {
     }
 }
 
-/// Entries with what they carry, in brackets.
+/// Formats the entries with their contents, in brackets.
 impl Display for Brief<'_, [Entry]> {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.write_str("[")?;
@@ -168,7 +170,7 @@ impl Display for Brief<'_, ConfChange> {
     }
 }
 
-/// Voters, and learners if there are any.
+/// Formats the voters, and the learners if there are any.
 impl Display for Brief<'_, ConfState> {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         write!(f, "voters={}", peers(&self.0.voters))?;
@@ -190,7 +192,7 @@ impl Display for Brief<'_, HardState> {
     }
 }
 
-/// Peer, term, role, and where its log stands.
+/// Formats the peer's id, term and role, and the indexes of its log.
 impl Display for Status {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         write!(f, "n{}@{} {}", self.id, self.term, self.role)?;
@@ -214,12 +216,12 @@ fn entry_id(entry: &Entry) -> LogId {
     LogId { term: entry.term, index: entry.index }
 }
 
-/// `n1`, or `none`.
+/// Formats a peer id as `n1`, or as `none`.
 fn peer(id: PeerId) -> String {
     if id == NONE { "none".to_owned() } else { format!("n{id}") }
 }
 
-/// `{n1 n2}`.
+/// Formats a list of peer ids as `{n1 n2}`.
 fn peers(ids: &[PeerId]) -> String {
     let names: Vec<String> = ids.iter().map(|&id| peer(id)).collect();
     format!("{{{}}}", names.join(" "))

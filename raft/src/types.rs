@@ -1,4 +1,4 @@
-//! Names for the numbers that Raft counts in.
+//! The basic types of the Raft core: peer ids, terms, indexes and ticks.
 
 use std::hash::{Hash, Hasher};
 
@@ -14,21 +14,22 @@ pub type Term = u64;
 /// Position in the log. The first entry has index 1; 0 means *before the log*.
 pub type Index = u64;
 
-/// Names one log entry: two logs that hold the same `LogId` are equal up to it (paper §5.3, Log Matching).
+/// The identity of a log entry. Two logs that contain the same `LogId` are equal up to it (paper §5.3, Log
+/// Matching).
 ///
 /// Ordered as §5.4.1 compares logs: by term first, then by index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogId {
     /// Term in which the entry was created.
     pub term: Term,
-    /// Its position.
+    /// The entry's position in the log.
     pub index: Index,
 }
 
 /// A count of ticks since some event.
 ///
-/// It hashes to nothing: two states that differ only in how long they have waited are the same state to a model
-/// checker, which fires timeouts as events of their own.
+/// Its value is left out of hashes. The model checker fires timeouts as separate events, so it should treat
+/// states that differ only in their timers as equal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticks(pub u32);
 

@@ -1,7 +1,7 @@
-//! How much a leader takes before it is committed.
+//! The limit on the size of a leader's uncommitted entries.
 //!
-//! A leader that is cut off goes on taking proposals until it notices, and a slow majority may lag behind for ever: without a
-//! limit, the entries that wait fill the memory of the leader, and then the disks of all.
+//! A partitioned leader keeps accepting proposals until it notices, and a slow majority may never catch up.
+//! Without a limit, the uncommitted entries would fill the leader's memory, and eventually every peer's disk.
 
 use proto::eraftpb::Entry;
 
@@ -10,15 +10,16 @@ use crate::error::{Error, Result};
 use crate::raft::Raft;
 use crate::storage::{Storage, data_bytes};
 
-/// What a leader took over is counted in pieces of so many bytes.
+/// The page size, in bytes, for reading the entries that a new leader has inherited.
 const PAGE_BYTES: u64 = 1 << 20;
 
 impl<S: Storage> Raft<S> {
-    /// Takes proposals, if there is room for them.
+    /// Appends proposed entries, if the limit on uncommitted bytes allows it.
     ///
     /// # Errors
-    /// `TooMuchUncommitted` if they would go beyond `Config::max_uncommitted_bytes`, and anything proposed is uncommitted;
-    /// else as [`Raft::handle_propose`], or what the storage reports. Nothing is appended then.
+    /// `TooMuchUncommitted` if they would exceed `Config::max_uncommitted_bytes` while earlier proposals are
+    /// uncommitted. Otherwise the errors of [`Raft::handle_propose`] or of the storage. Nothing is appended
+    /// if an error is returned.
     pub(crate) fn propose(&mut self, entries: Vec<Entry>) -> Result<()> {
         let bytes = data_bytes(&entries);
         let limited = self.config.max_uncommitted_bytes != u64::MAX && self.is_leader();
@@ -36,7 +37,7 @@ impl<S: Storage> Raft<S> {
         Ok(())
     }
 
-    /// Bytes of data in the entries of a leader's log that are not committed; 0 for others.
+    /// Returns the data size of the leader's uncommitted entries, or 0 if this peer is not the leader.
     fn uncommitted_bytes(&mut self) -> Result<u64> {
         let committed = self.log.committed;
         let Some(leader) = self.role.leader_mut() else { return Ok(0) };
@@ -53,8 +54,8 @@ impl<S: Storage> Raft<S> {
         Ok(bytes)
     }
 
-    /// Counts what earlier leaders left uncommitted. The empty entries that leaders begin with do not count: nobody asked for
-    /// them, and one may stand in the way of a large proposal.
+    /// Measures the uncommitted entries of earlier leaders. Their empty entries are not counted, because one
+    /// of them could otherwise block a large proposal.
     fn count_inherited(&self) -> Result<Held> {
         let mut held = Held::default();
         let (mut from, until) = (self.log.committed + 1, self.log.last_index() + 1);

@@ -1,35 +1,35 @@
-//! The end of the log that is not on disk yet.
+//! The tail of the log, which is not persisted yet.
 
 use proto::eraftpb::{Entry, Snapshot};
 
 use crate::types::{Index, LogId, Term};
 
-/// Entries, and possibly a snapshot before them, that the caller has not reported as durable. Volatile.
+/// The entries, and possibly a snapshot before them, that the caller has not yet reported as durable.
 ///
-/// `entries[i]` has index `offset + i`. A snapshot, if there is one, has index `offset - 1` when it comes in.
+/// `entries[i]` has index `offset + i`. When a snapshot is restored, its index is `offset - 1`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Unstable {
-    /// Received from the leader, not installed yet.
+    /// A snapshot from the leader that is not installed yet.
     pub snapshot: Option<Snapshot>,
-    /// Not on disk yet, in order, without gaps.
+    /// The entries that are not persisted yet, in order and without gaps.
     pub entries: Vec<Entry>,
-    /// Index of the first of `entries`, or of the next one to come.
+    /// The index of `entries[0]`, or of the next entry to be appended if `entries` is empty.
     pub offset: Index,
 }
 
 impl Unstable {
-    /// Nothing to write; the disk holds everything below `offset`.
+    /// Creates an empty tail. The storage holds all entries below `offset`.
     pub fn new(offset: Index) -> Unstable {
         Unstable { snapshot: None, entries: Vec::new(), offset }
     }
 
-    /// Position of the snapshot, if one is waiting.
+    /// Returns the index and term of the pending snapshot, if there is one.
     pub fn snapshot_id(&self) -> Option<LogId> {
         let meta = self.snapshot.as_ref()?.metadata.as_ref()?;
         Some(LogId { term: meta.term, index: meta.index })
     }
 
-    /// Last index known here; `None` if the disk knows better.
+    /// Returns the index of the last unstable entry, or else of the pending snapshot, or else `None`.
     pub fn last_index(&self) -> Option<Index> {
         match self.entries.len() as u64 {
             0 => self.snapshot_id().map(|id| id.index),
@@ -37,7 +37,7 @@ impl Unstable {
         }
     }
 
-    /// Term of the entry at `index`, if it is here.
+    /// Returns the term at `index`, if that is an unstable entry or the pending snapshot.
     pub fn term(&self, index: Index) -> Option<Term> {
         if index < self.offset {
             return self.snapshot_id().filter(|id| id.index == index).map(|id| id.term);
@@ -45,11 +45,12 @@ impl Unstable {
         self.entries.get((index - self.offset) as usize).map(|entry| entry.term)
     }
 
-    /// Replaces what stands at and after the first of `entries`, on disk or not, by `entries`.
+    /// Appends `entries`, replacing all existing entries from the first new index on, whether or not those
+    /// are persisted.
     pub fn truncate_and_append(&mut self, entries: Vec<Entry>) {
         let Some(first) = entries.first().map(|entry| entry.index) else { return };
         if first <= self.offset {
-            // What is on disk from `first` on is replaced when the caller writes these.
+            // Persisted entries from `first` on are replaced when the caller writes these.
             self.offset = first;
             self.entries = entries;
         } else {
@@ -58,8 +59,8 @@ impl Unstable {
         }
     }
 
-    /// The entries up to `id` are on disk. If `id` has been replaced in the meantime, what is on disk is outdated, and
-    /// nothing changes.
+    /// Records that the entries up to `id` are persisted, and removes them from the tail. Does nothing if the
+    /// entry `id` has been overwritten in the meantime, because the persisted entries are then outdated.
     pub fn stable_to(&mut self, id: LogId) {
         let written = id.index >= self.offset && self.term(id.index) == Some(id.term);
         if written {
@@ -68,21 +69,23 @@ impl Unstable {
         }
     }
 
-    /// The snapshot at `index` is on disk.
+    /// Records that the snapshot at `index` is persisted. A pending snapshot with another index stays
+    /// pending.
     pub fn stable_snapshot_to(&mut self, index: Index) {
         if self.snapshot_id().is_some_and(|id| id.index == index) {
             self.snapshot = None;
         }
     }
 
-    /// Forgets all entries in favour of a snapshot.
+    /// Discards all unstable entries, and makes `snapshot` the pending snapshot. The log continues after its
+    /// index.
     pub fn restore(&mut self, snapshot: Snapshot) {
         self.offset = snapshot.metadata.as_ref().map_or(0, |meta| meta.index) + 1;
         self.entries.clear();
         self.snapshot = Some(snapshot);
     }
 
-    /// Entries `low..high`, all of which must be here.
+    /// Returns the entries `low..high`, all of which must be in the tail.
     pub fn slice(&self, low: Index, high: Index) -> &[Entry] {
         &self.entries[(low - self.offset) as usize..(high - self.offset) as usize]
     }

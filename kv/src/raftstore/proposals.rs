@@ -1,32 +1,34 @@
-//! Commands that wait for their entries to be applied, by index and term: what makes sure that each is answered exactly once.
+//! The queue of proposals that wait for their entries to be applied. It ensures that each gets exactly one
+//! response.
 //!
-//! A proposal names the place in the log where its leader put it. Whether it stayed there is known when an entry of that
-//! place, or of a later term before it, is applied:
+//! A proposal records the index and term at which the leader appended its command. Another leader may
+//! overwrite that entry. The outcome is known once an entry at that index, or an earlier entry with a later
+//! term, is applied:
 //!
-//! | what is applied | a proposal at the same index | a proposal behind it |
+//! | what is applied | a proposal at the same index | a proposal at a higher index |
 //! |---|---|---|
-//! | an entry of the proposal's term | is answered by its result | waits on |
+//! | an entry of the proposal's term | gets the entry's result | keeps waiting |
 //! | an entry of a later term | was overwritten: `StaleCommand` | was overwritten: `StaleCommand` |
-//! | nothing, as a snapshot took the place of the log | nobody knows | waits on |
+//! | a snapshot that replaces the log | has an unknown outcome | keeps waiting |
 
 use std::collections::VecDeque;
 
 use super::msg::{Callback, Proposal};
 
-/// The commands of one peer that wait, in the order in which they were proposed.
+/// The pending proposals of one peer, in the order in which they were proposed.
 ///
-/// Invariant: terms never fall, and within a term indexes rise.
+/// Invariant: terms never decrease, and indexes increase within a term.
 #[derive(Debug, Default)]
 pub struct PendingProposals {
     waiting: VecDeque<Proposal>,
 }
 
-/// What became of proposals when an entry was applied.
+/// The callbacks whose outcome was decided by applying one entry.
 #[derive(Debug, Default)]
 pub struct Resolved {
-    /// Waited for exactly this entry.
+    /// The callback that was waiting for exactly this entry, if any.
     pub found: Option<Callback>,
-    /// Were overwritten by it; they never take effect.
+    /// The callbacks whose entries were overwritten. Their commands will never take effect.
     pub stale: Vec<Callback>,
 }
 
@@ -46,11 +48,12 @@ impl PendingProposals {
         self.waiting.push_back(proposal);
     }
 
-    /// The entry at `index`, of `term`, is being applied: takes out the proposal that waited for it, and all those that it
-    /// proves overwritten. Every callback is handed out once; those that may still be applied stay.
+    /// Resolves the proposals for the entry at `index` and `term`, which is being applied. Removes and
+    /// returns the proposal for this entry, and all proposals that this entry proves to be overwritten. Each
+    /// callback is returned only once. Proposals that may still be applied stay in the queue.
     pub fn resolve(&mut self, index: u64, term: u64) -> Resolved {
         let mut resolved = Resolved::default();
-        // Terms never fall along a log: behind an entry of `term` there is none of an earlier one any more.
+        // Terms never decrease along a log, so no entry of an earlier term can follow this one.
         while let Some(overwritten) = self.waiting.pop_front_if(|head| head.term < term) {
             resolved.stale.push(overwritten.callback);
         }
@@ -62,8 +65,8 @@ impl PendingProposals {
         resolved
     }
 
-    /// A snapshot has taken the place of the log up to `index`: takes out the proposals of which nobody can tell any more
-    /// whether they took effect.
+    /// Removes and returns the proposals up to `index`, after a snapshot has replaced the log up to there.
+    /// Whether their commands took effect is unknown.
     pub fn take_covered(&mut self, index: u64) -> Vec<Callback> {
         let covered = |proposal: &Proposal| proposal.index <= index;
         let (covered, waiting) = std::mem::take(&mut self.waiting).into_iter().partition(covered);
@@ -71,17 +74,17 @@ impl PendingProposals {
         Vec::from(covered).into_iter().map(|proposal: Proposal| proposal.callback).collect()
     }
 
-    /// The peer goes away: takes out all.
+    /// Removes and returns all proposals, for a peer that is stopping.
     pub fn take_all(&mut self) -> Vec<Callback> {
         self.waiting.drain(..).map(|proposal| proposal.callback).collect()
     }
 
-    /// How many wait.
+    /// Returns the number of pending proposals.
     pub fn len(&self) -> usize {
         self.waiting.len()
     }
 
-    /// Whether none waits.
+    /// Returns whether there are no pending proposals.
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
@@ -93,7 +96,8 @@ mod tests {
     use crate::raftstore::cmd_resp;
     use std::sync::{Arc, Mutex};
 
-    /// Proposals whose answers are collected: the name of each, and whether it was answered or dropped.
+    /// A queue of named proposals. It records the name of each finished callback, and whether it got a
+    /// response or was dropped.
     #[derive(Default)]
     struct Fixture {
         pending: PendingProposals,
@@ -112,7 +116,7 @@ mod tests {
             fixture
         }
 
-        /// Who is found, and who is stale, when an entry is applied.
+        /// Applies an entry, and returns the names of the matching and of the overwritten proposals.
         fn apply(&mut self, index: u64, term: u64) -> (Vec<&'static str>, Vec<&'static str>) {
             let resolved = self.pending.resolve(index, term);
             let found = self.answered(resolved.found.into_iter().collect());
@@ -145,7 +149,7 @@ mod tests {
 
     #[test]
     fn an_entry_of_an_earlier_term_at_the_same_index_answers_nobody() {
-        // This peer proposed in term 6, and then the entry of term 5 came to stand there.
+        // This peer proposed in term 6, but an entry of term 5 is applied first.
         let mut fixture = Fixture::with(&[("a", 9, 6)]);
         assert_eq!(fixture.apply(7, 5), (vec![], vec![]));
         assert_eq!(fixture.apply(8, 7), (vec![], vec!["a"]));

@@ -1,5 +1,7 @@
-//! Raw requests for one key or one range: get, put, delete, scan. Each handler is a pure function: a read takes a reader, a
-//! write returns the changes that it wants. Neither ever waits, and none of them knows whether there is Raft underneath.
+//! The handlers of the raw get, put, delete and scan requests.
+//!
+//! Each handler is a pure function. A read handler takes a reader, and a write handler returns the changes to
+//! make. They never wait, and they work the same with or without Raft.
 
 use proto::kvrpcpb::{
     KvPair, RawDeleteRequest, RawGetRequest, RawGetResponse, RawPutRequest, RawScanRequest, RawScanResponse,
@@ -8,12 +10,12 @@ use proto::kvrpcpb::{
 use super::check::{check_key, check_limit, check_scan_key, check_ttl, column_family};
 use crate::storage::{Modify, Reader, Result};
 
-/// Reads the value of one key. A key that is not there is no error: the answer says `not_found`, and has no value. A key with
-/// an empty value is there.
+/// Returns the value of one key. If the key does not exist, the response has `not_found` set and no value. A
+/// key with an empty value exists.
 ///
 /// # Errors
-/// [`crate::storage::Error::Invalid`] for an unknown column family and for a key that is empty or too long, and whatever the
-/// reader says. The same holds for all handlers.
+/// [`crate::storage::Error::Invalid`] for an unknown column family, or for a key that is empty or too long.
+/// Errors from the reader are returned unchanged.
 pub fn raw_get(reader: &dyn Reader, request: &RawGetRequest) -> Result<RawGetResponse> {
     let cf = column_family(&request.cf)?;
     check_key(&request.key)?;
@@ -23,10 +25,10 @@ pub fn raw_get(reader: &dyn Reader, request: &RawGetRequest) -> Result<RawGetRes
     })
 }
 
-/// Sets one key, whether it is there or not. A time to live is refused ([`check_ttl`]).
+/// Returns the change that sets one key, whether or not it exists.
 ///
 /// # Errors
-/// As [`raw_get`].
+/// The validation errors of [`raw_get`]. A request with a TTL is also rejected ([`check_ttl`]).
 pub fn raw_put(request: &RawPutRequest) -> Result<Vec<Modify>> {
     let cf = column_family(&request.cf)?;
     check_key(&request.key)?;
@@ -34,27 +36,28 @@ pub fn raw_put(request: &RawPutRequest) -> Result<Vec<Modify>> {
     Ok(vec![Modify::Put { cf, key: request.key.clone(), value: request.value.clone() }])
 }
 
-/// Removes one key. That it is not there is no error.
+/// Returns the change that deletes one key. Deleting a missing key is not an error.
 ///
 /// # Errors
-/// As [`raw_get`].
+/// The validation errors of [`raw_get`].
 pub fn raw_delete(request: &RawDeleteRequest) -> Result<Vec<Modify>> {
     let cf = column_family(&request.cf)?;
     check_key(&request.key)?;
     Ok(vec![Modify::Delete { cf, key: request.key.clone() }])
 }
 
-/// Reads the first pairs of a range, `limit` at most and never more than that from the reader.
+/// Returns the first `limit` pairs of a range, and reads no more than those from `reader`.
 ///
 /// | | from | to | order |
 /// |---|---|---|---|
 /// | forward | `start_key`, inclusive | `end_key`, exclusive | ascending |
 /// | `reverse` | `start_key`, exclusive | `end_key`, inclusive | descending |
 ///
-/// An empty key is no bound. `key_only` leaves the values out of the answer.
+/// An empty key means no bound. If `key_only` is set, the response omits the values.
 ///
 /// # Errors
-/// As [`raw_get`], where both keys may be empty ([`check_scan_key`]); and for a limit that is 0 or too large ([`check_limit`]).
+/// The errors of [`raw_get`], except that both keys may be empty ([`check_scan_key`]). A limit that is 0 or
+/// too large is also rejected ([`check_limit`]).
 pub fn raw_scan(reader: &dyn Reader, request: &RawScanRequest) -> Result<RawScanResponse> {
     let cf = column_family(&request.cf)?;
     check_scan_key(&request.start_key)?;
@@ -68,7 +71,7 @@ pub fn raw_scan(reader: &dyn Reader, request: &RawScanRequest) -> Result<RawScan
         Ok(())
     };
     if request.reverse {
-        // A reverse scan names its bounds in the order in which it meets them; a reader wants the lower one first.
+        // A reverse scan names its upper bound first, but the reader takes the lower bound first.
         let pairs = reader.scan_cf(cf, &request.end_key, &request.start_key)?;
         pairs.rev().take(limit).try_for_each(&mut take)?;
     } else {

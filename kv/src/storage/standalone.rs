@@ -1,4 +1,5 @@
-//! Storage on one engine, without Raft: what part 1 of the course builds, and what the handlers' tests run on.
+//! Storage on a single engine, without Raft. Part 1 of the course builds it, and the tests of the request
+//! handlers use it.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -10,19 +11,19 @@ use proto::kvrpcpb::Context;
 use super::{Callback, Error, KeyRange, Modify, Reader, Result, Storage};
 use crate::engine::{Cf, Engine, Iter, Op, Read, Snapshot, WriteBatch};
 
-/// Storage on one engine. A context means nothing to it, as it has no regions.
+/// Storage on a single engine. It has no regions, so it ignores the context of a request.
 pub struct StandaloneStorage {
     engine: Arc<dyn Engine>,
 }
 
-/// One moment of a [`StandaloneStorage`].
+/// A consistent view of a [`StandaloneStorage`] at one point in time.
 pub struct StandaloneReader {
-    /// The engine at that moment, in all column families.
+    /// The engine snapshot, which covers all column families.
     snapshot: Snapshot,
 }
 
 impl StandaloneStorage {
-    /// Storage on `engine`.
+    /// Creates a storage that keeps its data in `engine`.
     pub fn new(engine: Arc<dyn Engine>) -> StandaloneStorage {
         StandaloneStorage { engine }
     }
@@ -49,20 +50,20 @@ impl Storage for StandaloneStorage {
 }
 
 impl StandaloneStorage {
-    /// A reader of this moment: it shows every write that was acknowledged before this call and no later one, the same at each
-    /// of its reads. Nothing of it may be left behind once it is dropped: an open snapshot keeps old versions on disk.
+    /// Returns a reader for the current state. Every read through it sees all writes that were acknowledged
+    /// before this call, and no later ones. Dropping the reader must release its snapshot, because an open
+    /// snapshot keeps old values on disk.
     pub fn reader(&self) -> StandaloneReader {
-        // One snapshot for all of its reads. A reader that asked the engine anew each time would show two keys of one batch at
-        // two moments.
+        // All reads share one snapshot. Reading the engine directly could show only part of a later batch.
         StandaloneReader { snapshot: self.engine.snapshot() }
     }
 
-    /// Makes all changes, in order, at once or not at all: whatever happens, nobody ever sees some of them without the others.
-    /// When this has returned `Ok`, they survive a power cut.
+    /// Makes all changes in `modifies`, in order. The write is atomic: neither a reader nor a crash can
+    /// expose some changes without the others. Once this returns `Ok`, the changes survive a power failure.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a key that the engine does not take; nothing is changed then. [`Error::Engine`] if the engine
-    /// failed; what is on disk is then unknown.
+    /// - [`Error::Invalid`] for a key that the engine does not accept. Nothing is changed.
+    /// - [`Error::Engine`] if the engine failed. The changes may or may not be on disk.
     pub fn write(&self, modifies: Vec<Modify>) -> Result<()> {
         let mut batch = WriteBatch::new();
         for modify in modifies {
@@ -74,7 +75,7 @@ impl StandaloneStorage {
                 }
             }
         }
-        // One batch for all of them: two could be torn apart by a crash, or by a reader that comes between.
+        // Use one batch, because a crash or a reader could come between two.
         self.engine.write(batch)?;
         // The engine buffers; only a synced batch may be acknowledged.
         Ok(self.engine.sync()?)
@@ -82,15 +83,15 @@ impl StandaloneStorage {
 }
 
 impl Reader for StandaloneReader {
-    /// The value of `key` in `cf`, if there is one. A missing key is no error.
+    /// Returns the value of `key` in `cf`, or `None` if the key does not exist.
     fn get_cf(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
         Ok(self.snapshot.get(cf, key)?)
     }
 
-    /// The pairs of `cf` from `start` (inclusive) up to `end` (exclusive); an empty bound is none. Nothing is read before the
-    /// iterator is asked for it.
+    /// Returns an iterator over the pairs of `cf` from `start` (inclusive) to `end` (exclusive). An empty key
+    /// means no bound. The iterator reads lazily.
     fn scan_cf(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<Iter<'_>> {
-        // The empty key is the lowest, so as a start it needs no case of its own.
+        // The empty key sorts first, so an empty start needs no special case.
         let upper = if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(end) };
         Ok(self.snapshot.range(cf, Bound::Included(start), upper)?)
     }
@@ -100,7 +101,8 @@ impl Reader for StandaloneReader {
     }
 }
 
-/// Adds to `batch` what removes all keys of `range` (an empty end is none), those that the batch itself sets included.
+/// Adds deletions for all keys in `range` to `batch`, including keys that `batch` itself puts. An empty end
+/// means no upper bound.
 fn delete_range(engine: &dyn Read, batch: &mut WriteBatch, cf: Cf, range: (&[u8], &[u8])) -> Result<()> {
     let (start, end) = range;
     let upper = if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(end) };
@@ -120,7 +122,7 @@ fn delete_range(engine: &dyn Read, batch: &mut WriteBatch, cf: Cf, range: (&[u8]
     Ok(())
 }
 
-/// Without Raft there is no term that a write could depend on.
+/// Rejects a write that depends on a Raft term, because standalone storage has no terms.
 fn check_guard(guard_term: u64) -> Result<()> {
     if guard_term == 0 {
         return Ok(());

@@ -1,14 +1,14 @@
-//! Committed entries: from the log to the data.
+//! Applies committed entries to the data.
 //!
 //! # Propose
-//! [`super::propose`].
+//! See [`super::propose`].
 //!
 //! # Apply
-//! [`Apply::handle_committed_entries`]: each entry is carried out once, in order, in the batch of the round; its answer waits
-//! until that is written.
+//! [`Apply::handle_committed_entries`] executes each entry once and in order, and adds its changes to the
+//! round's batch. The response is sent after that batch is written.
 //!
 //! # After apply
-//! [`Peer::on_apply_res`]: the peer learns how far the data is, and follows up.
+//! [`Peer::on_apply_res`] updates the peer's applied index, and handles the results of admin commands.
 
 use prost::Message as _;
 use proto::eraftpb::{ConfChange, Entry, EntryType};
@@ -25,12 +25,13 @@ use crate::raftstore::peer::Peer;
 use crate::raftstore::ticker::PeerTick;
 
 impl Apply {
-    /// Takes commands that were proposed.
+    /// Queues the callbacks of newly proposed commands.
     pub fn handle_proposals(&mut self, proposals: Vec<Proposal>) {
         proposals.into_iter().for_each(|proposal| self.proposals.push(proposal));
     }
 
-    /// Applies committed entries, in order, and tells the commands that wait for them. `term` is the peer's Raft term.
+    /// Applies committed entries in order, and queues the responses to their commands. `term` is the peer's
+    /// current Raft term.
     pub fn handle_committed_entries(&mut self, ctx: &mut ApplyContext, term: u64, entries: Vec<Entry>) {
         self.set_term(term);
         for entry in entries {
@@ -44,12 +45,14 @@ impl Apply {
         }
     }
 
-    /// Applies one entry, and then moves the apply state to it (`set_applied`). Not before: what the entry does may have the
-    /// batch written, which must not say yet that it is done. The command that waits for exactly this entry gets the result, once
-    /// the batch is written; commands that this entry proves overwritten get `StaleCommand`.
+    /// Executes one entry, and then advances the applied index to it (`set_applied`). The order matters,
+    /// because executing the entry may flush the batch, which must not yet mark the entry as applied.
     ///
-    /// An entry without data, as each new leader appends it, changes nothing. A command that cannot be carried out changes
-    /// nothing but the applied index, on every replica alike.
+    /// The command that waits for exactly this entry gets the result, once the batch is written. Commands
+    /// that this entry proves to be overwritten get `StaleCommand`.
+    ///
+    /// A new leader's empty entry changes no data. A command that fails validation changes only the applied
+    /// index, and does so on every replica.
     fn apply_entry(&mut self, ctx: &mut ApplyContext, entry: &Entry) {
         let expected = self.applied_index() + 1;
         assert_eq!(entry.index, expected, "{} applies entries with a gap", self.tag());
@@ -64,7 +67,8 @@ impl Apply {
         }
     }
 
-    /// What an entry comes to. `has_reader`: somebody waits for the result.
+    /// Decodes and executes an entry, and returns its result. `has_reader` says whether a callback waits for
+    /// that result.
     fn exec_entry(&mut self, ctx: &mut ApplyContext, entry: &Entry, has_reader: bool) -> CmdResult {
         if entry.data.is_empty() {
             return cmd_resp::new_response(Vec::new(), self.term()).into();
@@ -81,7 +85,7 @@ impl Apply {
         match command.and_then(|command| self.exec_command(ctx, command, entry.term, has_reader)) {
             Ok(result) => result,
             Err(Error::Engine(error)) => {
-                // The other replicas may have succeeded: to go on would make this one differ.
+                // The other replicas may have succeeded, so continuing would make this one diverge.
                 ctx.store.fatal.stop(format!("{} cannot apply entry {}: {error}", self.tag(), entry.index));
                 self.refuse(&Error::Engine(error))
             }
@@ -89,8 +93,8 @@ impl Apply {
         }
     }
 
-    /// Carries out a command if it still suits the region: the epoch may have moved on since it was proposed. A read that nobody
-    /// waits for is passed over.
+    /// Executes a command, unless the region's epoch has changed since it was proposed. Skips a read for
+    /// which no callback waits.
     fn exec_command(
         &mut self,
         ctx: &mut ApplyContext,
@@ -115,8 +119,8 @@ impl Apply {
         Ok(cmd_resp::new_response(responses, self.term()).into())
     }
 
-    /// Starts from another place: the peer has installed a snapshot. Commands whose entries it covers were applied, or
-    /// overwritten, by others: nobody here can tell which.
+    /// Restarts the apply FSM from the state of an installed snapshot. Pending commands whose indexes the
+    /// snapshot covers get an unknown outcome, because they may have been either applied or overwritten.
     pub fn handle_registration(&mut self, registration: Registration) {
         for callback in self.proposals.take_covered(registration.apply_state.applied_index) {
             callback.outcome_unknown();
@@ -124,20 +128,21 @@ impl Apply {
         self.restart(registration);
     }
 
-    /// Nobody waits any longer for the commands that were proposed. They are in the log, here and perhaps elsewhere: others may still commit
-    /// them, or not.
+    /// Ends all pending commands with an unknown outcome. Their entries are in the log, so other peers may
+    /// still commit them.
     pub fn abandon_proposals(&mut self) {
         self.proposals.take_all().into_iter().for_each(Callback::outcome_unknown);
     }
 
-    /// Ends the apply side.
+    /// Shuts down the apply FSM, and abandons its pending commands.
     pub fn handle_destroy(&mut self, ctx: &mut ApplyContext) {
         self.abandon_proposals();
         self.end(ctx);
     }
 }
 
-/// The command in an entry. That of a membership change is inside what Raft has to know of it.
+/// Decodes the command in an entry. For a membership change, the command is in the `context` of the
+/// `ConfChange`.
 fn request_of(entry: &Entry) -> std::result::Result<RaftCmdRequest, prost::DecodeError> {
     match entry.entry_type() {
         EntryType::EntryNormal => RaftCmdRequest::decode(entry.data.clone()),
@@ -145,7 +150,8 @@ fn request_of(entry: &Entry) -> std::result::Result<RaftCmdRequest, prost::Decod
     }
 }
 
-/// Raft lets only one membership change through at a time, and knows it by its entry.
+/// Checks that the command is a membership change exactly if the entry has that type. Raft relies on the
+/// entry type to allow only one change at a time.
 fn check_entry_type(command: Command, entry: &Entry) -> Result<Command> {
     let changes_members = matches!(command.body(), CommandBody::Admin(AdminCommand::ChangePeer(_)));
     if changes_members == (entry.entry_type() == EntryType::EntryConfChange) {
@@ -155,18 +161,18 @@ fn check_entry_type(command: Command, entry: &Entry) -> Result<Command> {
 }
 
 impl Peer {
-    /// The apply side has written entries.
+    /// Handles a report from the apply FSM, which has either written applied entries or shut down.
     pub fn on_apply_res(&mut self, ctx: &StoreContext, res: ApplyRes) {
         let ApplyRes::Applied { apply_state, applied_term, results, written_bytes } = res else {
             return self.on_apply_destroyed(ctx);
         };
         self.handed.on_report();
         if self.work.is_installing() {
-            // Nothing is handed over before a snapshot is in place, so this speaks of a time before it.
+            // No entries are applied during a snapshot installation, so this report predates the snapshot.
             return;
         }
         self.size.on_written(written_bytes);
-        // Before the log moves on: Raft takes a change that stands before its first entry for known.
+        // Do this before the log is truncated, because Raft ignores membership changes below its first index.
         let compactions = self.follow_changes(ctx, results);
         let applied = apply_state.applied_index;
         self.mut_store().set_applied(apply_state, applied_term);
@@ -179,8 +185,8 @@ impl Peer {
         self.serve_reads(ctx);
     }
 
-    /// Follows up what has changed the region, in order, and returns how the log was compacted: where it began before, and its last
-    /// entry that may go.
+    /// Handles the results of admin commands in order, except for log compactions. Returns those, each as the
+    /// previous first index and the new truncated index.
     fn follow_changes(&mut self, ctx: &StoreContext, results: Vec<ExecResult>) -> Vec<(u64, u64)> {
         let mut compactions = Vec::new();
         for result in results {
@@ -201,8 +207,8 @@ impl Peer {
         compactions
     }
 
-    /// If something waits until more is applied, has the apply side tell at once what has been; otherwise its reports are read
-    /// when there is something else to do.
+    /// Asks the apply FSM for an immediate report if something is waiting for the applied index. Otherwise
+    /// its reports are only read when the peer has other work.
     pub fn ask_for_report(&mut self, ctx: &StoreContext) {
         if self.pending_reads.wait_for_apply() {
             self.handed.want_report();

@@ -1,5 +1,5 @@
-//! What is checked before a command is proposed, so that a client hears at once what it did wrong. Epoch and range are checked
-//! again when the command is applied, as they may change in between.
+//! Validates a command before it is proposed, so that the client gets an error immediately. The epoch and the
+//! key range can change afterwards, so they are checked again when the command is applied.
 
 use proto::metapb::Region;
 
@@ -11,11 +11,17 @@ use crate::raftstore::meta::region::{check_end_key_in_region, check_key_in_regio
 use crate::raftstore::peer::Peer;
 
 impl Peer {
-    /// Checks that `command` is meant for this peer, here and now, and that this peer may propose it.
+    /// Checks that this peer may propose `command`, and that the command's header matches the current state.
     ///
     /// # Errors
-    /// In this order: `StoreNotMatch`; `NotLeader`, with the leader if it is known; `EpochNotMatch` if another peer is meant;
-    /// `StaleCommand` if the sender's term is more than one behind; `EpochNotMatch`; `KeyNotInRegion`.
+    /// Returns the first of these errors that applies:
+    ///
+    /// 1. `StoreNotMatch` if the command is for another store.
+    /// 2. `NotLeader` if this peer is not the leader. The error names the leader if it is known.
+    /// 3. `EpochNotMatch` if the command is for another peer.
+    /// 4. `StaleCommand` if the sender's term is more than one behind.
+    /// 5. `EpochNotMatch` if the command's epoch does not match the region's.
+    /// 6. `KeyNotInRegion` if a key is outside the region.
     pub fn pre_propose_raft_command(&self, ctx: &StoreContext, command: &Command) -> Result<()> {
         let header = &command.header;
         self.check_store_id(ctx, header)?;
@@ -28,7 +34,7 @@ impl Peer {
         check_keys(&command.body, self.region())
     }
 
-    /// That this peer does not lead, and who does.
+    /// Returns a `NotLeader` error, which names the leader if it is known.
     pub fn not_leader(&self) -> Error {
         Error::NotLeader { region_id: self.region_id(), leader: self.get_peer_from_cache(self.leader_id()) }
     }
@@ -42,7 +48,7 @@ impl Peer {
         if request == actual { Ok(()) } else { Err(Error::StoreNotMatch { request, actual }) }
     }
 
-    /// Another peer of the region on this store means other members.
+    /// Checks that the command is for this peer. Another peer id means that the sender's membership differs.
     fn check_peer_id(&self, header: &CommandHeader) -> Result<()> {
         if header.peer.id == self.peer_id() {
             return Ok(());
@@ -55,16 +61,16 @@ impl Peer {
     }
 }
 
-/// Whether a sender that knows this term is too far behind. One that is one term behind has just missed an election, and what it
-/// means may well still hold; one that is further behind has been out of touch for so long that it must look again. 0 is no
-/// term.
+/// Returns whether a sender whose term is `known` is more than one term behind `current`. A sender that is
+/// one term behind has only just missed an election, so its command is still accepted. A `known` of 0 means
+/// that the sender gave no term.
 pub fn is_term_stale(known: u64, current: u64) -> bool {
-    // The sender may know any term at all, so nothing is added to it.
+    // Subtract instead of adding, because the sender's term could overflow.
     known > 0 && current.saturating_sub(known) > 1
 }
 
-/// Checks that a command can be carried out on `region`. The same is checked on every replica, so the answer depends on nothing but
-/// the arguments.
+/// Checks that all keys of a command are in `region`. The result depends only on the arguments, so it is the
+/// same on every replica.
 ///
 /// # Errors
 /// `KeyNotInRegion`.
@@ -87,7 +93,7 @@ pub fn check_reads(reads: &[ReadOp], region: &Region) -> Result<()> {
     })
 }
 
-/// Checks that what is to be written is in `region`.
+/// Checks that the key or range of `write` is in `region`.
 ///
 /// # Errors
 /// `KeyNotInRegion`.

@@ -1,18 +1,20 @@
-//! Shortening the log: a replica's log would otherwise grow for ever.
+//! Log compaction, which keeps the Raft log from growing forever.
 //!
 //! # Propose
-//! Now and then the leader looks how long the log is, and proposes to compact it up to what all peers hold; or, if it has
-//! grown beyond a limit, by half, and whoever still needs that half gets a snapshot ([`Peer::on_raft_gc_log_tick`]).
+//! The leader periodically proposes to compact the entries that all peers have
+//! ([`Peer::on_raft_gc_log_tick`]). If the log exceeds a limit, it compacts at least half, and a peer that
+//! still needs those entries gets a snapshot.
 //!
-//! While a snapshot is being made, is on its way, or is installed, the log behind it is kept, beyond the limit too: otherwise it
-//! would have moved on by the time the snapshot is in place, and the next one would be needed. But not beyond
-//! `raft_log_bytes_max`: the peer may never come back.
+//! While a snapshot is being generated, sent or installed, the entries after it are kept even beyond that
+//! limit. Otherwise the receiver would need another snapshot as soon as it had installed this one. This
+//! exception ends at `raft_log_bytes_max`, because the receiver may never return.
 //!
 //! # Apply
-//! Every replica moves its truncated state (`Apply::exec_compact_log`). From now on Raft does not see the entries any more.
+//! Every replica advances its truncated state (`Apply::exec_compact_log`), which hides the entries from Raft.
 //!
 //! # After apply
-//! The entries are dropped from memory, and a worker deletes them from disk ([`Peer::on_ready_compact_log`]).
+//! The peer drops the entries from its cache, and a worker deletes them from disk
+//! ([`Peer::on_ready_compact_log`]).
 
 use proto::metapb;
 use proto::raft_serverpb::RaftTruncatedState;
@@ -28,40 +30,43 @@ use crate::raftstore::peer::Peer;
 use crate::raftstore::task::RaftLogGcTask;
 use crate::raftstore::ticker::PeerTick;
 
-/// What the leader knows of its log when it decides whether to compact it.
+/// The facts about the leader's log that decide whether to compact it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogExtent {
-    /// First entry that nobody has asked to compact yet.
+    /// The first entry that is not covered by an applied or proposed compaction.
     pub first_index: u64,
-    /// Last entry that all peers are known to hold; 0 if one of them has not answered yet.
+    /// The last entry that all peers are known to have, or 0 if one of them has not responded yet.
     pub replicated_index: u64,
-    /// Last entry that is applied here.
+    /// The last entry that the leader has applied.
     pub applied_index: u64,
-    /// Last entry that may go: the last applied one, or an earlier one if a snapshot is under way, and its receiver will need what
-    /// follows.
+    /// The upper limit for compaction. It is the applied index, or lower if the receiver of a snapshot will
+    /// need the entries after it.
     pub last_free_index: u64,
-    /// About how many bytes of applied entries it holds.
+    /// The approximate size of the applied entries in the log, in bytes.
     pub bytes: u64,
 }
 
-/// Up to which entry, inclusive, the log is to be compacted; `None` if not now.
+/// Returns the last index to compact (inclusive), or `None` if the log should not be compacted now.
 ///
-/// - `raft_log_gc_count_limit` or more applied entries behind the first, or `raft_log_gc_bytes_limit` or more bytes of them:
-///   up to the one in the middle between the first and the last applied, rounded down, though some peer may need it; or up to
-///   what all peers hold, if that is more.
-/// - More than `raft_log_gc_threshold` entries behind the first that all peers hold: those.
+/// The target index is given by the first case that applies:
 ///
-/// In both cases not beyond `last_free_index`. One entry less than all that goes, so that the log is never empty, and nothing if
-/// that leaves less than the first.
+/// - The log is too large: `applied_index - first_index` is at least `raft_log_gc_count_limit`, or `bytes` is
+///   at least `raft_log_gc_bytes_limit`. The target is the midpoint between `first_index` and
+///   `applied_index`, rounded down, even if a peer still needs those entries. If `replicated_index` is
+///   higher, it is the target instead.
+/// - `replicated_index - first_index` exceeds `raft_log_gc_threshold`. The target is `replicated_index`.
+///
+/// The target is capped at `last_free_index`. The result is one less than the target, so that the log is
+/// never empty. If that is below `first_index`, the result is `None`.
 pub fn compact_index(log: &LogExtent, config: &RaftStoreConfig) -> Option<u64> {
     let applied = log.applied_index.saturating_sub(log.first_index);
     let replicated = log.replicated_index.saturating_sub(log.first_index);
     let too_long = applied > 0 && applied >= config.raft_log_gc_count_limit;
     let index = if too_long || log.bytes >= config.raft_log_gc_bytes_limit {
-        // Not all of it: a peer that has just come back may need only the end.
+        // Keep the newer half, which may be enough for a peer that has just returned.
         log.replicated_index.max(log.first_index + applied / 2)
     } else if replicated > config.raft_log_gc_threshold {
-        // Compacting always, and not only over a threshold, would go on for ever: the command itself makes the log grow.
+        // Without a threshold, compaction would never stop, because each command adds an entry to the log.
         log.replicated_index
     } else {
         return None;
@@ -71,8 +76,8 @@ pub fn compact_index(log: &LogExtent, config: &RaftStoreConfig) -> Option<u64> {
 }
 
 impl Peer {
-    /// The periodic look at the log: the leader proposes to compact it, if that is worth while, and looks again later. Everybody
-    /// drops entries from memory that nobody is going to ask for.
+    /// Handles the periodic log GC tick. Every peer evicts the entries that it no longer needs from its
+    /// cache. The leader also proposes a compaction if one is due, and schedules the next tick.
     pub fn on_raft_gc_log_tick(&mut self, ctx: &StoreContext) {
         let log = self.log_extent(ctx);
         self.catching_up.on_look(log.applied_index);
@@ -82,7 +87,7 @@ impl Peer {
         self.mut_store().compact_cache_to(log.replicated_index.min(log.applied_index) + 1);
         self.ticker.schedule(PeerTick::RaftLogGc, &ctx.config);
         if self.handed.asked_compaction(self.term()) > self.get_store().truncated_index() {
-            // Its bytes still count, and would have half of the rest go as well.
+            // A compaction is pending. Its bytes still count, and would wrongly trigger another one.
             return;
         }
         let Some(index) = compact_index(&log, &ctx.config) else { return };
@@ -94,7 +99,7 @@ impl Peer {
         }
     }
 
-    /// Whether the next look at the log will shorten it.
+    /// Returns whether the next log GC tick will propose a compaction.
     pub fn has_log_to_compact(&mut self, ctx: &StoreContext) -> bool {
         ctx.config.raft_log_gc_ticks > 0 && compact_index(&self.log_extent(ctx), &ctx.config).is_some()
     }
@@ -102,7 +107,7 @@ impl Peer {
     fn log_extent(&mut self, ctx: &StoreContext) -> LogExtent {
         let last_free_index = self.last_free_index(ctx);
         let store = self.get_store();
-        // What was proposed in this term is as good as done. Proposing it again and again would make the log longer.
+        // Treat a compaction proposed in this term as done. Proposing it again would only lengthen the log.
         let compacting = self.handed.asked_compaction(self.term());
         let matched = |id: u64| self.raft_group.progress(id).map_or(0, |progress| progress.matched);
         LogExtent {
@@ -114,25 +119,26 @@ impl Peer {
         }
     }
 
-    /// Last entry that may go: see [`LogExtent`].
+    /// Returns the upper limit for compaction. See [`LogExtent`].
     fn last_free_index(&mut self, ctx: &StoreContext) -> u64 {
         let store = self.raft_group.storage();
         let (truncated, applied) = (store.truncated_index(), store.applied_index());
         let matched = |id: u64| self.raft_group.progress(id).map(|progress| progress.matched);
         let sent = self.catching_up.log_floor(self.raft_group.term(), (truncated, applied), matched);
-        // The one that a snapshot is made for may be a member no more, or may have caught up by itself.
+        // The peer for which a snapshot is being generated may have been removed, or may have caught up.
         let lags = |peer: &metapb::Peer| matched(peer.id).is_none_or(|matched| matched < truncated);
         let is_awaited = self.region().peers.iter().any(lags);
         let made = store.snapshot_floor().filter(|index| *index >= truncated && is_awaited);
-        // Nobody is worth that others cannot write.
+        // Stop keeping entries for a slow peer if they could fill the disk and block writes.
         if self.handed.bytes() >= ctx.config.raft_log_bytes_max || self.check_room(ctx).is_err() {
             return applied;
         }
         sent.into_iter().chain(made).fold(applied, u64::min)
     }
 
-    /// The log now begins behind `truncated_index`; before, it began at `first_index`. Its length is counted anew
-    /// (`HandedLog::truncate`), the entries are dropped from memory, and a task has them deleted from disk.
+    /// Handles an applied compaction, which removed the entries from `first_index` to `truncated_index`
+    /// (inclusive). Updates the recorded size of the log (`HandedLog::truncate`), evicts the entries from the
+    /// cache, and schedules a task that deletes them from disk.
     pub fn on_ready_compact_log(&mut self, ctx: &StoreContext, first_index: u64, truncated_index: u64) {
         self.handed.truncate(first_index, truncated_index);
         self.mut_store().compact_cache_to(truncated_index + 1);
@@ -144,11 +150,12 @@ impl Peer {
 }
 
 impl Apply {
-    /// Moves the truncated state to `last`, the last entry that is needed no longer, and lets the peer follow up. Does nothing if
-    /// the log was compacted as far already: a log never grows at its front.
+    /// Sets the truncated state to `last`, the last entry to discard, and reports the compaction to the peer
+    /// FSM. Does nothing if the log is already compacted that far, because the truncated index must never
+    /// decrease.
     ///
     /// # Errors
-    /// `Invalid` if that entry is not applied yet.
+    /// `Invalid` if the entry `last` is not applied yet.
     pub fn exec_compact_log(&mut self, last: LogId) -> Result<()> {
         let truncated = self.apply_state().truncated_state.unwrap_or_default();
         if last.index <= truncated.index {

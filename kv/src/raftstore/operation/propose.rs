@@ -1,14 +1,14 @@
-//! How a command gets into the log.
+//! Proposes commands to the Raft log.
 //!
 //! # Propose
-//! The command is checked, and if it needs an entry, it becomes an entry of the leader's log. Its callback goes
-//! to the apply side together with the place that the entry got, ahead of the entry itself.
+//! The leader validates the command, and appends it to its log if it needs an entry. It sends the callback to
+//! the apply FSM with the entry's index and term, before the entry itself gets there.
 //!
 //! # Apply
-//! [`super::apply_committed`].
+//! See [`super::apply_committed`].
 //!
 //! # After apply
-//! The apply side answers; nothing is left to do here.
+//! The apply FSM sends the response, so the peer FSM has nothing more to do.
 
 use proto::metapb::RegionEpoch;
 use proto::raft_cmdpb::RaftRequestHeader;
@@ -23,8 +23,8 @@ use crate::raftstore::peer::Peer;
 use crate::raftstore::reads::PendingRead;
 
 impl Peer {
-    /// Handles a command: answers it at once if it cannot be proposed or needs no entry, or proposes it. Its callback is
-    /// called exactly once, now or when the entry's fate is known.
+    /// Proposes a command, or responds immediately if it is rejected or needs no log entry. Its callback is
+    /// called exactly once, either now or when the outcome is known.
     pub fn propose_raft_command(&mut self, ctx: &StoreContext, command: RaftCommand) {
         let RaftCommand { command, guard_term, callback } = command;
         if let Err(refusal) = self.pre_propose(ctx, &command, guard_term) {
@@ -51,7 +51,8 @@ impl Peer {
         }
     }
 
-    /// Checks a command. A question is only for this store; everything else is for its leader.
+    /// Validates a command. Any peer on the right store accepts a status request, but all other commands need
+    /// the leader.
     fn pre_propose(&self, ctx: &StoreContext, command: &Command, guard_term: u64) -> Result<()> {
         if let CommandBody::Status(_) = command.body {
             return self.check_store_id(ctx, &command.header);
@@ -70,7 +71,7 @@ impl Peer {
         Ok(())
     }
 
-    /// Whether a quorum's word, or the lease, makes a read safe that has no entry of its own.
+    /// Returns whether a read may bypass the log, by using read index or the lease.
     fn may_read_without_entry(&self, ctx: &StoreContext) -> bool {
         match ctx.config.read_mode {
             _ if !self.knows_all() => false,
@@ -79,9 +80,12 @@ impl Peer {
         }
     }
 
-    /// Proposes `command` as an entry of the log, and keeps `callback` with the place that the entry has got, for the apply
-    /// side. If it cannot be proposed, answers it at once: `RaftEntryTooLarge` if its encoding is longer than
-    /// `raft_entry_bytes_max`, else what `Peer::proposal_refused` makes of Raft's error.
+    /// Proposes `command` as a log entry. Records `callback` with the index and term of that entry, for the
+    /// apply FSM.
+    ///
+    /// If the command cannot be proposed, responds immediately with an error. The error is
+    /// `RaftEntryTooLarge` if the encoded command is longer than `raft_entry_bytes_max`. If Raft rejects the
+    /// proposal, `Peer::proposal_refused` converts its error.
     pub fn propose_normal(&mut self, config: &RaftStoreConfig, command: &Command, callback: Callback) {
         let data = command.encode();
         let bytes = data.len() as u64;
@@ -93,12 +97,12 @@ impl Peer {
             let refusal = self.proposal_refused(error);
             return self.refuse(callback, &refusal);
         }
-        // Read after the proposal: the entry is the last one now. Its term says later whether it stayed in its place.
+        // The new entry is now the last one. Its term will show whether another leader has overwritten it.
         let (index, term) = (self.raft_group.last_index(), self.raft_group.term());
         self.apply_proposals.push(Proposal { index, term, callback });
     }
 
-    /// Proposes a command of the store itself. Whether it comes to anything is for nobody to hear.
+    /// Proposes an admin command that the store itself has issued. No callback waits for its result.
     pub fn propose_own(&mut self, ctx: &StoreContext, admin: AdminCommand) {
         let (region_id, peer) = (self.region_id(), Some(self.peer()));
         let region_epoch = self.region().region_epoch;
@@ -109,10 +113,11 @@ impl Peer {
         }
     }
 
-    /// What a client is told when Raft refuses its proposal.
+    /// Converts Raft's error for a rejected proposal into the error for the client.
     pub(super) fn proposal_refused(&self, error: raft::Error) -> Error {
         match error {
-            // It is handing over. Clients look again in a moment; some of them give up on whoever says that he is busy.
+            // A leader transfer is in progress. Clients retry after `NotLeader`, but some give up after
+            // `ServerIsBusy`.
             raft::Error::ProposalDropped if self.is_leader() => {
                 Error::NotLeader { region_id: self.region_id(), leader: None }
             }
@@ -124,13 +129,13 @@ impl Peer {
         }
     }
 
-    /// Answers a command with an error, in the current term.
+    /// Responds to a command with `error` and the current term.
     pub fn refuse(&self, callback: Callback, error: &Error) {
         callback.respond(cmd_resp::new_error(error, self.term()));
     }
 
-    /// Hands the proposals of this round to the apply side. Called before the round's committed entries are, so that a
-    /// callback is always there before its entry.
+    /// Sends this round's proposals to the apply FSM. This runs before the round's committed entries are
+    /// sent, so that each callback arrives before its entry.
     pub fn send_proposals(&mut self, ctx: &StoreContext) {
         if self.apply_proposals.is_empty() {
             return;
@@ -140,13 +145,14 @@ impl Peer {
         if let Err(unsent) = sent
             && let ApplyMsg::Proposals(proposals) = unsent.into_inner()
         {
-            // They are in the log, and perhaps in those of others.
+            // The entries are already in the log, and may still be committed by other peers.
             proposals.into_iter().for_each(|proposal| proposal.callback.outcome_unknown());
         }
     }
 }
 
-/// A client that knows an old region learns with it what was split off since.
+/// Extends an `EpochNotMatch` error with the regions that have been split off since the client's epoch,
+/// `known`.
 fn with_siblings(ctx: &StoreContext, known: RegionEpoch, refusal: Error) -> Error {
     match refusal {
         Error::EpochNotMatch(regions) => {

@@ -1,18 +1,19 @@
-//! Get, and a snapshot of the data.
+//! Executes read commands: getting a key, and taking a snapshot of the region's data.
 //!
-//! Two ways, by configuration. Through the log a read is an entry like any other, and is as linearizable as a write. Without it,
-//! the leader makes sure that it still leads at some moment after the read came in, and reads once everything that was
-//! committed by then is applied (§6.4 of Ongaro's thesis).
+//! The configuration selects one of two methods. A *log read* is an entry like any other, so it is
+//! linearizable like a write. With *read index* or a lease, the leader confirms that it was still the leader
+//! after the read arrived. It then reads locally, once it has applied everything that was committed at that
+//! time (§6.4 of Ongaro's thesis).
 //!
 //! # Propose
-//! Log: [`super::propose`]. Otherwise reads are gathered while Raft is being asked for those before them, and then it is asked
-//! once for all of them.
+//! For a log read, see [`super::propose`]. Other reads are collected while the previous read index request is
+//! in flight, and then share one request.
 //!
 //! # Apply
-//! Log: [`Apply::exec_read`] reads what all entries before it have written.
+//! [`Apply::exec_read`] executes a log read, which sees the writes of all earlier entries.
 //!
 //! # After apply
-//! Otherwise: a read that is confirmed at an index is served here as soon as that is applied.
+//! A read with a confirmed read index is served by the peer as soon as that index is applied.
 
 use proto::raft_cmdpb::{CmdType, GetResponse, Response, SnapResponse};
 use raft::ReadState;
@@ -31,15 +32,17 @@ use crate::raftstore::peer::Peer;
 use crate::raftstore::reads::PendingRead;
 
 impl Apply {
-    /// Carries out the reads of a command at its place in the log: they see all that the entries before it have written, and
-    /// nothing of those behind it. Returns one response for each read, of the same kind, and the data for a `Snap`. Both bear
-    /// `term`, that of the entry: a write that depends on the read is refused in any other.
+    /// Executes the reads of a command at its position in the log. They see the writes of all earlier
+    /// entries, and of no later ones.
+    ///
+    /// Returns a response of the matching type for each read, and a snapshot of the data for a `Snap`. Both
+    /// carry `term`, the term of the entry. A write that depends on this read is rejected in any other term.
     ///
     /// # Errors
-    /// As [`check_reads`], against the region as it is now; `Engine` if the engine cannot be read.
+    /// The errors of [`check_reads`] for the current region, or `Engine` if the engine cannot be read.
     pub fn exec_read(&mut self, ctx: &mut ApplyContext, reads: &[ReadOp], term: u64) -> Result<CmdResult> {
         check_reads(reads, self.region())?;
-        // What earlier entries of this round have put is not in the engine yet.
+        // The writes of earlier entries in this round are not in the engine yet.
         self.flush(ctx);
         let snapshot = RegionSnapshot {
             snapshot: ctx.store.engines.kv.snapshot(),
@@ -51,10 +54,10 @@ impl Apply {
     }
 }
 
-/// Answers reads from a snapshot.
+/// Executes `reads` on `snapshot`, and builds the command's result.
 ///
 /// # Errors
-/// `Engine` if it cannot be read.
+/// `Engine` if the snapshot cannot be read.
 pub fn serve(reads: &[ReadOp], snapshot: RegionSnapshot) -> Result<CmdResult> {
     let responses = reads.iter().map(|read| serve_one(read, &*snapshot.snapshot));
     let responses = responses.collect::<Result<Vec<Response>>>()?;
@@ -69,39 +72,41 @@ fn serve_one(read: &ReadOp, data: &dyn Read) -> Result<Response> {
             let value = data.get(*cf, key)?.unwrap_or_default();
             Response { get: Some(GetResponse { value }), ..cmd_resp::empty(CmdType::Get) }
         }
-        // The region is in the view itself.
+        // The response needs no region, because the returned snapshot includes it.
         ReadOp::Snap => Response { snap: Some(SnapResponse::default()), ..cmd_resp::empty(CmdType::Snap) },
     })
 }
 
 impl Peer {
-    /// Asks Raft, once, for all reads that have come in, unless it is about to answer the question before; or, if the round has
-    /// ended the leadership, answers all reads.
+    /// Requests one read index for all collected reads, unless an earlier request is about to be answered. If
+    /// this peer has lost its leadership, fails all pending reads instead.
     pub fn ask_read_index(&mut self, ctx: &StoreContext) {
         if !self.is_leader() || !self.knows_all() {
-            // The leadership that the waiting reads belong to is over, and Raft has forgotten them, or would not answer new ones.
+            // The reads belong to a leadership that has ended. Raft has dropped them, and would not confirm
+            // new ones.
             self.fail_reads();
         } else if self.lease.is_overrun(self.raft_group.lease_age(), ctx.clock.now()) {
-            // Raft would answer at once, by ticks that came late.
+            // Ticks were late, so Raft would confirm the reads with a lease that has really expired.
             self.read_through_log(ctx);
         } else if let Some(number) = self.pending_reads.ask(self.ticker.now()) {
             self.raft_group.read_index(number.to_be_bytes().to_vec());
         }
     }
 
-    /// Whether `command` is a read that would wait here for the answer to those before it: that answer, or the next tick, wakes the
-    /// peer up for both.
+    /// Returns whether `command` is a read that would wait for the read index request in flight. Such a read
+    /// need not wake the peer, because the response or the next tick will.
     pub fn gathers_reads(&self, command: &RaftCommand) -> bool {
         matches!(command.command.body, CommandBody::Read(_))
             && self.pending_reads.expect_answer(self.ticker.now())
     }
 
-    /// Whether this peer, if it leads, knows all that is committed: it has applied an entry of its own term.
+    /// Returns whether this peer has applied an entry of the current term. A leader that has done so knows
+    /// all committed entries.
     pub fn knows_all(&self) -> bool {
         self.get_store().applied_term() == self.term()
     }
 
-    /// Makes entries of the reads that this round has brought.
+    /// Proposes the collected reads as log entries.
     fn read_through_log(&mut self, ctx: &StoreContext) {
         for PendingRead { header, reads, callback } in self.pending_reads.take_gathered() {
             let command = Command { header, body: CommandBody::Read(reads) };
@@ -109,7 +114,8 @@ impl Peer {
         }
     }
 
-    /// Raft has confirmed reads.
+    /// Records the read indexes that Raft has confirmed, renews the lease, and serves the reads that are
+    /// ready.
     pub fn on_read_states(&mut self, ctx: &StoreContext, states: Vec<ReadState>) {
         if !states.is_empty() {
             self.renew_lease(ctx);
@@ -122,8 +128,9 @@ impl Peer {
         self.serve_reads(ctx);
     }
 
-    /// If there is a lease, lets others read under it on their own threads ([`crate::raftstore::local_reader`]), for whom the same
-    /// holds as for the reads that are confirmed: all that is committed is known here.
+    /// Publishes the lease, if there is one, so that other threads can serve reads
+    /// ([`crate::raftstore::local_reader`]). Like a read index, this requires the leader to have applied an
+    /// entry of its own term.
     fn renew_lease(&mut self, ctx: &StoreContext) {
         let until = self.lease.until(self.raft_group.lease_age());
         let Some(lease_until) = until.filter(|_| self.knows_all() && !self.is_splitting()) else { return };
@@ -137,7 +144,7 @@ impl Peer {
         self.lease.publish(ctx, delegate);
     }
 
-    /// Serves the confirmed reads that wait for nothing any more, all from one snapshot.
+    /// Serves all confirmed reads whose read index has been applied, from one engine snapshot.
     pub fn serve_reads(&mut self, ctx: &StoreContext) {
         let applied_index = self.get_store().applied_index();
         let ready = self.pending_reads.take_ready(applied_index);
@@ -166,7 +173,7 @@ impl Peer {
         serve(reads, snapshot)
     }
 
-    /// This peer leads no more, or not in the same term: answers all reads that wait.
+    /// Fails all pending reads with `NotLeader`, because the leadership under which they arrived has ended.
     pub fn fail_reads(&mut self) {
         let error = self.not_leader();
         for read in self.pending_reads.take_all() {

@@ -1,17 +1,19 @@
-//! One `Ready`: what Raft wants written, sent and applied, in the order that no crash can turn into a lie.
+//! Processes a `Ready`: persists its state, sends its messages and applies its entries, in a crash-safe
+//! order.
 //!
 //! # Before the write
-//! [`Peer::handle_raft_ready_append`] puts the writes into the batches of the round, together with those of all other peers of
-//! the round. The poll handler ([`crate::raftstore::fsm::handler`]) writes them at once. A leader's messages may leave while
-//! that goes on ([`Peer::send_ahead`]).
+//! [`Peer::handle_raft_ready_append`] adds the peer's writes to the batches that all peers of the round
+//! share. The poll handler ([`crate::raftstore::fsm::handler`]) then writes those batches. A leader may send
+//! its messages before that ([`Peer::send_ahead`]).
 //!
 //! # After the write
-//! [`Peer::post_raft_ready`] sends the messages, hands the committed entries to the apply side, and reports back to Raft.
+//! [`Peer::post_raft_ready`] sends the messages, passes the committed entries to the apply FSM, and advances
+//! Raft.
 //!
-//! # With a snapshot in it
-//! The `Ready` waits until the apply side is idle, since nothing may be applied to data that is being replaced. Once its
-//! writes are down, its messages and entries wait until the data of the snapshot is in place ([`super::snapshot`]); until
-//! then no other `Ready` is taken.
+//! # With a snapshot
+//! A `Ready` with a snapshot waits until the apply FSM is idle, because no entry may be applied to data that
+//! is being replaced. After the write, its messages and entries wait until the snapshot's data is installed
+//! ([`super::snapshot`]). The peer takes no other `Ready` until then.
 
 use proto::eraftpb::{Entry, Message};
 use proto::raft_serverpb::RaftMessage;
@@ -25,15 +27,19 @@ use crate::raftstore::peer_storage::RoundWrites;
 use crate::raftstore::ticker::PeerTick;
 use crate::raftstore::work::{Held, Writing};
 
-/// Raft hands out only so many bytes of entries that it has not heard to be applied: from here on it is to hear at once.
+/// The size of unapplied entries, in bytes, at which the peer asks the apply FSM for an immediate report.
+/// Raft stops returning committed entries if too many are not reported as applied.
 const UNREPORTED_BYTES_MAX: u64 = 1 << 20;
 
 impl Peer {
-    /// Takes the next `Ready`, if there is one to be worked on now (`take_ready`), and puts what it wants written into
-    /// `writes`. [`Work`](crate::raftstore::work::Work) keeps it for [`Peer::post_raft_ready`], which follows once `writes` are down;
-    /// here nothing is sent or applied. `on_role_changed` hears of a changed leader or role.
+    /// Takes the next `Ready`, if one can be processed now (`take_ready`), and adds its writes to `writes`.
+    /// Calls `on_role_changed` if the leader or the role has changed.
     ///
-    /// The store stops if what is on disk cannot be read.
+    /// This function sends no messages and applies no entries. It stores the `Ready` in
+    /// [`Work`](crate::raftstore::work::Work) for [`Peer::post_raft_ready`], which runs once `writes` are
+    /// durable.
+    ///
+    /// Stops the store if the state cannot be saved, for example because the disk cannot be read.
     pub fn handle_raft_ready_append(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) {
         let Some(ready) = self.take_ready() else { return };
         if let Some(soft_state) = &ready.soft_state {
@@ -45,7 +51,8 @@ impl Peer {
         }
     }
 
-    /// The `Ready` that may be worked on now; `None` if there is none, or if a snapshot is in the way.
+    /// Returns the next `Ready`. Returns `None` if there is none, if a snapshot is being installed, or if the
+    /// `Ready` has a snapshot that must wait for the apply FSM.
     fn take_ready(&mut self) -> Option<Ready> {
         if self.work.is_installing() {
             return None;
@@ -56,7 +63,7 @@ impl Peer {
             None => return None,
         };
         if next.snapshot.is_some() && !self.is_apply_idle() {
-            // Entries that are still being applied would land in the data of the snapshot.
+            // Entries that are still being applied would modify the snapshot's data.
             self.work.postpone(next);
             self.handed.want_report();
             return None;
@@ -64,26 +71,29 @@ impl Peer {
         Some(next)
     }
 
-    /// Whether Raft could read the log whenever it had to. If not, the store stops: a leader would keep its place, and a follower
-    /// wait for ever for entries that cannot be read.
+    /// Returns whether all of Raft's reads from the log have succeeded, and stops the store if one has
+    /// failed. Otherwise a leader with an unreadable log would stay in office, and its followers would wait
+    /// forever for entries.
     pub fn can_read_log(&self, ctx: &StoreContext) -> bool {
         let Some(why) = self.get_store().take_unreadable() else { return true };
         ctx.fatal.stop(format!("{} cannot read its log: {why}", self.tag()));
         false
     }
 
-    /// The writes of a `Ready` are collected, but not down: sends its messages already if none of them rests on these writes. Then
-    /// the other peers write at the same time as this one (thesis §10.2.1). Otherwise they stay in it, for after the write.
+    /// Sends a leader's messages before the writes of its `Ready`, if they do not depend on those writes. The
+    /// followers then write in parallel with the leader (thesis §10.2.1). In all other cases, the messages
+    /// stay in the `Ready` until after the write.
     ///
-    /// What a leader says rests on its term, its vote and its commit index. Its new entries are there to be written by others,
-    /// too; that it holds them itself counts only with an answer to this message, and answers are heard after the write.
+    /// A leader's messages depend on its term, its vote and its commit index, but not on its own copy of the
+    /// new entries. That copy only contributes to a commit when a follower responds, and responses are
+    /// handled after the write.
     pub fn send_ahead(&mut self, ctx: &StoreContext) {
         let (leads, commit) = (self.is_leader(), self.raft_group.commit_index());
         let durable = self.get_store().raft_state().hard_state.unwrap_or_default();
         let Some(Writing { ready, .. }) = self.work.writing_mut() else { return };
         let has_voted =
             ready.hard_state.is_some_and(|new| (new.term, new.vote) != (durable.term, durable.vote));
-        // A lone voter commits what nobody but itself is about to write.
+        // A sole voter commits entries that are not on any disk yet.
         let commits_new = ready.entries.first().is_some_and(|first| first.index <= commit);
         if leads && !has_voted && !commits_new {
             let messages = std::mem::take(&mut ready.messages);
@@ -91,14 +101,18 @@ impl Peer {
         }
     }
 
-    /// Finishes the `Ready` whose writes were collected, if there is one; they are durable now. The storage takes over what they
-    /// say (`post_ready`), the messages still in it go out, the committed entries go to the apply side, Raft hears that the `Ready`
-    /// is done, and its reads are served. If Raft has more to do at once, the peer is woken up. So it is if Raft is to be asked
-    /// about more reads (`pending_reads.are_to_be_asked`). If Raft has not heard of `UNREPORTED_BYTES_MAX` or more that was handed
-    /// out, the peer wants a report of what is applied (`handed.want_report`).
+    /// Finishes the `Ready` whose writes have just become durable, if there is one:
     ///
-    /// If the `Ready` has brought a snapshot, [`Peer::on_snapshot_accepted`] hears of it, and `Work` holds messages and
-    /// entries back.
+    /// - The storage adopts the new states (`post_ready`).
+    /// - The remaining messages are sent, and the committed entries go to the apply FSM.
+    /// - Raft is advanced, and the confirmed reads are served.
+    /// - If Raft's unapplied entries total `UNREPORTED_BYTES_MAX` or more, the peer requests a report from
+    ///   the apply FSM (`handed.want_report`).
+    /// - The peer is woken up if Raft already has another `Ready`, or if more reads are waiting to be
+    ///   submitted to Raft (`pending_reads.are_to_be_asked`).
+    ///
+    /// If the `Ready` has a snapshot, this calls [`Peer::on_snapshot_accepted`], and holds the messages and
+    /// entries back in `Work` instead of passing them on.
     pub fn post_raft_ready(&mut self, ctx: &StoreContext) {
         let Some(Writing { mut ready, invoke }) = self.work.finish() else { return };
         let messages = std::mem::take(&mut ready.messages);
@@ -117,22 +131,23 @@ impl Peer {
             self.handed.want_report();
         }
         if self.raft_group.has_ready() || self.pending_reads.are_to_be_asked(self.ticker.now()) {
-            // More was committed than one `Ready` takes; or reads have waited for the answer to those before them.
-            // The next round goes on with it.
+            // More entries were committed than fit into one `Ready`, or reads were waiting for an earlier
+            // read index. The next round handles them.
             self.wake(ctx);
         }
     }
 
-    /// Sees to it that this peer is polled again.
+    /// Ensures that this peer is polled again.
     pub fn wake(&self, ctx: &StoreContext) {
         if ctx.mailboxes.force_send_peer(self.region_id(), PeerMsg::Noop).is_err() {
             log::debug!("{} is gone", self.tag());
         }
     }
 
-    /// Sends what Raft says to other peers. Whoever gets a snapshot is catching up from now on.
+    /// Sends Raft messages to other peers, and marks the receiver of a snapshot as catching up.
     ///
-    /// All messages of a peer leave here. One of them may end its lease, and then nobody may read under that any more.
+    /// Every outgoing message passes through this function. A message can end the leader's lease, so a lease
+    /// that Raft has given up is revoked first.
     pub fn send_messages(&mut self, ctx: &StoreContext, messages: Vec<Message>) {
         self.lease.revoke_unless_promised(ctx, self.region_id(), self.raft_group.lease_age());
         if !self.life.speaks() {
@@ -151,7 +166,8 @@ impl Peer {
         }
     }
 
-    /// A snapshot did not even reach the transport. Raft waits for news of each, and sends that peer nothing else meanwhile.
+    /// Reports a snapshot that could not be passed to the transport as failed. Raft sends that peer no
+    /// appends until it gets a report.
     fn report_lost_snapshot(&self, ctx: &StoreContext, to_peer_id: u64) {
         let lost = SignificantMsg::SnapshotStatus { to_peer_id, status: SnapshotStatus::Failure };
         if ctx.mailboxes.force_send_peer(self.region_id(), PeerMsg::SignificantMsg(lost)).is_err() {
@@ -159,7 +175,7 @@ impl Peer {
         }
     }
 
-    /// The envelope around a message; `None` if nobody knows where its receiver is.
+    /// Wraps a Raft message for the transport. Returns `None` if the receiver's store is not known.
     fn raft_message(&self, ctx: &StoreContext, message: Message) -> Option<RaftMessage> {
         let region = self.region();
         let Some(to_peer) = self.get_peer_from_cache(message.to) else {
@@ -170,13 +186,13 @@ impl Peer {
             region_id: self.region_id(),
             from_peer: Some(self.peer()),
             to_peer: Some(to_peer),
-            // A peer that a message has created knows none yet.
+            // An uninitialized peer has no epoch yet.
             region_epoch: Some(region.region_epoch.unwrap_or_default()),
             disk_usage: ctx.disk.usage().into(),
             ..RaftMessage::default()
         };
         if self.get_store().is_initialized() && is_initial_msg(&message) {
-            // A store without this peer learns from the range whether it may create one.
+            // A store that does not have the peer yet needs the range to decide whether it may create it.
             envelope.start_key = region.start_key.clone();
             envelope.end_key = region.end_key.clone();
         }
@@ -184,8 +200,9 @@ impl Peer {
         Some(envelope)
     }
 
-    /// Hands committed entries, if there are any, to the apply side, with the present term: each once, in order, and without a
-    /// gap. [`HandedLog`](crate::raftstore::handed_log::HandedLog) counts them.
+    /// Sends committed entries to the apply FSM, together with the current term. Each entry is sent once, in
+    /// order and without gaps, and is recorded in [`HandedLog`](crate::raftstore::handed_log::HandedLog).
+    /// Does nothing if `entries` is empty.
     pub fn apply_committed(&mut self, ctx: &StoreContext, entries: Vec<Entry>) {
         if entries.is_empty() {
             return;
@@ -197,7 +214,8 @@ impl Peer {
         }
     }
 
-    /// Who leads has changed, or what we are.
+    /// Handles a change of the leader or of this peer's role: revokes the lease, publishes the leader, and
+    /// starts a leader's periodic tasks.
     fn on_role_changed(&mut self, ctx: &StoreContext, soft_state: SoftState) {
         self.lease.revoke(ctx, self.region_id());
         ctx.lock_meta().set_leader(self.region_id(), soft_state.leader_id);

@@ -1,18 +1,20 @@
-//! Snapshots of a region: what a replica gets that is too far behind for the log.
+//! Generates, receives and installs region snapshots, for replicas that need entries which have been
+//! compacted.
 //!
-//! # Making one
-//! Raft asks [`PeerStorage`](crate::raftstore::peer_storage::PeerStorage) for a snapshot, which asks for one to be made
-//! ([`Peer::send_gen_snap_task`]). The apply side knows how far the data is: it takes a view of it
-//! ([`Apply::handle_snapshot`]), and the snapshot worker writes the view to a file. Raft asks again with the next heartbeat's
-//! answer, and sends what is there by then.
+//! # Generating
+//! When Raft asks [`PeerStorage`](crate::raftstore::peer_storage::PeerStorage) for a snapshot, the peer sends
+//! a task to the apply FSM ([`Peer::send_gen_snap_task`]). The apply FSM takes an engine snapshot at its
+//! applied index ([`Apply::handle_snapshot`]), and the snapshot worker writes it to a file. Raft asks again
+//! after each heartbeat response, and sends the snapshot once it is ready.
 //!
-//! # Receiving one
-//! The transport delivers the message once the whole file is here. Before Raft sees it, [`Peer::admit_snapshot`] asks whether
-//! its range is free on this store.
+//! # Receiving
+//! The transport delivers the Raft message once the whole file has arrived. Before Raft sees the message,
+//! [`Peer::admit_snapshot`] checks that no other region on this store overlaps the snapshot's range.
 //!
-//! # Installing it
-//! Raft's `Ready` brings it ([`super::ready`]). Once region, states and log are written, the data is replaced by the region
-//! worker; from [`Peer::on_snapshot_accepted`] to `Peer::on_snapshot_applied` the peer does nothing else.
+//! # Installing
+//! Raft returns the snapshot in a `Ready` ([`super::ready`]). Once the new states are written, the region
+//! worker replaces the data. The peer does no other work between [`Peer::on_snapshot_accepted`] and
+//! `Peer::on_snapshot_applied`.
 
 use proto::eraftpb::Message;
 use proto::metapb::Region;
@@ -29,8 +31,8 @@ use crate::raftstore::task::SnapshotTask;
 use crate::snap::SnapKey;
 
 impl Peer {
-    /// Hands the wish for a snapshot to the apply side, if there is one: only there it is known what the data holds. A region that
-    /// has just made one waits a little, and one whose store's disk is almost full until there is room.
+    /// Sends a pending snapshot request to the apply FSM, which knows the applied index of the data. The
+    /// request is delayed if the region has just generated a snapshot, or while the disk is almost full.
     pub fn send_gen_snap_task(&mut self, ctx: &StoreContext) {
         if !self.get_store().wants_snapshot() || !ctx.disk.has_room() || !self.snap_backoff.maybe_make() {
             return;
@@ -42,8 +44,8 @@ impl Peer {
         }
     }
 
-    /// The log now begins behind `truncated_index`: snapshots that end before are of no use to anybody, and a task has their files
-    /// deleted. Each is as large as the region.
+    /// Schedules the deletion of the snapshot files whose index is below `truncated_index`. The log no longer
+    /// continues from them, and each is as large as the region.
     pub fn forget_snapshots(&self, ctx: &StoreContext, truncated_index: u64) {
         let task = SnapshotTask::DeleteCutOff { region_id: self.region_id(), truncated_index };
         if ctx.schedulers.snapshot.schedule(task).is_err() {
@@ -51,7 +53,8 @@ impl Peer {
         }
     }
 
-    /// How a message that was sent has fared.
+    /// Passes a report from the transport to Raft: the outcome of a snapshot transfer, or an unreachable
+    /// peer.
     pub fn on_significant_msg(&mut self, message: SignificantMsg) {
         match message {
             SignificantMsg::SnapshotStatus { to_peer_id, status } => {
@@ -61,12 +64,15 @@ impl Peer {
         }
     }
 
-    /// The snapshot that `message` brings, if it brings one, and if this peer may install it: its file is here, the disk has room,
-    /// it belongs to the region, and no other region of this store has, or is about to get, keys of its range. If it may, its range is
-    /// spoken for and its file stays; otherwise the file goes.
+    /// Checks whether this peer may install the snapshot in `message`. Returns `None` if the message has no
+    /// snapshot.
+    ///
+    /// The file must have arrived, the disk must not be full, and the snapshot must belong to this region. No
+    /// other region on this store may own or have claimed keys in its range. If the checks pass, the range is
+    /// claimed and the file is pinned. Otherwise the file is deleted.
     ///
     /// # Errors
-    /// `Invalid` if it must not be handed to Raft.
+    /// `Invalid` if the message must not be passed to Raft.
     pub fn admit_snapshot(&self, ctx: &StoreContext, message: &Message) -> Result<Option<Admitted>> {
         let Some(snapshot) = &message.snapshot else { return Ok(None) };
         let refused = |why: String| Error::Invalid(format!("{} refuses a snapshot: {why}", self.tag()));
@@ -86,7 +92,7 @@ impl Peer {
         }
     }
 
-    /// Speaks for the range of a snapshot, or says why it cannot have it.
+    /// Claims the key range of a snapshot's `region`, or returns the reason why this peer cannot have it.
     fn claim_range(&self, ctx: &StoreContext, region: Region) -> std::result::Result<RangeClaim, String> {
         if region.id != self.region_id() {
             return Err(format!("it is of region {}", region.id));
@@ -97,35 +103,38 @@ impl Peer {
         let region_id = region.id;
         let claim = RangeClaim::new(&ctx.store_meta, region)
             .map_err(|other| format!("region {other} holds some of its keys"))?;
-        // Not before: a split may be under way, and only the claim keeps it from what follows.
+        // Check this only after the claim, which keeps a concurrent split from initializing the peer later.
         if ctx.lock_meta().newcomers.is_born(region_id) {
             return Err("a split has just given this peer its data".to_owned());
         }
         Ok(claim)
     }
 
-    /// Raft has seen a snapshot: it begins the log behind it if it has taken it, and otherwise the snapshot's range is free again,
-    /// and its file goes.
+    /// Keeps `snapshot` for installation if Raft has accepted it, which shows as a new first index. Otherwise
+    /// releases its range and deletes its file.
     pub fn on_snapshot_stepped(&mut self, snapshot: Admitted, first_index_before: u64) {
         if self.raft_group.first_index() != first_index_before {
-            // Raft may take another one before this one is installed. Then this one may be in a `Ready` already, or not.
+            // Keep a list: Raft may accept a newer snapshot before this one is installed, whether or not it
+            // is in a `Ready`.
             self.incoming_snapshots.push(snapshot);
         } else {
             snapshot.discard();
         }
     }
 
-    /// A snapshot has taken the place of the log, durably, and its data is being put in place.
+    /// Updates the peer after a snapshot has durably replaced its log, while the data is still being
+    /// installed.
     pub fn on_snapshot_accepted(&mut self, ctx: &StoreContext, installing: ApplySnapResult) {
         self.publish_region(ctx, installing.region);
         self.size.forget();
         self.handed.restart(self.get_store().applied_index());
     }
 
-    /// If the snapshot that is being installed has got there, goes on with what had to wait for it: the apply side starts from the
-    /// snapshot's state, then the messages and the entries of the same `Ready` follow. Returns whether it did.
+    /// Checks whether the snapshot installation has finished, and returns true if so. In that case, restarts
+    /// the apply FSM from the snapshot's state, and releases the messages and entries that were held back.
     pub fn maybe_finish_snapshot(&mut self, ctx: &StoreContext) -> bool {
-        // A peer that ends has cancelled it. Until its tombstone is durable, a restart needs the file.
+        // A peer that is being destroyed has cancelled the installation. A restart still needs the file until
+        // the tombstone is durable.
         let is_finished =
             self.is_alive() && self.work.is_installing() && !self.mut_store().check_applying_snap();
         if is_finished {
@@ -135,9 +144,11 @@ impl Peer {
         is_finished
     }
 
-    /// The data of a snapshot is in place, durably. Raft hears what is applied now, the apply side gets a registration, and then
-    /// what [`Work`](crate::raftstore::work::Work) has held back goes its way: messages to the others, entries to the apply side.
-    /// The peer is woken up, as it has taken no `Ready` meanwhile.
+    /// Resumes the peer after a snapshot's data has been durably installed.
+    ///
+    /// Reports the new applied index to Raft, and sends a registration to the apply FSM. Then sends the
+    /// messages and the committed entries that [`Work`](crate::raftstore::work::Work) has held back. Finally
+    /// wakes the peer, because it has taken no `Ready` during the installation.
     fn on_snapshot_applied(&mut self, ctx: &StoreContext) {
         self.raft_group.advance_apply(self.get_store().applied_index());
         let registration = ApplyMsg::Registration(Box::new(self.registration()));
@@ -150,7 +161,7 @@ impl Peer {
         self.wake(ctx);
     }
 
-    /// Where the apply side of this peer has to start.
+    /// Returns the state from which this peer's apply FSM must start.
     pub fn registration(&self) -> Registration {
         let store = self.get_store();
         Registration {
@@ -164,9 +175,9 @@ impl Peer {
 }
 
 impl Apply {
-    /// Has a snapshot made of the region as applied so far.
+    /// Asks the snapshot worker to generate a snapshot of the region at the current applied index.
     pub fn handle_snapshot(&mut self, ctx: &mut ApplyContext, task: GenSnapTask) {
-        // The view has to hold exactly what the apply state says.
+        // The engine snapshot must match the apply state exactly.
         self.flush(ctx);
         let task = SnapshotTask::Generate {
             region: self.region().clone(),

@@ -1,13 +1,13 @@
-//! Put, delete, delete range.
+//! Executes write commands: put, delete and delete range.
 //!
 //! # Propose
-//! [`super::propose`], policy `ProposeNormal`.
+//! See [`super::propose`].
 //!
 //! # Apply
-//! [`Apply::exec_write`]: into the round's batch.
+//! [`Apply::exec_write`] adds the changes to the round's batch.
 //!
 //! # After apply
-//! The answer goes out once the batch is written.
+//! The response is sent once the batch is written.
 
 use std::ops::Bound;
 
@@ -22,17 +22,17 @@ use crate::raftstore::error::Result;
 use crate::raftstore::meta::region::end_bound;
 
 impl Apply {
-    /// Carries out all `writes` of a command, in order, in the round's batch, and returns one response for each, of the same
-    /// kind. If any of them cannot be carried out, none is. The bytes that this adds to the batch are counted (`count_written`), so
-    /// that a region which has much to write leaves others their turn.
+    /// Adds all `writes` of a command to the round's batch, in order, and returns a response of the matching
+    /// type for each. If any of them fails, none is added. The added bytes are counted (`count_written`), so
+    /// that a region with many writes yields to other regions.
     ///
     /// # Errors
-    /// As [`check_write`], against the region as it is now; `Engine` if a range could not be read.
+    /// The errors of [`check_write`] for the current region, or `Engine` if a range could not be read.
     pub fn exec_write(&mut self, ctx: &mut ApplyContext, writes: Vec<Modify>) -> Result<Vec<Response>> {
-        // All checks come first: what is in the batch cannot be taken back.
+        // Validate everything first, because changes cannot be removed from the batch.
         writes.iter().try_for_each(|write| check_write(write, self.region()))?;
         if writes.iter().any(|write| matches!(write, Modify::DeleteRange { .. })) {
-            // It has to see the keys that earlier commands of this round have put.
+            // A range deletion must see the keys that earlier commands of this round have put.
             self.flush(ctx);
         }
         let mut command = WriteBatch::new();
@@ -43,8 +43,8 @@ impl Apply {
         Ok(responses)
     }
 
-    /// Adds what one write changes, in the column family that it names, to the command's batch, and returns the empty response
-    /// of its kind. Whether it suits the region has been checked.
+    /// Adds one write to the command's `batch`, in the column family that the write names. Returns an empty
+    /// response of the matching type. The caller has already checked the write against the region.
     ///
     /// # Errors
     /// `Engine` if a range could not be read.
@@ -66,19 +66,20 @@ impl Apply {
         Ok(cmd_resp::empty(kind))
     }
 
-    /// Deletes what the engine holds in the range, and what this command has put there before. What earlier commands have put
-    /// must be in the engine by now: see `flush`. An empty end is that of the region.
+    /// Deletes all keys in a range: those in the engine, and those that this command has already put into
+    /// `batch`. The writes of earlier commands must be in the engine, so call `flush` first. An empty `end`
+    /// means the end of the region.
     ///
-    /// The deletions are added to `batch` if they fit into one. Of more, all but the last are written at once, in batches of
-    /// their own, so that a range of any size takes the same memory.
+    /// The deletions are added to `batch` if they fit into one batch. Otherwise all but the last batch are
+    /// written immediately, so that memory use does not depend on the size of the range.
     ///
     /// # Crash
     ///
-    /// Between two such batches a part of the keys is gone, and the applied index still stands before the entry, as all entries
-    /// before it are written. So a restart, or a power cut that takes some of the batches, applies the entry again from its start,
-    /// and deletes what is left. A read may come in between, and sees some of the keys deleted: the entry is committed, so they
-    /// never come back, here or elsewhere. A snapshot of the region cannot be made in between: this thread takes the views for
-    /// them.
+    /// Between two such batches, some keys are deleted while the applied index is still just before this
+    /// entry. After a crash, the entry is applied again and deletes the remaining keys. A concurrent read may
+    /// see only some keys deleted, but the entry is committed, so those keys never reappear on any replica. A
+    /// Raft snapshot cannot capture the partial state, because this same thread takes the engine snapshots
+    /// for them.
     fn delete_range(
         &self,
         ctx: &ApplyContext,
@@ -100,13 +101,13 @@ impl Apply {
                 doomed.delete(cf, key.clone());
             }
         }
-        // The put that it deletes is not in the engine yet, so this belongs behind it.
+        // These deletions must follow the puts that they undo, which are still in `batch`.
         batch.append(std::mem::take(&mut doomed));
         let kvdb = &ctx.store.engines.kv;
         for pair in kvdb.range(cf, Bound::Included(start), end_bound(end))? {
             if doomed.bytes() >= ctx.store.config.apply_batch_bytes_max {
                 if ctx.store.fatal.is_stopped() {
-                    // Nothing is written any more, so neither is this entry's end.
+                    // The store has stopped writing, so this entry will not be marked as applied.
                     return Ok(());
                 }
                 kvdb.write(std::mem::take(&mut doomed))?;

@@ -1,4 +1,4 @@
-//! Forgetting: a peer's log and states, and data outside its region.
+//! Deletes a peer's log and persisted states, and data that is no longer in its region.
 
 use bytes::Bytes;
 use proto::eraftpb::HardState;
@@ -12,18 +12,19 @@ use crate::raftstore::meta::{keys, states};
 use crate::raftstore::task::RegionTask;
 use crate::raftstore::{RegionId, Result};
 
-/// Adds the deletion of everything that the two databases know about a region to the round's writes: region state, apply state
-/// and snapshot raft state from kvdb; log, Raft state and deleted index from raftdb. User data stays. The caller may put new
-/// states behind it: a tombstone, or those of a snapshot.
+/// Adds deletions for all of a region's metadata and log entries to the round's writes. These are the region
+/// state, the apply state and the snapshot's Raft state in kvdb, and the log, the Raft state and the deleted
+/// index in raftdb. User data is not deleted. The caller may then add new states, for a tombstone or a
+/// snapshot.
 ///
 /// # Crash
 ///
-/// kvdb is written and synced first, and says then that the region is gone, or waits for a snapshot. If the power goes before
-/// raftdb has forgotten the log, the next start finds that out from kvdb, and clears the log then. The other way round, a region
-/// state would speak of a log that is not there any more.
+/// kvdb is written and synced first, and then says that the peer is destroyed or is installing a snapshot. If
+/// the power fails before the log is deleted, the next startup sees this in kvdb and deletes the log. In the
+/// opposite order, the states in kvdb could refer to a log that no longer exists.
 ///
 /// # Errors
-/// The engine's.
+/// Fails if the engine cannot be read.
 pub fn clear_meta(engines: &Engines, region_id: RegionId, writes: &mut RoundWrites) -> Result<()> {
     writes.kv.delete(Cf::Raft, keys::region_state_key(region_id));
     writes.kv.delete(Cf::Raft, keys::apply_state_key(region_id));
@@ -34,11 +35,13 @@ pub fn clear_meta(engines: &Engines, region_id: RegionId, writes: &mut RoundWrit
     Ok(())
 }
 
-/// As [`clear_meta`], for a peer that has ended. Term and vote stay: they are the region's, and a later peer may have given that vote. A
-/// message had created it, the store was started again, and an earlier one came back first.
+/// Does the same as [`clear_meta`] for a destroyed peer, but keeps the term and the vote.
+///
+/// They are stored per region, so they may belong to a newer peer. That happens if a message created the
+/// newer peer, the store restarted, and the older peer was recreated first.
 ///
 /// # Errors
-/// The engine's.
+/// Fails if the engine cannot be read.
 pub fn clear_ended(engines: &Engines, region_id: RegionId, writes: &mut RoundWrites) -> Result<()> {
     let state = states::load_raft_state(&*engines.raft, region_id)?;
     clear_meta(engines, region_id, writes)?;
@@ -50,8 +53,8 @@ pub fn clear_ended(engines: &Engines, region_id: RegionId, writes: &mut RoundWri
     Ok(())
 }
 
-/// Adds the deletion of all entries of a region to a batch for raftdb: those behind the deleted index, wherever the log now
-/// begins, and never found by scanning, which would read its way through all that was ever deleted.
+/// Adds deletions for all of a region's log entries to a raftdb batch, from the deleted index to the last
+/// index. The keys are computed, because a scan would have to skip over every previously deleted key.
 pub(super) fn clear_log(raftdb: &dyn Read, region_id: RegionId, raft: &mut WriteBatch) -> Result<()> {
     let deleted = states::load_raft_gc_index(raftdb, region_id)?;
     let last_index = states::load_raft_state(raftdb, region_id)?.map_or(0, |state| state.last_index);
@@ -62,25 +65,25 @@ pub(super) fn clear_log(raftdb: &dyn Read, region_id: RegionId, raft: &mut Write
 }
 
 impl PeerStorage {
-    /// See [`clear_meta`].
+    /// Clears the entry cache, and calls [`clear_meta`] for this peer's region.
     ///
     /// # Errors
-    /// The engine's.
+    /// Fails if the engine cannot be read.
     pub fn clear_meta(&mut self, writes: &mut RoundWrites) -> Result<()> {
         self.cache.clear();
         clear_meta(&self.engines, self.region_id(), writes)
     }
 
-    /// Schedules the deletion of the data that this region held so far and `new_region` does not hold. Losing the task in a crash
-    /// leaves data outside all regions, which the next start removes.
+    /// Schedules the deletion of the data that is in the current region but not in `new_region`. If a crash
+    /// loses the task, the next startup deletes that data, because it belongs to no region.
     pub fn clear_extra_data(&self, new_region: &Region) {
         for (start_key, end_key) in extra_ranges(&self.region, new_region) {
             self.schedule(RegionTask::Destroy { region_id: self.region_id(), start_key, end_key });
         }
     }
 
-    /// Hands a task to the region worker. That only fails when the store shuts down, and then the task has no effect that the
-    /// next start would not make up for.
+    /// Sends a task to the region worker. This fails only during shutdown, and the next startup then makes up
+    /// for the task.
     pub fn schedule(&self, task: RegionTask) {
         if let Err(stopped) = self.region_scheduler.schedule(task) {
             log::info!("{} shuts down before {:?}", self.tag, stopped.0);
@@ -88,7 +91,8 @@ impl PeerStorage {
     }
 }
 
-/// What of the range of `old` lies outside that of `new`: at most a piece before and a piece behind it.
+/// Returns the parts of the range of `old` that are outside the range of `new`. There is at most one on each
+/// side.
 fn extra_ranges(old: &Region, new: &Region) -> Vec<(Bytes, Bytes)> {
     if !ranges_overlap(old, new) {
         return vec![(old.start_key.clone(), old.end_key.clone())];

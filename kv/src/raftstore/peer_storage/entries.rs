@@ -1,4 +1,4 @@
-//! Log entries: writing those of a `Ready`, and reading them back from memory or raftdb.
+//! Writes the log entries of a `Ready`, and reads entries from the cache or from raftdb.
 
 use std::ops::Bound;
 
@@ -10,12 +10,14 @@ use crate::engine::{AFTER_DAMAGE, Cf};
 use crate::raftstore::meta::{keys, states};
 
 impl PeerStorage {
-    /// Adds `entries` to the round's writes and to the cache, and notes in `ctx` where the log ends then, by index and term. They
-    /// follow each other, and the first of them replaces what stands there and all that follows: entries of the old log behind
-    /// the last new one were never committed, and must not be found on disk again. Without entries, nothing changes.
+    /// Adds `entries` to the round's writes and to the entry cache. Records the index and term of the new
+    /// last entry in `ctx`. Does nothing if `entries` is empty.
     ///
-    /// The log to be continued is the one that `ctx` describes, not the one on disk: a snapshot in the same `Ready` comes
-    /// first.
+    /// The entries are consecutive, and replace the existing log from their first index on. Old entries after
+    /// the last new one were never committed, and must be deleted from disk.
+    ///
+    /// The existing log is the one that `ctx` describes. It differs from the log on disk if the same `Ready`
+    /// has a snapshot.
     pub fn append(&mut self, ctx: &mut InvokeContext, entries: &[Entry], writes: &mut RoundWrites) {
         let Some(last) = entries.last() else { return };
         for entry in entries {
@@ -27,16 +29,16 @@ impl PeerStorage {
         }
         ctx.raft_state.last_index = last.index;
         ctx.last_term = last.term;
-        // Before the write: if that fails, the cache is wrong. A failed write is fatal anyway.
+        // The cache is updated before the write. That is safe, because a failed write stops the store.
         self.cache.append(entries);
     }
 
-    /// Entries `low..high`, cut to `max_bytes` of data, but not to nothing if `low < high`: from the cache where it has them,
-    /// else from raftdb.
+    /// Returns the entries `low..high`, up to `max_bytes` of data, but at least one if `low < high`. Entries
+    /// that are not in the cache are read from raftdb.
     ///
     /// # Errors
-    /// `Compacted` if `low` is not behind the truncated index, `Unavailable` if `high` is beyond the end of the log, `Failed` if
-    /// the engine fails or an entry is missing or corrupt.
+    /// `Compacted` if `low` is at or below the truncated index, `Unavailable` if the range extends past the
+    /// end of the log, and `Failed` if the engine fails or an entry is missing or corrupt.
     pub(super) fn load_entries(&self, low: u64, high: u64, max_bytes: u64) -> raft::Result<Vec<Entry>> {
         if low <= self.truncated_index() {
             return Err(StorageError::Compacted.into());
@@ -48,7 +50,8 @@ impl PeerStorage {
         let mut entries = self.read_log(low, cached_from, max_bytes)?;
         let all_read = entries.len() as u64 == cached_from - low;
         if all_read {
-            // A loop: as a closure for `extend`, each new line in `append` above would double the time of the next build.
+            // This is a loop because a closure here would double the rebuild time after each edit of
+            // `append`.
             let mut bytes = 0;
             for entry in (cached_from..high).map_while(|index| self.cache.get(index)) {
                 bytes += entry.data.len().max(1) as u64;
@@ -62,10 +65,11 @@ impl PeerStorage {
         Ok(entries)
     }
 
-    /// Term of the entry at `index`, which may be the truncated one.
+    /// Returns the term of the entry at `index`, which may be the truncated index.
     ///
     /// # Errors
-    /// `Compacted` below that, `Unavailable` beyond the last entry, `Failed` as for entries.
+    /// `Compacted` below the truncated index, `Unavailable` after the last entry, and `Failed` if the entry
+    /// cannot be read.
     pub(super) fn load_term(&self, index: u64) -> raft::Result<u64> {
         if index == self.truncated_index() {
             return Ok(self.truncated_term());
@@ -86,7 +90,8 @@ impl PeerStorage {
         Ok(entry.ok_or_else(|| self.missing(index))?.term)
     }
 
-    /// Entries `low..high` from raftdb, and no more after one that made them `max_bytes` or longer.
+    /// Reads the entries `low..high` from raftdb, up to `max_bytes` of data, but at least one if
+    /// `low < high`.
     fn read_log(&self, low: u64, high: u64, max_bytes: u64) -> raft::Result<Vec<Entry>> {
         if low >= high {
             return Ok(Vec::new());

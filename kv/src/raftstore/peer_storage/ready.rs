@@ -1,4 +1,5 @@
-//! One `Ready` as part of a round.
+//! Adds the writes of one `Ready` to a round's batches, and updates the in-memory states once they are
+//! durable.
 
 use std::sync::Arc;
 
@@ -8,22 +9,24 @@ use super::{ApplySnapResult, InvokeContext, PeerStorage, RoundWrites};
 use crate::raftstore::Result;
 
 impl PeerStorage {
-    /// Adds everything in `ready` that must be on disk to the round's writes, and returns the peer's states as they will be
-    /// then; the storage's own states stay as they are until [`PeerStorage::post_ready`].
+    /// Adds everything in `ready` that must be persisted to the round's writes. Returns the states that the
+    /// peer will have afterwards. The storage's own states do not change until [`PeerStorage::post_ready`].
     ///
-    /// The order: a snapshot first, as it clears the log; then entries, which may follow it; then the hard state, whose commit
-    /// index may need them. The Raft state is written if it changed, and always with a snapshot; term and vote even while there
-    /// is neither log nor region. With a snapshot, kvdb gets the apply state too, and a copy of the Raft state as of the
-    /// snapshot. `sync_raft` is set if the `Ready` asks for it, and never cleared.
+    /// - A snapshot comes first, because it clears the log. The entries follow it, and then the hard state,
+    ///   whose commit index may refer to them.
+    /// - The Raft state is written if it has changed, and always with a snapshot. The term and vote are
+    ///   written even if the peer has no log or region yet.
+    /// - With a snapshot, kvdb also gets the apply state, and a copy of the Raft state as of the snapshot.
+    /// - `sync_raft` is set if the `Ready` requires a sync, and is never cleared.
     ///
     /// # Crash
     ///
-    /// All of a peer's writes to raftdb are in one batch: entries, hard state and last index fit together whatever survives.
-    /// A peer that a message created has no entries and no region, but it votes: if its term and vote were not on disk, it could
-    /// start again, and vote for somebody else in the same term.
+    /// All of a peer's writes to raftdb are in one batch, so its entries, hard state and last index are
+    /// consistent after any crash. An uninitialized peer has no entries and no region, but it can vote. If
+    /// its vote were not persisted, it could vote for another candidate in the same term after a restart.
     ///
     /// # Errors
-    /// A snapshot that does not fit this region, or an engine that fails: the store must stop.
+    /// Fails if the snapshot belongs to another region, or if the engine fails. The store must then stop.
     pub fn save_ready_state(&mut self, ready: &Ready, writes: &mut RoundWrites) -> Result<InvokeContext> {
         let mut ctx = InvokeContext::new(self);
         if let Some(snapshot) = &ready.snapshot {
@@ -33,7 +36,8 @@ impl PeerStorage {
         if let Some(hard_state) = ready.hard_state {
             ctx.raft_state.hard_state = Some(hard_state);
         }
-        // A snapshot has deleted the old state from the batch's point of view: equal or not, it must be put again.
+        // A snapshot adds a deletion of the Raft state to the batch, so write the state even if it is
+        // unchanged.
         if ready.snapshot.is_some() || ctx.raft_state != self.raft_state {
             ctx.save_raft_state_to(&mut writes.raft);
         }
@@ -45,8 +49,9 @@ impl PeerStorage {
         Ok(ctx)
     }
 
-    /// Takes over the states that the round has written. After a snapshot, it schedules what is left to do on disk: data that the
-    /// region no longer holds goes away, then that of the snapshot is put in place; and it returns how the region changed.
+    /// Adopts the states in `ctx`, which the round has now written. After a snapshot, also schedules the
+    /// deletion of data that the region no longer covers, and then the installation of the snapshot's data.
+    /// In that case, returns the old and the new region.
     pub fn post_ready(&mut self, ctx: InvokeContext) -> Option<ApplySnapResult> {
         self.raft_state = ctx.raft_state;
         self.apply_state = ctx.apply_state;

@@ -1,4 +1,5 @@
-//! Snapshots, as the peer that makes or installs one sees them. The work on the data itself is the region worker's.
+//! The peer storage's part in generating and installing snapshots. Background workers read and write the data
+//! itself.
 
 use std::sync::Arc;
 use std::sync::mpsc::{TryRecvError, sync_channel};
@@ -17,12 +18,15 @@ use crate::raftstore::task::{Job, JobStatus, RegionTask};
 use crate::raftstore::{Error, Result};
 
 impl PeerStorage {
-    /// The snapshot that Raft may send, if one has been generated and is still of use. Otherwise asks for one, unless that is
-    /// under way: the peer finds the request by [`PeerStorage::take_gen_snap_task`], and hands it to the apply side. If generating
-    /// fails, or is forgotten, the channel to the notifier ends, and the next call asks again. A peer that installs one asks for none.
+    /// Returns the generated snapshot, if one is ready and still usable. Otherwise requests a new one, unless
+    /// a request is already in progress. The peer collects the request with
+    /// [`PeerStorage::take_gen_snap_task`], and sends it to the apply FSM.
+    ///
+    /// If the generation fails or its task is dropped, the channel is disconnected, and the next call makes a
+    /// new request. A peer that is installing a snapshot makes no request.
     ///
     /// # Errors
-    /// `SnapshotTemporarilyUnavailable`, always but when there is one.
+    /// `SnapshotTemporarilyUnavailable` whenever there is no snapshot to return.
     pub(super) fn generated_snapshot(&self) -> raft::Result<Snapshot> {
         let unavailable = || Err(StorageError::SnapshotTemporarilyUnavailable.into());
         let state = &mut *self.snap.borrow_mut();
@@ -47,12 +51,12 @@ impl PeerStorage {
         unavailable()
     }
 
-    /// Whether there is a request for a snapshot to be handed to the apply side.
+    /// Returns whether a snapshot request is waiting to be sent to the apply FSM.
     pub fn wants_snapshot(&self) -> bool {
         matches!(&*self.snap.borrow(), SnapState::Generating(attempt) if attempt.request.is_some())
     }
 
-    /// The request for a snapshot that the peer must hand to the apply side, once.
+    /// Takes the pending snapshot request, which the caller must send to the apply FSM.
     pub fn take_gen_snap_task(&mut self) -> Option<GenSnapTask> {
         let task = match self.snap.get_mut() {
             SnapState::Generating(attempt) => attempt.request.take(),
@@ -64,13 +68,14 @@ impl PeerStorage {
         task
     }
 
-    /// Last entry that the snapshot which is being made will certainly cover; `None` if none is.
+    /// Returns a lower bound on the index of the snapshot that is being generated, or `None` if there is
+    /// none.
     pub fn snapshot_floor(&self) -> Option<u64> {
         matches!(*self.snap.borrow(), SnapState::Generating(_)).then_some(self.snapshot_wanted_at)
     }
 
-    /// Whether a follower can go on from `snapshot`: the log still holds the entries behind it, and it was made by the present
-    /// members, as otherwise a new one would not find itself in it.
+    /// Returns whether a follower can use `snapshot`. The log must still have the entries after it. Its
+    /// membership must also be current, because a new peer rejects a snapshot that does not list it.
     fn is_of_use(&self, snapshot: &Snapshot) -> bool {
         let index = snapshot.metadata.as_ref().map_or(0, |meta| meta.index);
         let conf_ver = |region: &proto::metapb::Region| region.region_epoch.map_or(0, |epoch| epoch.conf_ver);
@@ -79,21 +84,30 @@ impl PeerStorage {
             && region.is_some_and(|region| conf_ver(&region) >= conf_ver(&self.region))
     }
 
-    /// Starts to replace the peer by `snapshot`: adds to the round's writes that all its old states and entries go, that the
-    /// region is the snapshot's, and is *Applying*, and that the log is deleted up to the snapshot; and puts into `ctx` what the
-    /// other states are then, for [`PeerStorage::save_ready_state`] to write. The data follows later, by
-    /// [`PeerStorage::post_ready`].
+    /// Starts to install `snapshot`, by adding these changes to the round's writes:
+    ///
+    /// - The peer's old states and log entries are deleted. The region state becomes *Applying*, with the
+    ///   snapshot's region.
+    /// - The deleted index becomes the snapshot's index.
+    ///
+    /// The new Raft state and apply state go into `ctx`, for [`PeerStorage::save_ready_state`] to write.
+    /// [`PeerStorage::post_ready`] later schedules the installation of the data.
     ///
     /// # Crash
     ///
-    /// kvdb is synced before raftdb is written. If the power goes before that sync, nothing has happened: the snapshot was not
-    /// acknowledged, and comes again. If it goes between the two, kvdb says *Applying*, while raftdb still has the old log, which
-    /// may even end before the applied index. Therefore the Raft state goes into kvdb as well, by itself, without the entries that
-    /// may follow in the same `Ready`; the next start takes it in place of the old log if its commit index is the higher one. After
-    /// both, the next start finds *Applying*, and puts the data in place again, from the beginning.
+    /// kvdb is synced before raftdb is written. Recovery depends on when the power fails:
+    ///
+    /// - Before kvdb is synced, nothing has changed. The snapshot was not acknowledged, so the leader sends
+    ///   it again.
+    /// - Between the two writes, kvdb says *Applying*, but raftdb has the old log, which may end before the
+    ///   applied index. For this case, kvdb also gets a copy of the Raft state as of the snapshot, without
+    ///   any later entries of the same `Ready`. The next startup uses that copy instead of the old log if its
+    ///   commit index is higher.
+    /// - After both writes, the next startup finds *Applying*, and installs the data again from the
+    ///   beginning.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if this is no snapshot of this region; the engine's.
+    /// [`Error::Invalid`] if `snapshot` is not a valid snapshot of this region, or an error from the engine.
     pub fn apply_snapshot(
         &mut self,
         ctx: &mut InvokeContext,
@@ -136,15 +150,16 @@ impl PeerStorage {
         Ok(region)
     }
 
-    /// Has the region worker put the data of the snapshot in place that kvdb says is *Applying*.
+    /// Asks the region worker to install the data of the snapshot that kvdb records as *Applying*.
     pub(super) fn schedule_applying_snapshot(&mut self) {
         let job = Arc::new(Job::default());
         *self.snap.get_mut() = SnapState::Applying(Arc::clone(&job));
         self.schedule(RegionTask::Apply { region_id: self.region_id(), job });
     }
 
-    /// Whether a snapshot's data is still being put in place: until then, the peer must neither apply nor tick, nor take another
-    /// `Ready`. Notices the end. An attempt that failed has stopped the store, so it goes on for ever.
+    /// Polls the installation job, and returns whether it is still in progress. While it is, the peer must
+    /// not apply entries, tick, or take another `Ready`. A failed installation has stopped the store, and
+    /// counts as in progress forever.
     pub fn check_applying_snap(&mut self) -> bool {
         let state = self.snap.get_mut();
         let SnapState::Applying(job) = state else { return false };
@@ -158,13 +173,14 @@ impl PeerStorage {
         false
     }
 
-    /// As [`PeerStorage::check_applying_snap`], but as of its last call.
+    /// Returns whether a snapshot is being installed, as of the last call of
+    /// [`PeerStorage::check_applying_snap`].
     pub fn is_applying_snapshot(&self) -> bool {
         matches!(*self.snap.borrow(), SnapState::Applying(_))
     }
 
-    /// For a peer that goes away: stops putting a snapshot's data in place. Returns whether nobody touches the data any more; if
-    /// not, the peer must wait, and ask again.
+    /// Cancels the snapshot installation of a peer that is being destroyed. Returns whether the worker has
+    /// stopped changing the data. If it has not, the peer must call this again later.
     pub fn cancel_applying_snap(&mut self) -> bool {
         if let SnapState::Applying(job) = self.snap.get_mut()
             && !job.cancel()

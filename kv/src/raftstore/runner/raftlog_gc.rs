@@ -1,4 +1,4 @@
-//! Deletes log entries that are applied, and that no follower waits for.
+//! The log GC worker, which deletes compacted log entries from raftdb.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use crate::raftstore::task::RaftLogGcTask;
 use crate::raftstore::{RegionId, Result};
 use crate::worker::Runnable;
 
-/// Entries deleted at once.
+/// The maximum number of entries that one write batch deletes.
 const ENTRIES_PER_BATCH: u64 = 1024;
 
-/// Works off [`RaftLogGcTask`]s.
+/// The worker that executes [`RaftLogGcTask`]s.
 pub struct RaftLogGcRunner {
     engines: Engines,
     observer: Arc<dyn Observer>,
@@ -21,25 +21,29 @@ pub struct RaftLogGcRunner {
 }
 
 impl RaftLogGcRunner {
-    /// A runner for the store that has these.
+    /// Creates a runner for a store's engines.
     pub fn new(engines: Engines, observer: Arc<dyn Observer>, fatal: Arc<Fatal>) -> RaftLogGcRunner {
         RaftLogGcRunner { engines, observer, fatal }
     }
 
-    /// Deletes entries, at most `ENTRIES_PER_BATCH` at once: of each region those below its index in `ends`, as far as kvdb's
-    /// truncated state says that nobody needs them. Returns the last one deleted of each region of which there was any. kvdb is synced at most once.
+    /// Deletes each region's log entries below its index in `ends`, but none after the truncated index stored
+    /// in kvdb. Each batch deletes at most `ENTRIES_PER_BATCH` entries, and kvdb is synced at most once.
+    /// Returns the last deleted index of each region that had entries to delete.
+    ///
+    /// Because of the limit from kvdb, a late task is harmless if the peer has since been destroyed or has
+    /// installed a snapshot.
     ///
     /// # Crash
     ///
-    /// The log is the redo log of kvdb, which is written without syncs: after a power cut, kvdb may be at any older state, and
-    /// the entries since then are applied again. Therefore kvdb is synced *before* an entry of any region is deleted, and all
-    /// truncated states that limit the deletion are read before that sync: they are durable when the first entry goes. The deleted
-    /// index is in the same batch as the deletions that it stands for. A batch that is lost is made again by the next task.
+    /// The Raft log is the write-ahead log of kvdb. After a power failure, kvdb may be at an older state, and
+    /// needs the entries since then. kvdb is therefore synced *before* any entry is deleted. All truncated
+    /// states are read before that sync, so they are durable when the first entry is deleted.
     ///
-    /// The limit also makes a task harmless that comes too late, when the peer is gone or has installed a snapshot since.
+    /// Each batch updates the deleted index together with its deletions. If a batch is lost, the next task
+    /// repeats it.
     ///
     /// # Errors
-    /// The engine's.
+    /// Fails if either engine fails.
     fn delete_entries(&self, ends: &BTreeMap<RegionId, u64>) -> Result<Vec<(RegionId, u64)>> {
         let mut doomed = Vec::new();
         for (&region_id, &end_index) in ends {
@@ -73,7 +77,7 @@ impl RaftLogGcRunner {
 impl Runnable for RaftLogGcRunner {
     type Task = RaftLogGcTask;
 
-    /// All that wait share one sync of kvdb.
+    /// The maximum number of tasks that are handled together, and share one sync of kvdb.
     const BATCH_MAX: usize = 256;
 
     fn run(&mut self, tasks: Vec<RaftLogGcTask>) {

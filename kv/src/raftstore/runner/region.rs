@@ -1,4 +1,5 @@
-//! Replaces the data of regions by that of snapshots, and clears ranges that no region holds any more.
+//! The region worker, which installs the data of snapshots, and deletes key ranges that no region owns any
+//! more.
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ use crate::raftstore::{Error, RegionId, Result};
 use crate::snap::{self, SnapKey, SnapManager};
 use crate::worker::Runnable;
 
-/// Works off [`RegionTask`]s, strictly in order: a range that a region lost is cleared before the next region puts data there.
+/// The worker that executes [`RegionTask`]s. It runs them strictly in order, so that a range is cleared
+/// before another region puts data into it.
 pub struct RegionRunner {
     engines: Engines,
     snaps: SnapManager,
@@ -28,7 +30,7 @@ pub struct RegionRunner {
 }
 
 impl RegionRunner {
-    /// A runner for the store that has these.
+    /// Creates a runner for a store's engines and snapshot files.
     pub fn new(
         engines: Engines,
         snaps: SnapManager,
@@ -39,13 +41,13 @@ impl RegionRunner {
         RegionRunner { engines, snaps, mailboxes, observer, fatal }
     }
 
-    /// Installs the snapshot that a region waits for, reports how that ended by the job, and wakes the peer up.
+    /// Installs a region's pending snapshot, records the outcome in `job`, and wakes the peer.
     fn apply(&self, region_id: RegionId, job: &Job) {
         if job.start() {
             match self.install(region_id, job) {
                 Ok(Installed::Now(key)) => {
                     job.end(JobStatus::Finished);
-                    // kvdb says Normal for good: nobody will ask for the file again.
+                    // The Normal state is durable, so the file is no longer needed.
                     self.snaps.installed(&key);
                     self.observer.on_event(StoreEvent::SnapshotInstalled { region_id, index: key.index });
                 }
@@ -53,7 +55,7 @@ impl RegionRunner {
                 Ok(Installed::Cancelled) => job.end(JobStatus::Cancelled),
                 Err(error) => {
                     job.end(JobStatus::Failed);
-                    // A full disk says by itself what to do, and so does a damaged database.
+                    // Errors for a full disk or a damaged database already say what to do.
                     let advice = match &error {
                         Error::Corrupt(_) => format!("; {AFTER_DAMAGE}"),
                         _ => String::new(),
@@ -66,18 +68,21 @@ impl RegionRunner {
         wake(&*self.mailboxes, region_id, CasualMsg::SnapshotApplied);
     }
 
-    /// Replaces the data of a region that is *Applying* by that of its snapshot, and makes it *Normal*.
+    /// Replaces the data of a region in the *Applying* state with its snapshot's data, and sets the state to
+    /// *Normal*.
     ///
     /// # Crash
     ///
-    /// Data is replaced without a sync; then comes one batch that makes the region *Normal* and forgets
-    /// the snapshot's Raft state; then the sync. Batches survive in order: if the power goes, either the last one is lost, and
-    /// the next start finds *Applying* and does all of it again from the file, which is still there; or it survives, and so does
-    /// everything before it. Only then does the job say *Finished*, and only then may the file go.
+    /// The data is replaced without a sync. A final batch sets the state to *Normal* and deletes the
+    /// snapshot's copy of the Raft state, and then kvdb is synced.
+    ///
+    /// Batches survive a power failure in order. If the final batch survives, so does all the data. If it is
+    /// lost, the next startup finds *Applying* and repeats the installation from the file. So the job is
+    /// marked *Finished*, and the file is deleted, only after the sync.
     ///
     /// # Errors
-    /// The engine's, and those of a file that is gone or corrupt. The peer has acknowledged the snapshot by now, so it cannot go
-    /// on without it.
+    /// Fails if the engine fails, or if the file is missing or corrupt. The peer has already accepted the
+    /// snapshot and deleted its log, so it cannot continue without the file.
     fn install(&self, region_id: RegionId, job: &Job) -> Result<Installed> {
         let kvdb = &*self.engines.kv;
         let state = states::load_region_state(kvdb, region_id)?.unwrap_or_default();
@@ -104,10 +109,11 @@ impl RegionRunner {
         Ok(Installed::Now(key))
     }
 
-    /// Makes what stands in the region's range equal to what is in the file. Returns false if the job was cancelled.
+    /// Replaces the data in the region's range with the contents of the snapshot file. Returns false if the
+    /// job was cancelled.
     fn replace_data(&self, region: &Region, key: &SnapKey, job: &Job) -> Result<bool> {
         let kvdb = &*self.engines.kv;
-        // First, so that a file that is not there costs no data.
+        // Open the file first, so that no data is deleted if it is missing.
         let mut file = self.snaps.open_for_applying(key).map_err(unusable)?;
         let mut data = Replacement::new(kvdb, region, || !job.is_cancelling());
         while let Some(block) = file.next_block().map_err(unusable)? {
@@ -143,13 +149,13 @@ impl Runnable for RegionRunner {
     }
 }
 
-/// How an installation ended.
+/// The outcome of a snapshot installation.
 enum Installed {
-    /// The data is in place, and durable.
+    /// The data is installed and durable.
     Now(SnapKey),
     /// There was nothing to install.
     Before,
-    /// It was told to stop.
+    /// The installation was cancelled.
     Cancelled,
 }
 
