@@ -19,11 +19,11 @@ pub static SUITES: Suites = Suites {
     limit_ms: 30_000,
 };
 
-/// What no student is graded on: pre-vote, check-quorum, read index, learners, under the same faults and checks as the rest.
+/// Ungraded soak tests of pre-vote, check-quorum, read index and learners. They use the same faults and checks as the graded simulations.
 #[rustfmt::skip]
 const BEYOND: &[Test] = &[
-    simulated(SOAK, "extensions", 0, "2a-election.md#simulation", "what the core does beyond the course survives faults", &SimTest { name: "soak::extensions", face: Face::Raw, profile: Profile::EXTENSIONS }, 300),
-    simulated(SOAK, "leases", 0, "2a-election.md#simulation", "reads under leases survive skewed clocks and late messages", &SimTest { name: "soak::leases", face: Face::Raw, profile: Profile::LEASES }, 300),
+    simulated(SOAK, "extensions", 0, "2a-election.md#simulation", "pre-vote, check-quorum, read index and learners work despite faults", &SimTest { name: "soak::extensions", face: Face::Raw, profile: Profile::EXTENSIONS }, 300),
+    simulated(SOAK, "leases", 0, "2a-election.md#simulation", "lease reads stay correct despite clock skew and delayed messages", &SimTest { name: "soak::leases", face: Face::Raw, profile: Profile::LEASES }, 300),
 ];
 
 #[cfg(test)]
