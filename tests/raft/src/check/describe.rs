@@ -50,12 +50,12 @@ fn contents(message: &Message) -> String {
             format!("term {term}, after {index}@{log_term}: {entries}, commit {commit}")
         }
         MsgAppendResponse if reject => {
-            format!("term {term}, refuses what follows {index}, hint {}@{log_term}", message.reject_hint)
+            format!("term {term}, rejects entries after {index}, hint {}@{log_term}", message.reject_hint)
         }
-        MsgAppendResponse => format!("term {term}, holds all up to {index}"),
+        MsgAppendResponse => format!("term {term}, matches up to {index}"),
         MsgRequestVote | MsgRequestPreVote => format!("term {term}, log ends at {index}@{log_term}"),
         MsgRequestVoteResponse | MsgRequestPreVoteResponse => {
-            format!("term {term}, {}", if reject { "refused" } else { "granted" })
+            format!("term {term}, {}", if reject { "rejected" } else { "granted" })
         }
         MsgHeartbeat => format!("term {term}, commit {commit}"),
         MsgSnapshot => {

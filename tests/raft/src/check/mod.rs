@@ -145,7 +145,7 @@ impl Checker {
         Violation {
             rule: &rules::RESTART,
             node: id,
-            seen: format!("peer {id} refuses to start from its disk: {error}"),
+            seen: format!("peer {id} fails to start from its disk: {error}"),
         }
     }
 

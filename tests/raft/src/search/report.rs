@@ -71,23 +71,23 @@ fn describe(world: &World, step: Step) -> String {
     let what = match step.act {
         Act::Deliver { key, again: false } => format!("{} arrives", message(key)),
         Act::Deliver { key, again: true } => {
-            format!("{} arrives, and a copy of it stays on its way", message(key))
+            format!("{} arrives, and a duplicate stays in flight", message(key))
         }
         Act::Lose { key } => format!("{} is lost", message(key)),
-        Act::Campaign(node) => format!("the election timer of peer {node} runs out"),
+        Act::Campaign(node) => format!("the election timer of peer {node} expires"),
         Act::Beat(node) => format!("a heartbeat interval passes at peer {node}"),
         Act::Wait(node) => format!("more than two election timeouts pass at peer {node}"),
         Act::Lag(node) => format!("the state machine of peer {node} begins to lag, or catches up"),
         Act::Propose(node) => format!("a client proposes a command to peer {node}"),
         Act::Hold(node) => format!(
-            "the disk of peer {node} becomes slow: what it writes is not synced, what it says not sent"
+            "the disk of peer {node} stalls: its writes stay unsynced and its messages unsent"
         ),
-        Act::Release(node) => format!("the disk of peer {node} is done: it syncs, sends and goes on"),
+        Act::Release(node) => format!("the disk of peer {node} recovers: the peer syncs, sends its messages and continues"),
         Act::Crash { node, keep } => {
-            format!("peer {node} dies ({keep} unsynced writes survive at most) and starts again")
+            format!("peer {node} crashes (at most {keep} unsynced writes survive) and restarts")
         }
-        Act::Compact(node) => format!("peer {node} drops the log that it has applied"),
-        Act::Transfer { at, to } => format!("peer {at} is asked to hand leadership to {to}"),
+        Act::Compact(node) => format!("peer {node} compacts its log up to its applied index"),
+        Act::Transfer { at, to } => format!("peer {at} is asked to transfer leadership to {to}"),
         Act::Change { at, kind, node } => {
             let kind = proto::eraftpb::ConfChangeType::try_from(kind).map_or("?", |kind| kind.as_str_name());
             format!("peer {at} is asked to propose {kind} {node}")
@@ -101,10 +101,10 @@ fn describe(world: &World, step: Step) -> String {
     };
     let fuse = match step.fuse {
         None => "",
-        Some(Fuse::BeforeWrite) => "; it dies before it writes anything, and starts again",
-        Some(Fuse::BeforeSync(_)) => "; it dies before the sync, and starts again",
-        Some(Fuse::BeforeSend) => "; it dies after the sync, before it sends, and starts again",
-        Some(Fuse::BeforeApply) => "; it dies after sending, and starts again",
+        Some(Fuse::BeforeWrite) => "; it crashes before it writes anything, and restarts",
+        Some(Fuse::BeforeSync(_)) => "; it crashes before the sync, and restarts",
+        Some(Fuse::BeforeSend) => "; it crashes between the sync and sending, and restarts",
+        Some(Fuse::BeforeApply) => "; it crashes after sending, and restarts",
     };
     format!("{what}{fuse}")
 }
@@ -149,7 +149,7 @@ fn panic_finding(message: &str, place: &str, node: u64) -> Finding {
         section: "reading-a-failure.md#your-code-panicked".to_owned(),
         promised: "no message, in whatever order, makes a peer panic".to_owned(),
         seen: format!("{place}: {message}"),
-        why: "a panic takes the whole store down, and it comes back to the same log".to_owned(),
+        why: "a panic takes the whole store down, and the store restarts with the same log".to_owned(),
         node,
     }
 }
@@ -166,7 +166,7 @@ pub fn not_deterministic(wrong: &Wrong, seed: Option<u64>, cost: &Cost) -> Failu
             layer: "determinism".to_owned(),
             section: "reading-a-failure.md#not-deterministic".to_owned(),
             promised: "a peer's behaviour is decided by its configuration, its disk and its input alone".to_owned(),
-            seen: format!("{}, and nothing did when the same steps were taken again", headline(wrong)),
+            seen: format!("{}, but the same steps did not fail when they were replayed", headline(wrong)),
             why: "a failure that cannot be repeated cannot be understood. Usual causes: iterating a HashMap, a static, the \
                   clock, a random generator that is not seeded from Config::seed"
                 .to_owned(),

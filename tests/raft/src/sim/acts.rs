@@ -382,7 +382,7 @@ impl World<'_> {
         }
         if let Some(peer) = self.members().find(|peer| peer.last != leader.last) {
             let seen = format!(
-                "the log of n{} does not reach the leader's, n{}, in {ms} virtual ms: {state}",
+                "the log of n{} does not catch up with that of the leader n{} in {ms} virtual ms: {state}",
                 peer.id, leader.id
             );
             return (&laws::L3, peer.id, seen);
@@ -401,7 +401,7 @@ impl World<'_> {
                 format!("n{} does not learn what is committed within {ms} virtual ms: {state}", peer.id);
             return (&laws::L3, peer.id, seen);
         }
-        let seen = format!("the leader n{} takes no proposal for {ms} virtual ms: {state}", leader.id);
+        let seen = format!("the leader n{} accepts no proposal for {ms} virtual ms: {state}", leader.id);
         (&laws::L4, leader.id, seen)
     }
 

@@ -66,7 +66,7 @@ impl World<'_> {
             Calm::HandOver { to, .. } if self.leader() == Some(to as usize - 1) => self.ask(None),
             Calm::HandOver { until, .. } if self.now < until => Ok(()),
             Calm::HandOver { to, .. } => {
-                self.too_late(&laws::HAND_OVER, &format!("n{to}, which was chosen to lead, does not"))
+                self.too_late(&laws::HAND_OVER, &format!("the transfer target n{to} did not become leader"))
             }
         }
     }
@@ -95,7 +95,7 @@ impl World<'_> {
             return Ok(());
         }
         let seen = format!(
-            "{sent} messages in {intervals} heartbeat intervals, {others} followers, and nothing to do"
+            "an idle group sent {sent} messages in {intervals} heartbeat intervals, with {others} followers"
         );
         Err(Violation { rule: &laws::QUIET, node: 0, seen }.into())
     }

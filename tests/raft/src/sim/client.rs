@@ -98,7 +98,8 @@ impl Clients {
         let command = &mut self.commands[number as usize - 1];
         if command.accepted.is_none() {
             return broken(format!(
-                "command {number} is applied at index {}, though every peer that was asked refused it",
+                "command {number} is applied at index {}, although every peer that it was proposed to \
+                 rejected it",
                 entry.index
             ));
         }
@@ -120,11 +121,11 @@ impl Clients {
             let at_its_place = self.history.get(id.index as usize - 1);
             let seen = match at_its_place {
                 Some(applied) if applied.term == id.term && applied.number != number => format!(
-                    "n{node} took command {number} as entry {} of term {}, but another command was applied there",
+                    "n{node} accepted command {number} as entry {} of term {}, but another command was applied there",
                     id.index, id.term
                 ),
                 None if newest <= id.term => format!(
-                    "n{node} took command {number} as entry {} of term {}; no later leader replaced it, and yet it is not committed",
+                    "n{node} accepted command {number} as entry {} of term {}; no later leader replaced it, and yet it is not committed",
                     id.index, id.term
                 ),
                 _ => continue,

@@ -162,9 +162,9 @@ fn last_entries(node: &super::node::Node, status: &Status) -> Vec<(u64, u64)> {
 fn in_words(what: What<'_>, changed: bool) -> (EventKind, String, bool) {
     match what {
         What::Start => (EventKind::Start, "starts".to_owned(), true),
-        What::Crash { lost } => (EventKind::Crash, format!("dies; {lost} unsynced writes are lost"), true),
+        What::Crash { lost } => (EventKind::Crash, format!("crashes; {lost} unsynced writes are lost"), true),
         What::Tick => (EventKind::Tick, "tick".to_owned(), changed),
-        What::Campaign => (EventKind::Tick, "its election timer is made to run out".to_owned(), true),
+        What::Campaign => (EventKind::Tick, "its election timer is forced to expire".to_owned(), true),
         What::Send { number, message } => {
             let kind = EventKind::Send { message: number, to: message.to, name: name(message) };
             (kind, format!("sends to n{} {}", message.to, describe_contents(message)), true)
@@ -178,17 +178,17 @@ fn in_words(what: What<'_>, changed: bool) -> (EventKind, String, bool) {
             (EventKind::Lose { message: number, to }, "the message is lost".to_owned(), false)
         }
         What::Propose { number, accepted } => {
-            let taken = if accepted { "takes" } else { "refuses" };
+            let taken = if accepted { "accepts" } else { "rejects" };
             (EventKind::Client, format!("{taken} command {number}"), accepted)
         }
-        What::Transfer { to } => (EventKind::Client, format!("is asked to hand over to n{to}"), changed),
+        What::Transfer { to } => (EventKind::Client, format!("is asked to transfer leadership to n{to}"), changed),
         What::Change { peer, add, accepted } => {
             let (taken, verb) =
-                (if accepted { "takes" } else { "refuses" }, if add { "add" } else { "remove" });
+                (if accepted { "accepts" } else { "rejects" }, if add { "add" } else { "remove" });
             (EventKind::Client, format!("{taken} the proposal to {verb} n{peer}"), accepted)
         }
         What::Report { to, what } => {
-            (EventKind::Client, format!("is told of its message to n{to}: {what:?}"), changed)
+            (EventKind::Client, format!("gets a transport report about its message to n{to}: {what:?}"), changed)
         }
         What::Write(ready) => (EventKind::Sync, written(ready), false),
         What::Sync => (EventKind::Sync, "syncs".to_owned(), false),
@@ -204,12 +204,12 @@ fn in_words(what: What<'_>, changed: bool) -> (EventKind, String, bool) {
         What::Compact { index } => (EventKind::Sync, format!("compacts its log up to {index}"), true),
         What::Fault(fault) => (EventKind::Fault, fault_in_words(fault), false),
         What::Mended(fault) => (EventKind::Fault, format!("over: {}", fault_in_words(fault)), false),
-        What::Resume => (EventKind::Fault, "goes on after a pause".to_owned(), false),
+        What::Resume => (EventKind::Fault, "resumes after a pause".to_owned(), false),
         What::Destroyed => {
-            (EventKind::Crash, "is taken away: it was removed from the group".to_owned(), true)
+            (EventKind::Crash, "is destroyed, because it was removed from the group".to_owned(), true)
         }
         What::Heal => {
-            (EventKind::Fault, "all faults end: everything runs, every message arrives".to_owned(), true)
+            (EventKind::Fault, "all faults end: every peer runs and every message arrives".to_owned(), true)
         }
     }
 }
@@ -263,7 +263,7 @@ fn changes(before: &Status, after: &Status) -> String {
         parts.push(format!("commit {}", after.commit));
     }
     if after.transferee != before.transferee && after.transferee != 0 {
-        parts.push(format!("hands over to n{}", after.transferee));
+        parts.push(format!("transfers leadership to n{}", after.transferee));
     }
     if parts.is_empty() { String::new() } else { format!(" ⇒ {}", parts.join(", ")) }
 }

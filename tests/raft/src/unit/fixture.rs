@@ -1,5 +1,5 @@
-//! One peer with its disk, and a host that does everything right: after each event it writes what `Ready` hands out,
-//! syncs, sends, applies, advances.
+//! Test fixture: one peer, its disk and a correct host. After each event, the host persists and fsyncs the
+//! contents of each `Ready`, sends its messages, applies its committed entries and calls `advance`.
 
 use bytes::Bytes;
 use harness::panics;
@@ -16,27 +16,27 @@ use super::{Check, Promise, ensure, story};
 use crate::core::{Core, Face};
 use crate::disk::{Disk, chain};
 
-/// Election timeout of every peer here, in ticks, unless a test sets another: the default of `Config`.
+/// Default election timeout of peers in unit tests, in ticks. Equal to the default of `Config`.
 pub const ELECTION: u32 = 10;
-/// Heartbeat interval of every peer here, in ticks, unless a test sets another.
+/// Default heartbeat interval of peers in unit tests, in ticks.
 pub const HEARTBEAT: u32 = 3;
-/// More host rounds for one event, or more messages for one exchange, than any honest peer needs.
+/// Limit on the host rounds for one event or one message exchange. No correct peer reaches it.
 const STORM: usize = 5_000;
 
 const STARTS: Promise = Promise::new(
     "handout",
-    "a peer starts from what its storage holds",
-    "a store that restarts could not bring its peers back",
+    "a peer starts from the state in its storage",
+    "a store that restarts could not recover its peers",
 );
 const QUIET: Promise = Promise::new(
     "handout",
-    "after an event, has_ready() becomes false once everything that the event caused is handed out",
-    "the store would spin on this peer for ever",
+    "after an event, has_ready() becomes false once all of the event's output has been returned",
+    "the store would spin on this peer forever",
 );
 const SETTLES: Promise = Promise::new(
     "§5.3",
-    "with a network that delivers everything, an exchange of messages comes to an end",
-    "peers that answer each other for ever take the whole network",
+    "on a network that delivers everything, an exchange of messages terminates",
+    "peers that keep responding to each other saturate the network",
 );
 const CAMPAIGNS: Promise = Promise::new(
     "§5.2",
@@ -50,29 +50,30 @@ const WINS: Promise = Promise::new(
 );
 const TIMES_OUT: Promise = Promise::new(
     "§5.2",
-    "a peer that hears nothing campaigns after election_ticks to 2 * election_ticks ticks",
-    "a group whose leader is gone would stay without one",
+    "a peer that receives no messages campaigns after election_ticks to 2 * election_ticks ticks",
+    "a group whose leader has failed would never elect another",
 );
 
-/// What the product switches on. Each mode has those before it on as well.
+/// Raft extensions that a real store enables. Each mode also enables the modes before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mode {
-    /// Nothing, as in most tests.
+    /// No extensions, as in most tests.
     Plain,
-    /// `Config::check_quorum`.
+    /// Enables `Config::check_quorum`.
     CheckQuorum,
-    /// `ReadMode::Lease`.
+    /// Also enables `ReadMode::Lease`.
     Leases,
-    /// `Config::pre_vote`.
+    /// Also enables `Config::pre_vote`.
     PreVote,
 }
 
 impl Mode {
-    /// All of them.
+    /// All modes, in ascending order.
     pub const ALL: [Mode; 4] = [Mode::Plain, Mode::CheckQuorum, Mode::Leases, Mode::PreVote];
 }
 
-/// How a peer starts. `Setup::bare(1, 3)` is peer 1 of the group {1, 2, 3}, at its first start.
+/// Builder for a peer's initial state. `Setup::bare(1, 3)` is peer 1 of the group {1, 2, 3}, at its first
+/// start.
 #[derive(Clone, Debug)]
 pub struct Setup {
     face: Face,
@@ -80,7 +81,7 @@ pub struct Setup {
     base: LogId,
     log: Vec<Term>,
     hard: HardState,
-    /// Change what a test needs.
+    /// The peer's configuration, which tests may modify.
     pub config: Config,
 }
 
@@ -91,29 +92,29 @@ impl Setup {
         Setup { face, members, base: at(0, 0), log: Vec::new(), hard: HardState::default(), config }
     }
 
-    /// Driven below `RawNode`, as parts 2aa and 2ab are.
+    /// Describes peer `id` of the group `1..=voters`, driven without `RawNode` as in parts 2aa and 2ab.
     pub fn bare(id: PeerId, voters: u64) -> Setup {
         Setup::new(Face::Bare, id, voters)
     }
 
-    /// Driven through `RawNode`.
+    /// Describes peer `id` of the group `1..=voters`, driven through `RawNode`.
     pub fn raw(id: PeerId, voters: u64) -> Setup {
         Setup::new(Face::Raw, id, voters)
     }
 
-    /// The voters of the group, if not `1..=n`.
+    /// Replaces the default voters, `1..=n`.
     pub fn voters(mut self, voters: &[PeerId]) -> Setup {
         self.members.voters = voters.to_vec();
         self
     }
 
-    /// Members that only learn.
+    /// Sets the group's learners.
     pub fn learners(mut self, learners: &[PeerId]) -> Setup {
         self.members.learners = learners.to_vec();
         self
     }
 
-    /// Runs as the product does.
+    /// Enables the Raft extensions of `mode`.
     pub fn mode(mut self, mode: Mode) -> Setup {
         self.config.check_quorum = mode >= Mode::CheckQuorum;
         self.config.read_mode = if mode >= Mode::Leases { ReadMode::Lease } else { ReadMode::Quorum };
@@ -121,20 +122,21 @@ impl Setup {
         self
     }
 
-    /// Term, vote and commit index on disk.
+    /// Sets the persisted term, vote and commit index.
     pub fn hard(mut self, term: Term, vote: PeerId, commit: Index) -> Setup {
         self.hard = HardState { term, vote, commit };
         self
     }
 
-    /// Terms of the entries on disk, the first behind the snapshot. Raises the term on disk to the last of them.
+    /// Sets the persisted log to entries with the given terms, starting right after the snapshot. Raises the
+    /// persisted term to at least the last entry's term.
     pub fn log(mut self, terms: &[Term]) -> Setup {
         self.log = terms.to_vec();
         self.hard.term = self.hard.term.max(terms.last().copied().unwrap_or(0));
         self
     }
 
-    /// What came before this position is in a snapshot on disk, applied.
+    /// Starts the peer from an applied snapshot whose last entry is `base`.
     pub fn compacted(mut self, base: LogId) -> Setup {
         self.base = base;
         self.hard.term = self.hard.term.max(base.term);
@@ -143,14 +145,14 @@ impl Setup {
         self
     }
 
-    /// The state machine has applied this much, so that much is committed.
+    /// Sets the applied index, and raises the commit index to at least `index`.
     pub fn applied(mut self, index: Index) -> Setup {
         self.config.applied = index;
         self.hard.commit = self.hard.commit.max(index);
         self
     }
 
-    /// Seed of the election timeouts.
+    /// Sets the seed for the election timeouts.
     pub fn seed(mut self, seed: u64) -> Setup {
         self.config.seed = seed;
         self
@@ -178,7 +180,7 @@ impl Setup {
         Peer::open(self.face, self.config, disk)
     }
 
-    /// Starts the peer and makes it leader of the next term. What it has sent so far is forgotten.
+    /// Starts the peer and makes it leader of the next term. Discards the messages that it sent meanwhile.
     pub fn leader(self) -> Check<Peer> {
         let mut peer = self.start()?;
         peer.wins()?;
@@ -189,9 +191,9 @@ impl Setup {
 
 /// A peer, its disk, and its host.
 pub struct Peer {
-    /// The core; for tests that play the host themselves.
+    /// The Raft implementation under test. Public for tests that act as the host themselves.
     pub core: Core,
-    /// What the state machine was given, in order.
+    /// The entries that were applied to the state machine, in order.
     pub applied: Vec<Entry>,
     /// Reads that were confirmed, in order.
     pub reads: Vec<ReadState>,
@@ -214,62 +216,62 @@ impl Peer {
         Ok(peer)
     }
 
-    /// This peer.
+    /// Returns the peer's id.
     pub fn id(&self) -> PeerId {
         self.config.id
     }
 
-    /// What the peer says of itself.
+    /// Returns the status that the peer reports.
     pub fn status(&self) -> Status {
         self.core.status()
     }
 
-    /// What it is.
+    /// Returns the peer's role.
     pub fn role(&self) -> Role {
         self.status().role
     }
 
-    /// Its term.
+    /// Returns the peer's term.
     pub fn term(&self) -> Term {
         self.status().term
     }
 
-    /// Its commit index.
+    /// Returns the peer's commit index.
     pub fn commit(&self) -> Index {
         self.status().commit
     }
 
-    /// Its log, as it stands on disk.
+    /// Returns the index and term of each persisted entry.
     pub fn log(&self) -> Vec<LogId> {
         self.disk_entries().iter().map(|entry| at(entry.index, entry.term)).collect()
     }
 
-    /// The entries on disk.
+    /// Returns the persisted entries.
     pub fn disk_entries(&self) -> Vec<Entry> {
         self.core.storage().durable().entries.clone()
     }
 
-    /// Term, vote and commit index on disk.
+    /// Returns the persisted term, vote and commit index.
     pub fn disk_state(&self) -> HardState {
         self.core.storage().durable().hard_state
     }
 
-    /// What it knows of another peer's log, while it leads.
+    /// Returns the replication progress of `peer`, if this peer is the leader.
     pub fn progress(&self, peer: PeerId) -> Option<ProgressStatus> {
         self.core.progress(peer)
     }
 
-    /// In a line, for *what was seen*.
+    /// Formats the peer's state as one line, for failure reports.
     pub fn describe(&self) -> String {
         let Status { id, term, vote, role, leader_id, commit, .. } = self.status();
         format!("peer {id} is {role:?} in term {term}, vote {vote}, leader {leader_id}, commit {commit}")
     }
 
-    /// A message arrives. Whether the peer accepted it is in `answer`.
+    /// Delivers a message and runs the host. Stores the result of `step` in `answer`.
     pub fn hears(&mut self, message: Message) -> Check {
         let beats = matches!(message.msg_type(), MsgHeartbeat | MsgHeartbeatResponse);
         let before = self.status();
-        self.notes(message.from, format!("hears {}", msg::describe(&message)));
+        self.notes(message.from, format!("receives {}", msg::describe(&message)));
         self.answer = self.core.step(message);
         if beats && self.status() == before {
             story::was_idle();
@@ -277,15 +279,15 @@ impl Peer {
         self.round()
     }
 
-    /// Adds a line to the story.
+    /// Adds a line about this peer to the event log.
     fn notes(&self, from: PeerId, what: String) {
         story::note_at(self.id(), from, format!("peer {} {what}", self.id()));
     }
 
-    /// A message arrives that correct peers never send, or while the disk fails. Refusing it by a panic is legal: returns whether
-    /// the peer took it without one. The host has had no turn yet then.
+    /// Delivers a message on which the peer may legally panic: one that correct peers never send, or one that
+    /// arrives while the disk fails. Returns `true` if the peer did not panic. Does not run the host.
     pub fn survives(&mut self, message: Message) -> bool {
-        self.notes(message.from, format!("hears {}, and may panic over it", msg::describe(&message)));
+        self.notes(message.from, format!("receives {} (a panic is allowed here)", msg::describe(&message)));
         match panics::catch(|| self.core.step(message)) {
             Ok(answer) => self.answer = answer,
             Err(panic) if panic.not_implemented().is_some() => panic!("{}", panic.message),
@@ -294,7 +296,7 @@ impl Peer {
         true
     }
 
-    /// Time passes.
+    /// Ticks the peer `ticks` times, and runs the host after each tick.
     pub fn tick(&mut self, ticks: u32) -> Check {
         for _ in 0..ticks {
             let before = self.status();
@@ -308,7 +310,7 @@ impl Peer {
         Ok(())
     }
 
-    /// Lets time pass until the peer campaigns, and returns how many ticks that took.
+    /// Ticks the peer until it campaigns, and returns the number of ticks.
     pub fn until_campaign(&mut self) -> Check<u32> {
         let term = self.term();
         for ticks in 1..=2 * self.config.election_ticks {
@@ -318,13 +320,13 @@ impl Peer {
             }
         }
         Err(TIMES_OUT.broken(format!(
-            "{} ticks passed without a word from anybody, and peer {} is still in term {term}",
+            "{} ticks passed without any message, and peer {} is still in term {term}",
             2 * self.config.election_ticks,
             self.id()
         )))
     }
 
-    /// The host tells it to campaign now.
+    /// Makes the peer campaign now. Fails unless it becomes candidate or leader of the next term.
     pub fn campaigns(&mut self) -> Check {
         let before = self.status();
         self.notes(0, "is told to campaign".to_owned());
@@ -336,7 +338,7 @@ impl Peer {
         Ok(())
     }
 
-    /// Campaigns, and gets the votes of all others.
+    /// Makes the peer campaign, and grants it votes until it is the leader.
     pub fn wins(&mut self) -> Check {
         self.campaigns()?;
         let term = self.term();
@@ -351,53 +353,54 @@ impl Peer {
         Ok(())
     }
 
-    /// The other voters, by the membership that the core reports.
+    /// Returns the other voters, according to the membership that the core reports.
     pub fn others(&self) -> Vec<PeerId> {
         self.core.conf_state().voters.into_iter().filter(|&peer| peer != self.id()).collect()
     }
 
-    /// A client asks for an entry. Whether it was accepted is in `answer`.
+    /// Proposes an entry and runs the host. Stores the result of the proposal in `answer`.
     pub fn proposes(&mut self, data: &str) -> Check {
         self.notes(0, format!("is asked to propose \"{data}\""));
         self.answer = self.core.propose(Bytes::copy_from_slice(data.as_bytes()));
         self.round()
     }
 
-    /// The host asks for a membership change. Whether it was accepted is in `answer`.
+    /// Proposes a membership change and runs the host. Stores the result of the proposal in `answer`.
     pub fn proposes_change(&mut self, change: &ConfChange) -> Check {
-        self.notes(0, format!("is asked for {:?} {}", change.change_type(), change.node_id));
+        self.notes(0, format!("is asked to propose {:?} {}", change.change_type(), change.node_id));
         self.answer = self.core.propose_conf_change(change);
         self.round()
     }
 
-    /// What it has sent since the last call.
+    /// Takes the messages that the peer has sent since the last call.
     pub fn sends(&mut self) -> Vec<Message> {
         std::mem::take(&mut self.outbox)
     }
 
-    /// Those of one kind that it has sent since the last call; the others are forgotten.
+    /// Takes the messages sent since the last call, and returns those of type `kind`.
     pub fn sends_kind(&mut self, kind: MessageType) -> Vec<Message> {
         self.sends().into_iter().filter(|message| msg::is(message, kind)).collect()
     }
 
-    /// The host drops the log up to `index`, all of which is applied.
+    /// Compacts the log up to `index`, which must be applied.
     pub fn compacts(&mut self, index: Index) {
         story::note(format!("the log of peer {} is compacted up to {index}", self.id()));
         self.core.storage_mut().compact(index);
         self.core.storage_mut().sync();
     }
 
-    /// The process dies and starts again from what is on disk; the state machine kept what it applied.
+    /// Crashes the peer and restarts it from its disk. The state machine keeps its applied index.
     pub fn restarts(self) -> Check<Peer> {
         let Peer { core, config, face, .. } = self;
         let mut disk = core.storage().clone();
         disk.crash(0);
         let applied = disk.view().applied.index;
-        story::note(format!("peer {} crashes, and starts again from its disk", config.id));
+        story::note(format!("peer {} crashes and restarts from its disk", config.id));
         Peer::open(face, Config { applied, ..config }, disk)
     }
 
-    /// Exchanges messages with honest followers until nobody has anything to say. Messages to others are lost.
+    /// Exchanges messages with the model followers `mates` until the peer sends nothing more. Messages to
+    /// other peers are dropped.
     pub fn serves(&mut self, mates: &mut [Mate]) -> Check {
         for _ in 0..STORM {
             let sent = self.sends();
@@ -411,10 +414,10 @@ impl Peer {
                 }
             }
         }
-        Err(SETTLES.broken(format!("peer {} and its followers still talk after {STORM} rounds", self.id())))
+        Err(SETTLES.broken(format!("peer {} and its followers still exchange messages after {STORM} rounds", self.id())))
     }
 
-    /// As [`Peer::serves`], with so many heartbeat intervals in between.
+    /// Runs [`Peer::serves`] now and after each tick of the next `intervals` heartbeat intervals.
     pub fn serves_for(&mut self, intervals: u32, mates: &mut [Mate]) -> Check {
         self.serves(mates)?;
         for _ in 0..intervals * self.config.heartbeat_ticks {
@@ -424,7 +427,7 @@ impl Peer {
         Ok(())
     }
 
-    /// One turn of the host: everything that `Ready` hands out, until there is nothing more.
+    /// Runs the host: handles one `Ready` after another until no work is left.
     pub fn round(&mut self) -> Check {
         for _ in 0..STORM {
             if !self.core.has_ready() {
@@ -440,7 +443,7 @@ impl Peer {
             if applied > 0 {
                 self.core.advance_apply(applied);
             }
-            // Below `RawNode` nobody knows beforehand whether there is anything to hand out.
+            // Without `RawNode`, only an empty `Ready` shows that no work is left.
             if quiet && self.face == Face::Bare {
                 return Ok(());
             }
@@ -448,7 +451,7 @@ impl Peer {
         Err(QUIET.broken(format!("peer {} still has a Ready after {STORM} of them", self.id())))
     }
 
-    /// The host's first duty: snapshot, entries and hard state to disk, synced.
+    /// Persists and fsyncs the snapshot, entries and hard state of `ready`.
     pub fn writes(&mut self, ready: &Ready) {
         let disk = self.core.storage_mut();
         if let Some(snapshot) = &ready.snapshot {
@@ -461,8 +464,8 @@ impl Peer {
         disk.sync();
     }
 
-    /// The host's last duty: gives committed entries to the state machine, and says up to which index it got; 0 if there
-    /// was nothing to do.
+    /// Applies the committed entries of `ready`. Returns the last index that was applied or installed from a
+    /// snapshot, or 0 if there was none.
     pub fn applies(&mut self, ready: &Ready) -> Index {
         let installed = ready.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.as_ref());
         let mut last = installed.map_or(0, |meta| meta.index);
@@ -481,7 +484,7 @@ impl Peer {
     }
 }
 
-/// Whether a `Ready` holds no work at all.
+/// Returns whether a `Ready` contains no work.
 pub fn is_empty(ready: &Ready) -> bool {
     let nothing_to_write = ready.hard_state.is_none() && ready.snapshot.is_none() && ready.entries.is_empty();
     let nothing_to_do = ready.messages.is_empty() && ready.committed_entries.is_empty();

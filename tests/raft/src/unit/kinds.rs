@@ -1,11 +1,11 @@
-//! Every kind of message: lists that say *of whatever kind* are made from here, complete by construction.
+//! Exhaustive lists of message types, for tests that check a rule for every type.
 
 use proto::eraftpb::{Message, MessageType};
 use raft::{PeerId, Term};
 
 use super::msg::{self, at};
 
-/// What a part can be asked to handle: earlier parts have no code behind the messages of later ones.
+/// The part of the course that introduces a message type. Solutions of earlier parts cannot handle it yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Since {
     /// Part 2aa.
@@ -18,10 +18,10 @@ pub enum Since {
     Transfer,
 }
 
-/// Since when a peer can handle messages of this kind; `None` for those that never leave a process.
+/// Returns the part that introduces message type `kind`, or `None` for a local type.
 fn since(kind: MessageType) -> Option<Since> {
     use MessageType::*;
-    // Without `_`, so that a new kind cannot be forgotten.
+    // The match has no `_` arm, so that a new message type causes a compile error here.
     match kind {
         MsgHup | MsgBeat | MsgPropose | MsgUnreachable | MsgSnapStatus | MsgCheckQuorum => None,
         MsgRequestVote | MsgRequestVoteResponse | MsgRequestPreVote | MsgRequestPreVoteResponse => {
@@ -36,7 +36,7 @@ fn since(kind: MessageType) -> Option<Since> {
     }
 }
 
-/// Whether only the leader of a term sends messages of this kind.
+/// Returns whether only leaders send messages of type `kind`.
 pub fn is_from_leader(kind: MessageType) -> bool {
     matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot)
 }
@@ -45,22 +45,22 @@ fn all() -> impl Iterator<Item = MessageType> {
     (0..64).filter_map(|number| MessageType::try_from(number).ok())
 }
 
-/// Kinds that a process passes to its own peer only.
+/// Returns the local message types, which a host passes only to its own peer.
 pub fn local() -> impl Iterator<Item = MessageType> {
     all().filter(|&kind| since(kind).is_none())
 }
 
-/// Kinds that travel.
+/// Returns the message types that are sent over the network.
 pub fn travelling() -> impl Iterator<Item = MessageType> {
     all().filter(|&kind| since(kind).is_some())
 }
 
-/// Kinds that travel, and that a peer can handle by then.
+/// Returns the network message types that a solution of `part` can handle.
 pub fn handled_by(part: Since) -> impl Iterator<Item = MessageType> {
     travelling().filter(move |&kind| since(kind) <= Some(part))
 }
 
-/// A message of this kind that a correct peer of the group {1, 2, 3} may send in this term.
+/// Builds a message of type `kind` that a correct peer of the group {1, 2, 3} could send in `term`.
 pub fn sample(kind: MessageType, from: PeerId, to: PeerId, term: Term) -> Message {
     use MessageType::*;
     match kind {
@@ -69,7 +69,7 @@ pub fn sample(kind: MessageType, from: PeerId, to: PeerId, term: Term) -> Messag
         MsgReadIndex | MsgReadIndexResp => {
             Message { msg_type: kind as i32, ..msg::read_index(from, to, term, "a read") }
         }
-        // A granted pre-vote is for a term that nobody has entered; a refusal tells that of its sender.
+        // A granted pre-vote carries a future term, whereas a rejection carries its sender's current term.
         MsgRequestPreVoteResponse => Message { reject: true, ..msg::message(kind, from, to, term) },
         _ => msg::message(kind, from, to, term),
     }

@@ -1,4 +1,5 @@
-//! The other side of the wire: an honest follower of a page, so simple that it is obviously right (paper, figure 2).
+//! A minimal model follower for testing leaders. It follows figure 2 of the Raft paper and is short enough to
+//! verify by reading.
 
 use proto::eraftpb::{Entry, Message, MessageType};
 use raft::{Index, LogId, PeerId, Term};
@@ -8,8 +9,8 @@ use super::{Check, Promise, ensure};
 
 const CONTIGUOUS: Promise = Promise::new(
     "§5.3",
-    "the entries of an append follow the position before them, index by index, with terms that never decrease and \
-     never exceed the leader's",
+    "the entries of an append have consecutive indexes that follow its previous entry, and terms that never \
+     decrease and never exceed the leader's",
     "a follower could not tell where the entries belong, and logs would diverge",
 );
 const SOUND_COMMIT: Promise = Promise::new(
@@ -18,63 +19,64 @@ const SOUND_COMMIT: Promise = Promise::new(
     "a committed entry would be lost",
 );
 
-/// How a follower helps the leader to find the place where their logs agree.
+/// The quality of the hint with which a model follower rejects an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hints {
-    /// Names its last entry if the log is too short, else the entry before the refused one.
+    /// Hints at the follower's last entry if its log is too short, and otherwise at the entry before the
+    /// rejected one.
     Good,
-    /// Always the entry before the refused one.
+    /// Always hints at the entry before the rejected one.
     Poor,
 }
 
-/// An honest follower.
+/// A correct model follower.
 #[derive(Clone, Debug)]
 pub struct Mate {
-    /// Its id.
+    /// The follower's peer id.
     pub id: PeerId,
-    /// Its term.
+    /// The follower's current term.
     pub term: Term,
-    /// Its vote in that term.
+    /// The candidate that the follower voted for in its current term, or 0.
     pub vote: PeerId,
-    /// Its commit index.
+    /// The follower's commit index.
     pub commit: Index,
-    /// What it was sent, oldest first.
+    /// The messages that the follower has received, oldest first.
     pub heard: Vec<Message>,
-    /// How it refuses.
+    /// The kind of hint that the follower puts in rejections.
     pub hints: Hints,
     base: LogId,
     log: Vec<Entry>,
 }
 
 impl Mate {
-    /// A follower with entries of the given terms, the first at index 1.
+    /// Creates a follower whose log has entries with the given terms, starting at index 1.
     pub fn new(id: PeerId, terms: &[Term]) -> Mate {
         let term = terms.last().copied().unwrap_or(0);
         let log = msg::entries(1, terms);
         Mate { id, term, vote: 0, commit: 0, heard: Vec::new(), hints: Hints::Good, base: at(0, 0), log }
     }
 
-    /// As [`Mate::new`], with poor hints.
+    /// Works like [`Mate::new`], but the follower gives poor hints.
     pub fn poor(id: PeerId, terms: &[Term]) -> Mate {
         Mate { hints: Hints::Poor, ..Mate::new(id, terms) }
     }
 
-    /// Its log: index and term of each entry behind the snapshot.
+    /// Returns the index and term of each entry after the snapshot.
     pub fn log(&self) -> Vec<LogId> {
         self.log.iter().map(|entry| at(entry.index, entry.term)).collect()
     }
 
-    /// The entries behind the snapshot.
+    /// Returns the entries after the snapshot.
     pub fn entries(&self) -> &[Entry] {
         &self.log
     }
 
-    /// Its last entry, or the snapshot.
+    /// Returns the index and term of the last entry, or of the snapshot if the log is empty.
     pub fn last(&self) -> LogId {
         self.log.last().map_or(self.base, |entry| at(entry.index, entry.term))
     }
 
-    /// Where its snapshot stands; (0, 0) if it has none.
+    /// Returns the index and term of the snapshot, or (0, 0) if there is none.
     pub fn base(&self) -> LogId {
         self.base
     }
@@ -87,7 +89,8 @@ impl Mate {
         self.log.get(place as usize).map(|entry| entry.term)
     }
 
-    /// Takes a message, and says what it answers. Fails if no leader that keeps its promises could have sent it.
+    /// Handles a message and returns the response, if any. Fails if no correct leader could have sent the
+    /// message.
     pub fn answer(&mut self, message: &Message) -> Check<Option<Message>> {
         self.heard.push(message.clone());
         if message.term > self.term {

@@ -1,18 +1,18 @@
-//! Exact tests: one promise each, told as a short scene between one peer (or a few) and its surroundings.
+//! Unit tests of the Raft parts. Each checks one requirement in a short scenario with one peer or a few.
 //!
-//! They accept every legal implementation. Entries may travel one by one or together, commit indexes in appends or in
-//! heartbeats, rejections with good hints or poor ones; timeouts are whatever the dice say within the promised range.
-//! What a test asserts, it reads from messages, from the disk, from `status()` and from what the state machine was given,
-//! never from private fields, and it compares values that this package owns.
+//! The tests accept every legal implementation: entries may be sent singly or in batches, the commit index
+//! may be sent in appends or in heartbeats, rejections may carry good or poor hints, and timeouts may have
+//! any value in the specified range. Tests observe only messages, the disk, `status()` and the applied
+//! entries, never private fields. They compare only values that this package owns.
 //!
-//! | module | what |
+//! | module | contents |
 //! |---|---|
-//! | [`fixture`] | [`fixture::Peer`], one peer with its disk and a host that does everything right |
-//! | [`mate`] | [`mate::Mate`], the other side of the wire: an honest follower of a page, obviously right |
-//! | [`net`] | [`net::Net`], several peers and the network between them |
-//! | [`msg`] | messages, made and described |
-//! | [`kinds`] | every kind of message, for tests that say *of whatever kind* |
-//! | [`story`] | what happened so far in this test, in words (`harness::story`) |
+//! | [`fixture`] | [`fixture::Peer`]: one peer with its disk and a correct host |
+//! | [`mate`] | [`mate::Mate`]: a minimal model follower for testing leaders |
+//! | [`net`] | [`net::Net`]: several peers and the network between them |
+//! | [`msg`] | helpers that build and format messages |
+//! | [`kinds`] | exhaustive lists of message types |
+//! | [`story`] | the event log of the current test (`harness::story`) |
 //! | `p2aa` .. `p3a` | the tests, by part and topic |
 
 pub mod fixture;

@@ -1,4 +1,5 @@
-//! Several peers, and the network between them: it delivers in order, unless a test cuts it or drops a kind of message.
+//! A group of peers on a test network. Messages arrive in order, unless a test cuts a link or drops a message
+//! type.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,13 +9,13 @@ use raft::{Index, PeerId, Role};
 use super::fixture::{Peer, Setup};
 use super::{Check, Promise, ensure};
 
-/// More messages than any honest group needs to settle.
+/// Limit on the messages delivered until the group is idle. No correct group reaches it.
 const STORM: usize = 20_000;
 
 const SETTLES: Promise = Promise::new(
     "§5.2, §5.3",
-    "with a network that delivers everything, an exchange of messages comes to an end",
-    "peers that answer each other for ever take the whole network",
+    "on a network that delivers everything, an exchange of messages terminates",
+    "peers that keep responding to each other saturate the network",
 );
 const LEADS: Promise = Promise::new(
     "§5.2",
@@ -24,66 +25,66 @@ const LEADS: Promise = Promise::new(
 
 /// A group of peers.
 pub struct Net {
-    /// By id.
+    /// The peers, by id.
     pub peers: BTreeMap<PeerId, Peer>,
-    /// What has been sent so far.
+    /// Counts of the messages and entries sent so far.
     pub sent: Sent,
     cut: BTreeSet<(PeerId, PeerId)>,
     dropped: Vec<MessageType>,
 }
 
-/// What was sent, lost or not.
+/// Traffic counters. They include messages that the network dropped.
 #[derive(Clone, Debug, Default)]
 pub struct Sent {
-    /// Messages.
+    /// Number of messages sent.
     pub messages: usize,
-    /// Entries in appends, each copy counted, by receiver.
+    /// Number of entries sent in appends, by receiver. Resent entries count again.
     pub entries: BTreeMap<PeerId, usize>,
 }
 
-/// The same for all: peers differ by their ids.
+/// RNG seed of all peers. Their timeouts still differ, because they also depend on the peer id.
 const SEED: u64 = 7;
 
 impl Net {
-    /// The peers that these set-ups describe.
+    /// Starts one peer for each element of `setups`.
     pub fn start(setups: impl IntoIterator<Item = Setup>) -> Check<Net> {
         let started: Check<Vec<Peer>> = setups.into_iter().map(Setup::start).collect();
         let peers = started?.into_iter().map(|peer| (peer.id(), peer)).collect();
         Ok(Net { peers, sent: Sent::default(), cut: BTreeSet::new(), dropped: Vec::new() })
     }
 
-    /// A fresh group of `n` peers below `RawNode`.
+    /// Starts a new group of `n` peers that are driven without `RawNode`.
     pub fn bare(n: u64) -> Check<Net> {
         Net::start((1..=n).map(|id| Setup::bare(id, n).seed(SEED)))
     }
 
-    /// A fresh group of `n` peers behind `RawNode`.
+    /// Starts a new group of `n` peers that are driven through `RawNode`.
     pub fn raw(n: u64) -> Check<Net> {
         Net::start((1..=n).map(|id| Setup::raw(id, n).seed(SEED)))
     }
 
-    /// One of the peers.
+    /// Returns peer `id`. Panics if the group has no such peer.
     pub fn peer(&mut self, id: PeerId) -> &mut Peer {
         self.peers.get_mut(&id).expect("a peer of this group")
     }
 
-    /// Nothing passes between these two, in either direction.
+    /// Drops all messages between `a` and `b`, in both directions.
     pub fn cut(&mut self, a: PeerId, b: PeerId) {
         self.cut.extend([(a, b), (b, a)]);
     }
 
-    /// Nothing passes between this peer and any other.
+    /// Drops all messages to and from peer `id`.
     pub fn isolate(&mut self, id: PeerId) {
         let others: Vec<PeerId> = self.peers.keys().copied().filter(|&other| other != id).collect();
         others.into_iter().for_each(|other| self.cut(id, other));
     }
 
-    /// Messages of this kind are lost.
+    /// Drops all messages of type `kind`.
     pub fn drop_kind(&mut self, kind: MessageType) {
         self.dropped.push(kind);
     }
 
-    /// Everything passes again.
+    /// Restores all links and message types.
     pub fn heal(&mut self) {
         self.cut.clear();
         self.dropped.clear();
@@ -102,7 +103,7 @@ impl Net {
         Err(SETTLES.broken(format!("more than {STORM} messages, and the group has not settled")))
     }
 
-    /// What all peers have sent, without what is lost.
+    /// Takes the messages that all peers have sent, and returns those that the network does not drop.
     pub fn collect(&mut self) -> Vec<Message> {
         let sent: Vec<Message> = self.peers.values_mut().flat_map(Peer::sends).collect();
         self.sent.messages += sent.len();
@@ -115,7 +116,7 @@ impl Net {
         sent.into_iter().filter(passes).collect()
     }
 
-    /// One tick for every peer, all at the same instant; then delivers.
+    /// Ticks every peer once, then delivers all messages.
     pub fn tick(&mut self) -> Check {
         for peer in self.peers.values_mut() {
             peer.tick(1)?;
@@ -123,7 +124,7 @@ impl Net {
         self.settle()
     }
 
-    /// Time passes for the leader alone: so many of its heartbeats reach the others, and are answered.
+    /// Ticks only the leader, for `intervals` heartbeat intervals, and delivers all messages after each tick.
     pub fn beats(&mut self, leader: PeerId, intervals: u32) -> Check {
         for _ in 0..intervals * super::fixture::HEARTBEAT {
             self.peer(leader).tick(1)?;
@@ -132,19 +133,19 @@ impl Net {
         Ok(())
     }
 
-    /// This peer campaigns; messages are delivered.
+    /// Makes peer `id` campaign, then delivers all messages.
     pub fn campaign(&mut self, id: PeerId) -> Check {
         self.peer(id).campaigns()?;
         self.settle()
     }
 
-    /// This peer campaigns, and must win.
+    /// Makes peer `id` campaign, and fails unless it wins.
     pub fn elect(&mut self, id: PeerId) -> Check {
         self.campaign(id)?;
         self.ensure_leads(id)
     }
 
-    /// As [`Net::elect`], also if the peer asks for pre-votes first.
+    /// Works like [`Net::elect`], but allows the peer to request pre-votes first.
     pub fn elect_in_any_mode(&mut self, id: PeerId) -> Check {
         let peer = self.peer(id);
         peer.answer = peer.core.campaign();
@@ -159,36 +160,36 @@ impl Net {
         Ok(())
     }
 
-    /// A client asks this peer for an entry; messages are delivered.
+    /// Proposes an entry on peer `id`, then delivers all messages.
     pub fn propose(&mut self, id: PeerId, data: &str) -> Check {
         self.peer(id).proposes(data)?;
         self.settle()
     }
 
-    /// The process of this peer dies, and starts again from its disk.
+    /// Crashes peer `id` and restarts it from its disk.
     pub fn restart(&mut self, id: PeerId) -> Check {
         let peer = self.peers.remove(&id).expect("a peer of this group");
         self.peers.insert(id, peer.restarts()?);
         Ok(())
     }
 
-    /// Those that say they lead.
+    /// Returns the ids of the peers whose role is leader.
     pub fn leaders(&self) -> Vec<PeerId> {
         let leads = |peer: &&Peer| peer.role() == Role::Leader;
         self.peers.values().filter(leads).map(Peer::id).collect()
     }
 
-    /// Everybody's commit index, by id.
+    /// Returns the commit index of each peer, in id order.
     pub fn commits(&self) -> Vec<Index> {
         self.peers.values().map(Peer::commit).collect()
     }
 
-    /// Everybody in a line, for *what was seen*.
+    /// Formats the state of all peers as one line, for failure reports.
     pub fn describe(&self) -> String {
         self.peers.values().map(Peer::describe).collect::<Vec<_>>().join("; ")
     }
 
-    /// Data of the entries that a peer's state machine was given, without the empty ones of new leaders.
+    /// Returns the data of the non-empty entries that peer `id` has applied.
     pub fn given(&self, id: PeerId) -> Vec<String> {
         let data = self.peers[&id].applied.iter().filter(|entry| !entry.data.is_empty());
         data.map(|entry| String::from_utf8_lossy(&entry.data).into_owned()).collect()

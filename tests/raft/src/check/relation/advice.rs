@@ -23,7 +23,7 @@ pub fn give(case: &Case<'_>, findings: &mut Vec<Violation>) {
     let campaigns = case.post.term > case.pre.term && case.post.role == Role::Candidate;
     if campaigns && !case.view.group.voters.has(case.id) {
         advise(findings, &rules::VOTERS_CAMPAIGN, case.id, || {
-            case.tell("A peer that is no voter campaigned")
+            case.tell("A peer that is not a voter campaigned")
         });
     }
 }
@@ -34,7 +34,7 @@ fn free_vote(case: &Case<'_>, request: &Message, findings: &mut Vec<Violation>) 
     let free = post.vote == NONE && post.leader_id == NONE;
     let up_to_date = (request.log_term, request.index) >= (pre.last.term, pre.last.index);
     if asked && free && up_to_date {
-        advise(findings, &rules::GIVE_FREE_VOTE, case.id, || case.tell("A free vote was withheld"));
+        advise(findings, &rules::GIVE_FREE_VOTE, case.id, || case.tell("The peer could have granted its vote, but did not"));
     }
 }
 
@@ -51,13 +51,13 @@ fn append(case: &Case<'_>, append: &Message, findings: &mut Vec<Violation>) {
         && conflict(case, append).is_some_and(|first| first > case.pre.commit)
     {
         advise(findings, &rules::TAKE_APPEND, case.id, || {
-            case.tell("The entries of a matching append were not taken")
+            case.tell("The entries of a matching append were not accepted")
         });
     }
     let reachable = proved(case).unwrap_or(0).min(append.commit);
     if case.post.commit < reachable {
         advise(findings, &rules::FOLLOW_COMMIT, case.id, || {
-            case.tell("The leader's commit index was not taken over")
+            case.tell("The follower did not adopt the leader's commit index")
         });
     }
 }

@@ -29,7 +29,7 @@ fn leader(judge: &Judge, case: &Case<'_>) -> Verdict {
     judge.ensure(quorum(voters) || quorum(case.pre_group.voters), &rules::COMMIT_QUORUM, case.id, || {
         let acked = case.view.lead.acked.at_least(commit, voters).with(case.id).and(voters);
         case.tell(&format!(
-            "Index {commit} is committed, and only {acked} of the voters {voters} hold it, as far as was told"
+            "Index {commit} is committed, but only {acked} of the voters {voters} are known to have it"
         ))
     })?;
     let term = case.core.log_term(commit).unwrap_or_default();
@@ -55,7 +55,8 @@ fn follower(judge: &Judge, case: &Case<'_>) -> Verdict {
     };
     judge.ensure(commit <= bound, &rules::FOLLOWER_COMMIT, case.id, || match case.current(MessageType::MsgAppend) {
         Some(append) => case.tell(&format!(
-            "The leader has committed {}, the append proves the log right up to {}, and the peer committed {commit}",
+            "The leader has committed {}, the append proves that the logs match up to {}, and the peer \
+             committed {commit}",
             append.commit,
             matched.unwrap_or(0)
         )),

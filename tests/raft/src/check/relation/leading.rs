@@ -22,7 +22,7 @@ pub fn knows_members(judge: &Judge, case: &Case<'_>) -> Verdict {
     judge.ensure(wrong.is_none(), &rules::MEMBERS_KNOWN, case.id, || {
         let peer = wrong.unwrap_or_default();
         let what =
-            if members.has(peer) { "keeps no progress of" } else { "keeps the progress of the stranger" };
+            if members.has(peer) { "does not track the progress of" } else { "tracks the progress of the non-member" };
         case.tell(&format!("The leader of the members {members} {what} {peer}"))
     })
 }

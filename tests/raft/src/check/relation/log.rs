@@ -48,14 +48,14 @@ fn follower(judge: &Judge, case: &Case<'_>, append: &Message, from: Index) -> Ve
         let dropped = from == prev.index && last + 1 == from && from > case.pre.commit;
         return judge.ensure(dropped, &rules::LOG_OWNED, case.id, || {
             case.tell(&format!(
-                "The log does not hold entry {}@{}, which the append builds on, and changed all the same",
+                "The log changed, although it lacks the append's previous entry {}@{}",
                 prev.index, prev.term
             ))
         });
     }
     let Some(first) = conflict(case, append) else {
         return judge.ensure(false, &rules::CONFLICT_ONLY, case.id, || {
-            case.tell(&format!("The log holds every entry of the append, and changed from index {from} on"))
+            case.tell(&format!("The log already had every entry of the append, but changed from index {from} on"))
         });
     };
     judge.ensure(first > case.pre.commit, &rules::STATE_MACHINE_SAFETY, case.id, || {
@@ -69,8 +69,8 @@ fn follower(judge: &Judge, case: &Case<'_>, append: &Message, from: Index) -> Ve
     let end = append.index + append.entries.len() as u64;
     judge.ensure(from == first && last <= end, &rules::LOG_OWNED, case.id, || {
         case.tell(&format!(
-            "The append conflicts with the log at index {first} and ends at {end}; entries behind a conflict must go, \
-             but the log still ends at {last}"
+            "The append conflicts with the log at index {first} and ends at {end}; all entries after a \
+             conflict must be deleted, but the log still ends at {last}"
         ))
     })?;
     let wrong = append.entries.iter().filter(|entry| (first..=last).contains(&entry.index));

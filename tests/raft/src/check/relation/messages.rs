@@ -44,7 +44,7 @@ pub fn judge(
                 says.vote_request()?;
                 if !view.group.voters.has(id) {
                     advise(findings, &rules::VOTERS_CAMPAIGN, id, || {
-                        says.tell("A peer that is no voter campaigned")
+                        says.tell("A peer that is not a voter campaigned")
                     });
                 }
             }
@@ -87,7 +87,7 @@ impl Says<'_> {
         let local =
             matches!(kind, MsgHup | MsgBeat | MsgPropose | MsgUnreachable | MsgSnapStatus | MsgCheckQuorum);
         self.ensure(!local, &rules::MESSAGE_FORM, || {
-            "A message of a kind that never leaves the peer".to_owned()
+            "The peer sent a local message type".to_owned()
         })?;
         let passed_on = matches!(kind, MsgTransferLeader | MsgReadIndex);
         let addressed = message.to != 0 && message.to != id && (message.from == id || passed_on);
@@ -99,13 +99,13 @@ impl Says<'_> {
         let was_in = message.term != 0 && (self.is_current() || view.note(message.term).is_some());
         self.ensure(other_term || was_in, &rules::MESSAGE_FORM, || {
             format!(
-                "The message names term {}, in which the sender is not, and was not since it started",
+                "The message has term {}, but the sender has not been in that term since it started",
                 message.term
             )
         })?;
         let repeated = is_repeatable(kind) && view.handed.repeatable.contains(&fingerprint(message));
         self.ensure(!repeated, &rules::READY, || {
-            "The message was in the Ready before this one already, and nothing has come in since".to_owned()
+            "The previous Ready already contained this message, and the peer has had no input since".to_owned()
         })
     }
 
@@ -173,7 +173,7 @@ impl Says<'_> {
         let sound = committed
             .is_none_or(|entry| entry.term == id.term && snapshot_digest(snapshot) == Some(entry.chain));
         self.ensure(id.index > 0 && id.index <= view.now.commit && sound, &rules::SNAPSHOT_SOUND, || {
-            "The snapshot does not stand for what the group has committed up to its index".to_owned()
+            "The snapshot does not match the entries that the group has committed up to its index".to_owned()
         })
     }
 
@@ -185,7 +185,8 @@ impl Says<'_> {
         self.ensure(view.lead.caught_up.has(message.to), &rules::TRANSFER, || {
             let acked = view.lead.acked.get(message.to);
             format!(
-                "Peer {} is not the one that leadership is handed to, or does not hold the whole log: it has acknowledged {acked}",
+                "Peer {} is not the transfer target, or does not have the whole log: it has acknowledged \
+                 {acked}",
                 message.to
             )
         })
@@ -196,7 +197,7 @@ impl Says<'_> {
         let note = view.note(message.term);
         let Some(last) = note.and_then(|note| note.campaigned) else {
             return self.ensure(false, &rules::REQUEST_HONEST, || {
-                format!("The sender is no candidate of term {}", message.term)
+                format!("The sender is not a candidate in term {}", message.term)
             });
         };
         let honest = (message.index, message.log_term) == (last.index, last.term);
@@ -212,7 +213,7 @@ impl Says<'_> {
         }
         let vote = view.note(message.term).map_or(0, |note| note.vote);
         self.ensure(vote == message.to, &rules::ONE_VOTE, || {
-            format!("The vote of term {} is granted to {}, and was given to {vote}", message.term, message.to)
+            format!("The message grants the vote of term {} to {}, but the peer voted for {vote}", message.term, message.to)
         })
     }
 
@@ -233,7 +234,7 @@ impl Says<'_> {
     fn transfer(&self) -> Verdict {
         let Says { view, message, .. } = *self;
         self.ensure(view.wanted.has(message.from), &rules::TRANSFER, || {
-            format!("Passed on as a wish for {}; the wishes were for {}", message.from, view.wanted)
+            format!("The forwarded transfer request has the target {}, but the requested targets were {}", message.from, view.wanted)
         })
     }
 }

@@ -123,15 +123,15 @@ fn proposal(judge: &Judge, case: &Case<'_>) -> Verdict {
     if case.refused {
         let untouched = case.pre == case.post && case.change == Change::None;
         judge.ensure(untouched, &rules::PROPOSAL, case.id, || {
-            case.tell("A refused proposal changed the peer")
+            case.tell("A rejected proposal changed the peer's state")
         })?;
         return judge.ensure(!must_accept(case), &rules::PROPOSAL, case.id, || {
-            case.tell("A leader that is not handing over refused a proposal")
+            case.tell("A leader rejected a proposal, although no leader transfer is in progress")
         });
     }
     let appended = case.post.last.index > case.pre.last.index;
     judge.ensure(appended, &rules::PROPOSAL, case.id, || {
-        case.tell("The proposal was answered with Ok, and nothing was appended to the log")
+        case.tell("The proposal returned Ok, but nothing was appended to the log")
     })
 }
 

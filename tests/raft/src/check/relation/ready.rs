@@ -63,7 +63,7 @@ pub fn states(
     findings: &mut Vec<Violation>,
 ) -> Verdict {
     let handed = &mut view.handed;
-    ensure(judge, !handed.is_out, id, || "two Readys are out at once (the checks' own mistake)".to_owned())?;
+    ensure(judge, !handed.is_out, id, || "two Readys are outstanding at once (a bug in the test harness)".to_owned())?;
     let (hard, soft) = (hard_state(&view.now), soft_state(&view.now));
     let before = handed.hard_state;
     let vote_changed = (hard.term, hard.vote) != (before.term, before.vote);
@@ -95,7 +95,7 @@ pub fn states(
     })?;
     if ready.must_sync && !needed {
         advise(findings, &rules::SYNC_NEEDED, id, || {
-            format!("Peer {id} asks for a sync for at most a commit index")
+            format!("Peer {id} sets must_sync, although at most the commit index has changed")
         });
     }
     let idle = ready.soft_state.is_none() && ready.hard_state.is_none() && ready.snapshot.is_none();
@@ -110,10 +110,10 @@ pub fn snapshot(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdi
     let said = ready.snapshot.as_ref().map(snapshot_id);
     ensure(judge, said == expected, id, || match (said, expected) {
         (None, Some(at)) => {
-            format!("the snapshot at {}@{} was taken, and is not handed out", at.index, at.term)
+            format!("the snapshot at {}@{} was accepted, but is not in the Ready", at.index, at.term)
         }
-        (Some(at), None) => format!("a snapshot at {}@{} is handed out (again)", at.index, at.term),
-        _ => format!("the snapshot is {said:?}, and {expected:?} was taken"),
+        (Some(at), None) => format!("the Ready has a snapshot at {}@{}, although none is pending", at.index, at.term),
+        _ => format!("the Ready has the snapshot {said:?}, but {expected:?} was accepted"),
     })?;
     let chain = view.log.chain(view.log.base());
     let same = ready.snapshot.as_ref().is_none_or(|snapshot| snapshot_digest(snapshot) == chain);
@@ -127,14 +127,14 @@ pub fn entries(judge: &Judge, view: &mut View, ghost: &mut Ghost, id: u64, ready
     let (lowest, highest) = view.handed.dirty;
     let Some(first) = ready.entries.first() else {
         ensure(judge, highest == CLEAN, id, || {
-            format!("entries from {highest} on are new, and are not handed out")
+            format!("entries from {highest} on are new, but are not in the Ready")
         })?;
         view.handed.out = None;
         view.handed.is_out = true;
         return Ok(());
     };
     ensure(judge, highest != CLEAN && first.index >= lowest, id, || {
-        format!("entry {} is handed out again: new are {}", first.index, told_new(highest))
+        format!("entry {} is in a Ready again; the new entries are: {}", first.index, told_new(highest))
     })?;
     ensure(judge, first.index <= highest, id, || {
         format!("entries start at {}, and those from {highest} on are new: some are left out", first.index)
@@ -144,14 +144,14 @@ pub fn entries(judge: &Judge, view: &mut View, ghost: &mut Ghost, id: u64, ready
     for entry in &ready.entries {
         let term = view.log.term(entry.index);
         ensure(judge, entry.index == index && term == Some(entry.term), id, || {
-            format!("entry {}@{} stands where {index}@{term:?} should", entry.index, entry.term)
+            format!("the Ready has entry {}@{} where {index}@{term:?} is expected", entry.index, entry.term)
         })?;
         if let Some(before) = digest {
             let after = chain(before, entry);
             view.log.set_chain(index, after);
             let known = ghost.note_prefix(index, entry.term, after);
             judge.ensure(known, &rules::LOG_MATCHING, id, || {
-                format!("Peer {id} holds another entry {index} of term {} than somebody else", entry.term)
+                format!("Peer {id} has an entry {index} of term {} that differs from another peer's", entry.term)
             })?;
             digest = Some(after);
         }
@@ -180,7 +180,7 @@ pub fn committed(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verd
             )
         })?;
         judge.ensure(next <= view.now.commit, &rules::STATE_MACHINE_SAFETY, id, || {
-            format!("Peer {id} hands out entry {next} as committed; its commit index is {}", view.now.commit)
+            format!("Peer {id} returns entry {next} as committed, but its commit index is {}", view.now.commit)
         })?;
         let at = LogId { term: entry.term, index: entry.index };
         let before = view.log.chain(next - 1).or_else(|| view.log.chain(next).map(|_| 0));

@@ -12,7 +12,7 @@ use crate::core::Input;
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
     judge
-        .ensure(post.term >= pre.term, &rules::TERM_MONOTONIC, case.id, || case.tell("The term went back"))?;
+        .ensure(post.term >= pre.term, &rules::TERM_MONOTONIC, case.id, || case.tell("The term decreased"))?;
     judge.ensure(rises_for_a_reason(case), &rules::TERM_STEP, case.id, || {
         case.tell("The term rose without a reason")
     })?;

@@ -22,8 +22,8 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     if campaigned(pre, post) {
         return judge.ensure(timers.since_reset >= low, &rules::ELECTION_TIMER, case.id, || {
             case.tell(&format!(
-                "The peer campaigned {} ticks after its timer was to start anew (it started, campaigned, gave a vote, or \
-                 heard its leader); election_ticks is {low}",
+                "The peer campaigned {} ticks after its election timer should have been reset (by a start, \
+                 a campaign, a granted vote or a message from its leader); election_ticks is {low}",
                 timers.since_reset
             ))
         });

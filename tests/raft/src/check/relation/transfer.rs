@@ -19,15 +19,15 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     }
     let ensure = |holds: bool, seen: &str| {
         judge.ensure(holds, &rules::TRANSFER, case.id, || {
-            case.tell(&format!("The hand-over to {target} {seen}"))
+            case.tell(&format!("The leader transfer to {target} {seen}"))
         })
     };
-    ensure(post.role == Role::Leader, "is under way at a peer that does not lead")?;
-    ensure(target != case.id, "is a hand-over of the leader to itself")?;
-    ensure(case.view.group.voters.has(target), "goes to a peer that is not a voter")?;
+    ensure(post.role == Role::Leader, "is in progress on a peer that is not the leader")?;
+    ensure(target != case.id, "has the leader itself as its target")?;
+    ensure(case.view.group.voters.has(target), "has a target that is not a voter")?;
     let proposed =
         matches!(case.input, Input::Propose(_) | Input::ProposeConfChange(_)) && pre.transferee == target;
-    ensure(!proposed || case.refused, "is under way, and a proposal was accepted")?;
+    ensure(!proposed || case.refused, "is in progress, but a proposal was accepted")?;
     let ticks = if pre.transferee == target { case.view.timers.handing_over } else { 0 };
     let limit = 2 * judge.election_ticks + 2;
     ensure(
@@ -48,7 +48,8 @@ fn changes(judge: &Judge, case: &Case<'_>) -> Verdict {
         };
         return judge.ensure(after == expected, &rules::TRANSFER, case.id, || {
             case.tell(&format!(
-                "Leadership was being handed to {before} (0: to nobody), {wish} was wished for, and now it is handed to {after}"
+                "The transfer target was {before} (0: none), a transfer to {wish} was requested, and now \
+                 the target is {after}"
             ))
         });
     }
@@ -62,7 +63,7 @@ fn changes(judge: &Judge, case: &Case<'_>) -> Verdict {
         };
     judge.ensure(before == after || ends, &rules::TRANSFER, case.id, || {
         case.tell(&format!(
-            "Leadership was being handed to {before} (0: to nobody), and now to {after}, without a reason"
+            "The transfer target changed from {before} (0: none) to {after} without a reason"
         ))
     })
 }

@@ -15,7 +15,7 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let given = pre.term == post.term && pre.vote != NONE;
     judge.ensure(!given, &rules::ONE_VOTE, case.id, || {
         let whom = if post.vote == NONE {
-            "was taken back".to_owned()
+            "was withdrawn".to_owned()
         } else {
             format!("went to {} too", post.vote)
         };
@@ -34,7 +34,7 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let Some(request) = request else {
         return judge.ensure(false, &rules::VOTE_ASKED, case.id, || {
             case.tell(&format!(
-                "The vote of term {} is {}, which did not ask for it now",
+                "The vote of term {} went to {}, although this call is not a vote request from that peer",
                 post.term, post.vote
             ))
         });

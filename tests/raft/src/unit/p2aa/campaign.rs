@@ -1,4 +1,4 @@
-//! Starting a peer, campaigning, counting votes.
+//! Tests of starting a peer, campaigning and counting votes.
 
 use proto::eraftpb::MessageType::{MsgHup, MsgRequestVote, MsgRequestVoteResponse};
 use raft::{NONE, PeerId, Role};
@@ -8,11 +8,11 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const FIRST_START: Promise = Promise::new(
     "§5.2",
-    "at its first start a peer is a follower of nobody, in term 0, without a vote, and says nothing",
-    "peers that start as anything else disturb the group, or elect two leaders",
+    "a new peer starts as a follower in term 0, with no vote and no known leader, and sends no messages",
+    "a peer that starts in any other state disrupts the group, or helps to elect two leaders",
 );
 
-/// A fresh peer.
+/// Checks the initial state of a new peer.
 pub fn starts_as_follower() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     let (status, sent) = (peer.status(), peer.sends());
@@ -25,12 +25,12 @@ pub fn starts_as_follower() -> Check {
 
 const RESTORES: Promise = Promise::new(
     "§5.2, figure 2",
-    "currentTerm and votedFor are persisted: a peer that starts again is in the term that its disk names, and has voted \
-     as its disk says",
+    "currentTerm and votedFor are persistent: a restarted peer has the term and the vote that are on its \
+     disk",
     "a peer that forgets its vote votes again in the same term, and two leaders are elected",
 );
 
-/// A restart from a disk with a term and a vote.
+/// Restarts a peer whose disk holds a term and a vote.
 pub fn restart_keeps_term_and_vote() -> Check {
     let mut peer = Setup::bare(1, 3).hard(5, 2, 0).start()?;
     let status = peer.status();
@@ -50,11 +50,11 @@ pub fn restart_keeps_term_and_vote() -> Check {
 
 const VOTE_STORED: Promise = Promise::new(
     "§5.2, figure 2",
-    "a vote is part of the hard state that the host stores before the answer goes out",
+    "a vote is part of the hard state, which the host persists before it sends the response",
     "after a crash the peer would vote again in the same term, and two leaders are elected",
 );
 
-/// A vote, a crash, another candidate of the same term.
+/// Crashes a peer after it has voted, then lets another candidate of the same term request its vote.
 pub fn vote_survives_a_crash() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.hears(msg::vote(2, 1, 4, msg::at(0, 0)))?;
@@ -83,16 +83,18 @@ pub fn vote_survives_a_crash() -> Check {
 const CAMPAIGN: Promise = Promise::new(
     "§5.2",
     "to begin an election a peer raises its term by one, votes for itself, and asks every other member for its vote",
-    "without a new term there are two leaders in one term; whoever is not asked cannot help to elect",
+    "without a new term there can be two leaders in one term; a voter that is not asked cannot contribute \
+     to a majority",
 );
 
 const TELLS_COMMIT: Promise = Promise::new(
     "handout",
-    "a vote request says what its sender knows to be committed, index and term: `send` sees to that",
-    "if only the candidate knows that the group has changed, the others count votes in the old one for ever",
+    "a vote request carries the index and term of its sender's last committed entry, which `send` fills in",
+    "if only the candidate knows that a membership change is committed, the others keep using the old \
+     membership forever",
 );
 
-/// What a campaign does: of peers that have nothing, and of one with a snapshot.
+/// Checks the state and requests of a candidate, both with an empty disk and with a snapshot.
 pub fn campaign_asks_everybody() -> Check {
     for (voters, snapshot) in [(2, msg::at(0, 0)), (3, msg::at(0, 0)), (5, msg::at(9, 4))] {
         let mut peer = Setup::bare(1, voters).hard(6, 2, 0).compacted(snapshot).start()?;
@@ -110,7 +112,7 @@ pub fn campaign_asks_everybody() -> Check {
         ensure!(CAMPAIGN, own_term, "candidate 1 of term 7 sent {}", msg::describe_all(&sent));
         let told: Vec<_> = sent.iter().map(|request| msg::at(request.commit, request.commit_term)).collect();
         let right = told.iter().all(|&committed| committed == snapshot);
-        ensure!(TELLS_COMMIT, right, "a snapshot at {snapshot:?} is all it has; it told of {told:?}");
+        ensure!(TELLS_COMMIT, right, "it has only a snapshot at {snapshot:?}; its requests reported {told:?} as committed");
     }
     Ok(())
 }
@@ -118,21 +120,22 @@ pub fn campaign_asks_everybody() -> Check {
 const MAJORITY: Promise = Promise::new(
     "§5.2",
     "a candidate wins if, and only if, it has the votes of a majority of all members, its own included",
-    "with less, two candidates win the same term; with more, a group with a dead member has no leader",
+    "with fewer votes, two candidates can win the same term; if more are required, one failed member blocks \
+     elections",
 );
 
-/// So many of the others grant their vote to peer 1 of a group of `voters`.
+/// Returns the role of candidate 1 in a group of `voters` after `granted` other peers have voted for it.
 fn role_with(voters: u64, granted: u64) -> Check<Role> {
     let mut peer = Setup::bare(1, voters).start()?;
     peer.campaigns()?;
     for voter in 2..2 + granted {
         peer.hears(msg::grant(voter, 1, 1))?;
     }
-    ensure!(MAJORITY, peer.term() == 1, "votes for term 1 came in; {}", peer.describe());
+    ensure!(MAJORITY, peer.term() == 1, "votes for term 1 arrived; {}", peer.describe());
     Ok(peer.role())
 }
 
-/// Every group size, every number of votes.
+/// Checks each combination of group size and number of votes.
 pub fn majority_wins() -> Check {
     for voters in 1..=7 {
         for granted in 0..voters {
@@ -153,10 +156,10 @@ pub fn majority_wins() -> Check {
 const ALONE: Promise = Promise::new(
     "§5.2",
     "a peer that is alone in its group is a majority: it becomes leader as soon as it campaigns",
-    "a group of one would never serve",
+    "a group of one could never serve clients",
 );
 
-/// A group of one.
+/// Checks that a single voter elects itself without sending messages.
 pub fn single_peer_leads_at_once() -> Check {
     let mut peer = Setup::bare(1, 1).start()?;
     peer.until_campaign()?;
@@ -164,24 +167,24 @@ pub fn single_peer_leads_at_once() -> Check {
     let leads = status.role == Role::Leader && (status.term, status.leader_id) == (1, 1);
     ensure!(ALONE, leads, "after its election timeout {}", peer.describe());
     let sent = peer.sends();
-    ensure!(ALONE, sent.is_empty(), "there is nobody to talk to, yet it sent {}", msg::describe_all(&sent));
+    ensure!(ALONE, sent.is_empty(), "the group has no other member, yet it sent {}", msg::describe_all(&sent));
     Ok(())
 }
 
 const REFUSED: Promise = Promise::new(
     "§5.2",
-    "a refused vote does not count for the candidate, whatever the number of answers",
+    "a rejected vote does not count for the candidate, whatever the number of responses",
     "two leaders could be elected in one term",
 );
 
-/// Refusals, before and between grants.
+/// Delivers rejections before and between granted votes.
 pub fn refusals_do_not_count() -> Check {
     let mut peer = Setup::bare(1, 5).start()?;
     peer.campaigns()?;
     for voter in [2, 3, 4, 5] {
         peer.hears(msg::refuse(voter, 1, 1))?;
         let ok = peer.role() != Role::Leader && peer.term() == 1 && peer.status().leader_id == NONE;
-        ensure!(REFUSED, ok, "after a refusal by {voter} {}", peer.describe());
+        ensure!(REFUSED, ok, "after a rejection by {voter} {}", peer.describe());
     }
     let mut peer = Setup::bare(1, 5).start()?;
     peer.campaigns()?;
@@ -195,11 +198,12 @@ pub fn refusals_do_not_count() -> Check {
 
 const GOES_ON: Promise = Promise::new(
     "§5.2",
-    "a refused vote is not a lost election: a candidate wins as soon as a majority has granted, whoever has refused",
-    "one peer that voted for somebody else would keep a group from having a leader",
+    "one rejection does not lose an election: a candidate wins as soon as a majority has granted its vote",
+    "a single peer that voted for another candidate could prevent any leader from being elected",
 );
 
-/// Groups of every size, with as many refusals as leave a majority, before the grants and after the first of them.
+/// Delivers the most rejections that still allow a majority, either before the granted votes or after the
+/// first of them, in groups of each size.
 pub fn refusal_is_no_defeat() -> Check {
     for voters in 3..=7_u64 {
         let majority = voters / 2 + 1;
@@ -216,7 +220,7 @@ pub fn refusal_is_no_defeat() -> Check {
             ensure!(
                 GOES_ON,
                 leads,
-                "{refusals} of {voters} refused, all others granted; {}",
+                "{refusals} of {voters} rejected, all others granted; {}",
                 peer.describe()
             );
         }
@@ -230,7 +234,7 @@ const ONE_EACH: Promise = Promise::new(
     "the network may deliver a message twice; a candidate would lead without a majority",
 );
 
-/// The network delivers a grant three times.
+/// Delivers the same granted vote three times.
 pub fn repeated_grant_counts_once() -> Check {
     let mut peer = Setup::bare(1, 5).start()?;
     peer.campaigns()?;
@@ -251,10 +255,10 @@ pub fn repeated_grant_counts_once() -> Check {
 const STRANGERS: Promise = Promise::new(
     "§5.2",
     "only members of the group have a vote",
-    "removed peers could elect a leader that the group's majority knows nothing of",
+    "removed peers could elect a leader without a majority of the group",
 );
 
-/// Votes from peers that are no members.
+/// Delivers votes from peers outside the group.
 pub fn strangers_have_no_vote() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.campaigns()?;
@@ -264,7 +268,7 @@ pub fn strangers_have_no_vote() -> Check {
     ensure!(
         STRANGERS,
         peer.role() == Role::Candidate,
-        "7, 8 and 9 are no members of 1..=3; {}",
+        "7, 8 and 9 granted their votes, but the members are 1..=3; {}",
         peer.describe()
     );
     Ok(())
@@ -276,7 +280,7 @@ const NOT_A_MEMBER: Promise = Promise::new(
     "a removed peer would disturb the group with ever higher terms; one that was just created would elect itself",
 );
 
-/// A removed peer, and one that has just been created by a message and knows no group yet.
+/// Checks a removed peer, and an uninitialized peer that does not know its group yet.
 pub fn non_member_never_campaigns() -> Check {
     for voters in [&[1, 2, 3][..], &[]] {
         let mut peer = Setup::bare(4, 3).voters(voters).start()?;
@@ -294,11 +298,12 @@ pub fn non_member_never_campaigns() -> Check {
 
 const AGAIN: Promise = Promise::new(
     "§5.2",
-    "a candidate that neither wins nor hears of a winner times out, and starts a new election with the next term",
+    "a candidate that neither wins nor learns of a winner times out, and starts a new election in the next \
+     term",
     "after a split vote the group would stay without a leader",
 );
 
-/// A candidate that nobody answers.
+/// Lets a candidate time out without any responses.
 pub fn candidate_tries_again() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.campaigns()?;
@@ -307,7 +312,7 @@ pub fn candidate_tries_again() -> Check {
         peer.until_campaign()?;
         let status = peer.status();
         let stands = status.role == Role::Candidate && (status.term, status.vote) == (term, 1);
-        ensure!(AGAIN, stands, "nobody answered the campaign of term {}; {}", term - 1, peer.describe());
+        ensure!(AGAIN, stands, "the campaign of term {} got no responses; {}", term - 1, peer.describe());
         let asked = peer.sends_kind(MsgRequestVote);
         let all =
             [2, 3].iter().all(|to| asked.iter().any(|request| request.to == *to && request.term == term));
@@ -322,14 +327,14 @@ const FRESH_VOTES: Promise = Promise::new(
     "a candidate would lead without a majority in its term, perhaps beside another leader",
 );
 
-/// A grant for term 1 arrives when the candidate already stands in term 2.
+/// Delivers a vote for term 1 to a candidate that is already in term 2.
 pub fn late_grant_is_not_counted() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.campaigns()?;
     peer.campaigns()?;
     peer.hears(msg::grant(2, 1, 1))?;
     let ok = peer.role() == Role::Candidate && peer.term() == 2;
-    ensure!(FRESH_VOTES, ok, "a grant of term 1 came late; {}", peer.describe());
+    ensure!(FRESH_VOTES, ok, "a grant of term 1 arrived late; {}", peer.describe());
     let mut peer = Setup::bare(1, 5).start()?;
     peer.campaigns()?;
     peer.hears(msg::grant(2, 1, 1))?;

@@ -1,4 +1,4 @@
-//! Several peers elect a leader.
+//! Tests of elections in a group of several peers.
 
 use proto::eraftpb::MessageType::MsgRequestVoteResponse;
 use raft::{PeerId, Role};
@@ -7,7 +7,7 @@ use crate::unit::fixture::ELECTION;
 use crate::unit::net::Net;
 use crate::unit::{Check, Promise, ensure};
 
-/// Everybody follows `leader`, in the same term.
+/// Returns whether all peers recognize `leader` and are in the same term.
 fn all_follow(net: &Net, leader: PeerId) -> bool {
     let term = net.peers[&leader].term();
     net.peers.values().all(|peer| {
@@ -19,11 +19,11 @@ fn all_follow(net: &Net, leader: PeerId) -> bool {
 
 const ELECTS: Promise = Promise::new(
     "§5.2",
-    "a campaign that nothing disturbs makes one leader, and after its first heartbeats all others follow it",
-    "the group could not serve anybody",
+    "without faults, a campaign elects one leader, and all other peers follow it after its first heartbeats",
+    "the group could not serve clients",
 );
 
-/// One campaign in groups of one to seven.
+/// Runs one campaign in groups of one to seven peers.
 pub fn undisturbed_campaign_wins() -> Check {
     for n in 1..=7 {
         let mut net = Net::bare(n)?;
@@ -41,11 +41,11 @@ pub fn undisturbed_campaign_wins() -> Check {
 
 const CHANGES: Promise = Promise::new(
     "§5.2",
-    "whoever campaigns with the next term is elected, and the leader before it steps down",
-    "a group whose leader is gone could not replace it",
+    "a peer that campaigns in the next term is elected, and the previous leader steps down",
+    "a group could not replace a failed leader",
 );
 
-/// Each peer in turn, twice around.
+/// Elects each peer in turn, twice.
 pub fn leadership_changes_hands() -> Check {
     let mut net = Net::bare(3)?;
     for (campaign, id) in [1, 2, 3, 1, 2, 3].into_iter().enumerate() {
@@ -60,10 +60,10 @@ pub fn leadership_changes_hands() -> Check {
 const QUORUM: Promise = Promise::new(
     "§5.2",
     "a leader is elected if, and only if, the candidate reaches a majority",
-    "both halves of a divided network would have a leader",
+    "both sides of a network partition would have a leader",
 );
 
-/// Groups of which some peers are cut off.
+/// Runs a campaign in groups in which some peers are partitioned away.
 pub fn majority_must_be_reachable() -> Check {
     for (n, isolated, wins) in
         [(3, 1, true), (3, 2, false), (4, 1, true), (4, 2, false), (5, 2, true), (5, 3, false)]
@@ -86,18 +86,19 @@ pub fn majority_must_be_reachable() -> Check {
 
 const SPLIT: Promise = Promise::new(
     "§5.2",
-    "when the vote is split nobody leads that term, and a later term elects a leader",
-    "the group would have two leaders, or none for ever",
+    "a split vote elects no leader in that term, and a later term elects one",
+    "the group would have two leaders, or none forever",
 );
 
-/// Two candidates of one term take half of the votes each; then one of them tries again.
+/// Splits the votes evenly between two candidates of one term. One of them then campaigns again.
 pub fn split_vote_elects_nobody() -> Check {
     let mut net = Net::bare(4)?;
     net.cut(1, 4);
     net.cut(2, 3);
     net.peer(1).campaigns()?;
     net.peer(2).campaigns()?;
-    // 1 has its own vote and that of 3, 2 that of 4: each is refused by the other.
+    // Peer 1 has its own vote and that of peer 3. Peer 2 has its own and that of peer 4. Peers 1 and 2 reject
+    // each other.
     net.settle()?;
     ensure!(SPLIT, net.leaders().is_empty(), "in term 1, 3 voted for 1 and 4 for 2; {}", net.describe());
     net.heal();
@@ -113,7 +114,7 @@ const RIVALS: Promise = Promise::new(
     "there would be two leaders in one term",
 );
 
-/// Two candidates; the answers to one of them are lost first.
+/// Lets two candidates compete in one term, while messages of one of them are lost at first.
 pub fn rivals_settle_on_one() -> Check {
     let mut net = Net::bare(3)?;
     net.cut(1, 3);
@@ -140,11 +141,11 @@ pub fn rivals_settle_on_one() -> Check {
 
 const LOST_ANSWERS: Promise = Promise::new(
     "§5.2",
-    "votes that are lost on their way elect nobody, and are no obstacle to the next election",
-    "one lost message would cost the group its leader for ever",
+    "lost votes elect no leader, and do not block the next election",
+    "one lost message would cost the group its leader forever",
 );
 
-/// All votes of the first election are lost.
+/// Drops all vote responses of the first election.
 pub fn lost_votes_are_made_up_for() -> Check {
     let mut net = Net::bare(3)?;
     net.drop_kind(MsgRequestVoteResponse);
@@ -152,7 +153,7 @@ pub fn lost_votes_are_made_up_for() -> Check {
     ensure!(
         LOST_ANSWERS,
         net.leaders().is_empty(),
-        "all answers to 1's campaign were lost; {}",
+        "all responses to 1's campaign were lost; {}",
         net.describe()
     );
     net.heal();
@@ -163,11 +164,11 @@ pub fn lost_votes_are_made_up_for() -> Check {
 
 const ALIVE: Promise = Promise::new(
     "§5.2, §5.6",
-    "a group whose peers hear each other elects a leader by itself within a few election timeouts, and keeps it",
-    "the group would serve nobody, or only now and then",
+    "a fully connected group elects a leader within a few election timeouts, and keeps it",
+    "the group would be unavailable some or all of the time",
 );
 
-/// All clocks tick together; only the random timeouts tell the peers apart.
+/// Ticks all peers in lockstep, so that only their random timeouts break the tie.
 pub fn group_elects_and_keeps_a_leader() -> Check {
     for n in [2, 3, 5] {
         let mut net = Net::bare(n)?;

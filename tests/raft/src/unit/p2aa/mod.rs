@@ -1,5 +1,5 @@
-//! Exact tests of part 2aa, leader election. No proposals, empty logs, nothing asserted about logs: the log is built in
-//! the next part.
+//! Unit tests of part 2aa, leader election. They make no proposals and assert nothing about logs, because
+//! students implement the log in the next part.
 
 pub mod campaign;
 pub mod group;

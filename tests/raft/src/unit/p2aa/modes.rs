@@ -1,5 +1,5 @@
-//! Elections as a store runs them: with pre-votes, check-quorum and leases, which are given, and rest on what is written here;
-//! and with learners.
+//! Tests of elections with learners, pre-vote, check-quorum and leases. The last three are given code that
+//! depends on the student's election code.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +13,15 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const ROUNDS: Promise = Promise::new(
     "§5.2, thesis §9.6",
-    "a peer that campaigns in vain waits a whole election timeout before it tries again, also if it only asks for pre-votes",
-    "a peer that is cut off would fill the network with its questions",
+    "after a failed campaign, a peer waits a full election timeout before it retries, even if it only \
+     requests pre-votes",
+    "a partitioned peer would flood the network with requests",
 );
 
-/// A peer that nobody answers asks for pre-votes.
+/// Checks how often a peer that gets no responses requests pre-votes.
 pub fn pre_votes_come_once_a_timeout() -> Check {
-    // The term stays, and so may the timeout: some of these draw the shortest.
+    // A pre-vote does not change the term, so the timeout may stay the same too. Some of these seeds draw the
+    // shortest timeout.
     (0..200).try_for_each(asks_in_vain)
 }
 
@@ -31,7 +33,7 @@ fn asks_in_vain(seed: u64) -> Check {
         peer.tick(1)?;
         if !peer.sends_kind(MsgRequestPreVote).is_empty() {
             let waited = now - std::mem::replace(&mut last_at, now);
-            ensure!(ROUNDS, waited >= ELECTION, "it asks after {waited} ticks; election_ticks is {ELECTION}");
+            ensure!(ROUNDS, waited >= ELECTION, "it requested pre-votes after {waited} ticks; election_ticks is {ELECTION}");
             rounds += 1;
         }
     }
@@ -39,7 +41,7 @@ fn asks_in_vain(seed: u64) -> Check {
     ensure!(
         ROUNDS,
         right,
-        "{timeouts} election timeouts, nobody answered: {rounds} rounds; {}",
+        "it requested pre-votes {rounds} times in {timeouts} election timeouts without responses; {}",
         peer.describe()
     );
     Ok(())
@@ -47,11 +49,12 @@ fn asks_in_vain(seed: u64) -> Check {
 
 const YIELDS: Promise = Promise::new(
     "§5.2, thesis §9.6",
-    "a peer that asks for pre-votes, and hears the leader of its term, follows it, and counts the answers no more",
+    "a pre-candidate that receives a message from the leader of its term becomes a follower and stops \
+     counting pre-votes",
     "it would go on to depose a leader that is alive",
 );
 
-/// A peer has lost sight of its leader, asks for pre-votes, and hears the leader again.
+/// Lets a follower time out and request pre-votes, then delivers a heartbeat from its leader.
 pub fn pre_candidate_follows_the_leader() -> Check {
     let mut peer = Setup::bare(1, 3).mode(Mode::PreVote).hard(1, 3, 0).start()?;
     peer.tick(2 * ELECTION)?;
@@ -64,7 +67,7 @@ pub fn pre_candidate_follows_the_leader() -> Check {
     ensure!(
         YIELDS,
         follows,
-        "then it heard a heartbeat of leader 3, and a late pre-vote; {}",
+        "then it received a heartbeat of leader 3, and a late pre-vote; {}",
         peer.describe()
     );
     Ok(())
@@ -72,12 +75,12 @@ pub fn pre_candidate_follows_the_leader() -> Check {
 
 const FULL_TIME: Promise = Promise::new(
     "§5.2, thesis §6.2",
-    "with check-quorum, a new leader has a whole election timeout before it steps down because nobody answered; and who was \
-     leader has one before it campaigns again",
+    "with check-quorum, a new leader waits a full election timeout before it steps down for lack of \
+     responses; a deposed leader waits a full election timeout before it campaigns",
     "leaders would be deposed before their first heartbeat can be answered",
 );
 
-/// Elected at the end of a long campaign.
+/// Elects a leader late in its campaign, and checks that its timer starts over.
 pub fn new_leader_has_its_full_time() -> Check {
     for waited in [0, ELECTION / 2, ELECTION - 1] {
         let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).start()?;
@@ -103,12 +106,12 @@ pub fn new_leader_has_its_full_time() -> Check {
 
 const BOUND: Promise = Promise::new(
     "thesis §4.2.3, §6.4.1",
-    "with check-quorum, a peer that has heard a leader votes for nobody within election_ticks, whatever terms it hears of \
-     meanwhile",
-    "that leader would answer reads by its lease while another one is elected, and writes",
+    "with check-quorum, a peer grants no vote within election_ticks of a leader's message, even if it \
+     learns of higher terms meanwhile",
+    "the old leader would serve reads from its lease while a new leader is elected and accepts writes",
 );
 
-/// A follower hears its leader, then of a higher term, then a candidate.
+/// Delivers a leader's heartbeat, then a message with a higher term, then a vote request.
 fn higher_term_ends_no_promise() -> Check {
     for waited in [0, ELECTION - 1] {
         let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).start()?;
@@ -119,7 +122,8 @@ fn higher_term_ends_no_promise() -> Check {
         ensure!(
             BOUND,
             peer.status().vote != 2,
-            "it heard leader 3, then of term 5, and {waited} ticks later 2 asked for its vote; {}",
+            "it received a message from leader 3, then one of term 5, and {waited} ticks later 2 requested \
+             its vote; {}",
             peer.describe()
         );
     }
@@ -128,8 +132,8 @@ fn higher_term_ends_no_promise() -> Check {
 
 const UNBOUND: Promise = Promise::new(
     "`Config::is_new`",
-    "a peer that has never run before has promised nothing to any leader, and votes at once",
-    "a region that a split has made would be without a leader for an election timeout",
+    "a peer that has never run before is not bound by any leader's lease, and votes immediately",
+    "a region created by a split would have no leader for an election timeout",
 );
 
 fn new_peer_has_promised_nothing() -> Check {
@@ -143,11 +147,11 @@ fn new_peer_has_promised_nothing() -> Check {
 
 const CONTEXT: Promise = Promise::new(
     "handout, thesis §6.4",
-    "each heartbeat carries the context of its moment, `heartbeat_context`, the same to everybody",
-    "answers would not tell which heartbeat they are for: a store could serve no read",
+    "each heartbeat carries the current value of `heartbeat_context`, which is the same for all followers",
+    "the leader could not match responses to heartbeats, so a store could not serve reads",
 );
 
-/// With leases, the context says when the heartbeat was sent.
+/// Checks the contexts of heartbeats with leases enabled, where a context encodes the time of sending.
 pub fn heartbeats_carry_their_context() -> Check {
     let mut peer = Setup::bare(1, 3).mode(Mode::Leases).leader()?;
     let mut seen = BTreeSet::new();
@@ -168,10 +172,11 @@ pub fn heartbeats_carry_their_context() -> Check {
 const LEARNERS: Promise = Promise::new(
     "thesis §4.2.1",
     "learners are members: a leader keeps track of them, and they get its heartbeats; but they have no vote, and never campaign",
-    "a learner would never hear from its leader, or elect one without a majority of the voters",
+    "a learner would never hear from its leader, or would help to elect one without a majority of the \
+     voters",
 );
 
-/// A group of three voters and two learners.
+/// Checks elections and heartbeats in a group of three voters and two learners.
 pub fn learners_follow_and_elect_nobody() -> Check {
     let group = |id| Setup::bare(id, 3).learners(&[4, 5]);
     let mut peer = group(1).start()?;
@@ -191,7 +196,7 @@ pub fn learners_follow_and_elect_nobody() -> Check {
         ensure!(
             LEARNERS,
             peer.progress(learner).is_some(),
-            "it leads, and knows nothing of the learner {learner}"
+            "the leader has no progress entry for the learner {learner}"
         );
     }
     peer.sends();
@@ -200,7 +205,7 @@ pub fn learners_follow_and_elect_nobody() -> Check {
     ensure!(
         LEARNERS,
         to == [2, 3, 4, 5].into(),
-        "it leads 1 to 3, and the learners 4 and 5; heartbeats to {to:?}"
+        "the voters are 1 to 3 and the learners 4 and 5; the leader sent heartbeats to {to:?}"
     );
     let mut learner = group(4).start()?;
     learner.tick(4 * ELECTION)?;
@@ -211,7 +216,7 @@ pub fn learners_follow_and_elect_nobody() -> Check {
     ensure!(
         LEARNERS,
         quiet,
-        "the learner 4 heard nothing for {} ticks; {}",
+        "the learner 4 received nothing for {} ticks; {}",
         4 * ELECTION,
         learner.describe()
     );

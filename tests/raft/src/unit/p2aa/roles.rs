@@ -1,4 +1,4 @@
-//! Being leader, following one.
+//! Tests of how leaders and followers keep or change their roles.
 
 use proto::eraftpb::Message;
 use proto::eraftpb::MessageType::{MsgBeat, MsgHeartbeat, MsgHeartbeatResponse, MsgRequestVote};
@@ -13,7 +13,7 @@ const YIELDS: Promise = Promise::new(
     "it would go on campaigning, and depose a leader that was rightly elected",
 );
 
-/// A candidate hears a heartbeat of its term.
+/// Delivers a heartbeat of its own term to a candidate.
 pub fn candidate_follows_the_winner() -> Check {
     let mut peer = Setup::bare(1, 3).hard(1, 0, 0).start()?;
     peer.campaigns()?;
@@ -23,22 +23,22 @@ pub fn candidate_follows_the_winner() -> Check {
     ensure!(
         YIELDS,
         follows,
-        "candidate of term 2 heard a heartbeat of leader 3, term 2; {}",
+        "candidate of term 2 received a heartbeat of leader 3, term 2; {}",
         peer.describe()
     );
     peer.hears(msg::grant(2, 1, 2))?;
     let still = peer.role() == Role::Follower && peer.status().leader_id == 3;
-    ensure!(YIELDS, still, "then a late grant for its own campaign came in; {}", peer.describe());
+    ensure!(YIELDS, still, "then a late grant for its own campaign arrived; {}", peer.describe());
     Ok(())
 }
 
 const LATE_VOTES: Promise = Promise::new(
     "§5.2",
-    "a leader is elected: votes that arrive later, granted or refused, change nothing",
-    "after each contested election the leader would give up again",
+    "once a leader is elected, later vote responses change nothing, whether they grant or reject",
+    "the leader would step down after each contested election",
 );
 
-/// Late answers to the campaign.
+/// Delivers late vote responses to a leader.
 pub fn late_votes_do_not_depose() -> Check {
     let mut peer = Setup::bare(1, 5).start()?;
     peer.campaigns()?;
@@ -46,7 +46,7 @@ pub fn late_votes_do_not_depose() -> Check {
         peer.hears(answer)?;
     }
     let leads = peer.role() == Role::Leader && peer.term() == 1 && peer.status().leader_id == 1;
-    ensure!(LATE_VOTES, leads, "granted by 2 and 3 of 5, then refused by 4 and 5; {}", peer.describe());
+    ensure!(LATE_VOTES, leads, "granted by 2 and 3 of 5, then rejected by 4 and 5; {}", peer.describe());
     peer.hears(msg::grant(4, 1, 1))?;
     ensure!(LATE_VOTES, peer.role() == Role::Leader, "then another grant; {}", peer.describe());
     Ok(())
@@ -54,11 +54,11 @@ pub fn late_votes_do_not_depose() -> Check {
 
 const NO_SELF_RIVAL: Promise = Promise::new(
     "§5.2",
-    "a leader does not campaign: told to, it does nothing",
-    "it would depose itself, for nothing",
+    "a leader ignores a request to campaign",
+    "it would depose itself unnecessarily",
 );
 
-/// A leader is told to campaign.
+/// Tells a leader to campaign.
 pub fn leader_does_not_campaign() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.wins()?;
@@ -74,11 +74,11 @@ pub fn leader_does_not_campaign() -> Check {
 
 const PATIENT: Promise = Promise::new(
     "§5.2",
-    "a leader leads until it hears of a higher term: it has no election timeout",
+    "a leader stays leader until it learns of a higher term: it has no election timeout",
     "leadership would change in a healthy group",
 );
 
-/// A leader that nobody answers.
+/// Ticks a leader that gets no responses for several election timeouts.
 pub fn leader_stays_leader() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.wins()?;
@@ -94,7 +94,7 @@ const ANSWERED: Promise = Promise::new(
     "the leader could not tell which followers are alive, nor notice that one lacks entries",
 );
 
-/// A heartbeat is answered, to the leader alone, in its term.
+/// Checks that a heartbeat response goes only to the leader and carries the current term.
 pub fn heartbeat_is_answered() -> Check {
     for was in [Role::Follower, Role::Candidate] {
         let mut peer = Setup::bare(1, 3).hard(2, 0, 0).start()?;
@@ -107,7 +107,7 @@ pub fn heartbeat_is_answered() -> Check {
         ensure!(
             ANSWERED,
             sent.len() == 1 && sent.iter().all(right),
-            "leader 2 of term 3 sent a heartbeat to a {was:?}; the answer: {}",
+            "leader 2 of term 3 sent a heartbeat to a {was:?}; the response: {}",
             msg::describe_all(&sent)
         );
     }
@@ -116,11 +116,11 @@ pub fn heartbeat_is_answered() -> Check {
 
 const CONTEXT: Promise = Promise::new(
     "handout",
-    "the answer to a heartbeat carries the heartbeat's context back, unchanged",
-    "the leader would not know which of its heartbeats was answered, and so which reads it may serve",
+    "the response to a heartbeat carries the heartbeat's context back, unchanged",
+    "the leader could not tell which heartbeat was acknowledged, and therefore which reads it may serve",
 );
 
-/// Heartbeats with contexts, and one without.
+/// Delivers heartbeats with different contexts, and one without a context.
 pub fn heartbeat_context_comes_back() -> Check {
     let mut peer = Setup::bare(1, 3).hard(1, 0, 0).start()?;
     for context in ["round 7", "", "round 8"] {
@@ -132,7 +132,7 @@ pub fn heartbeat_context_comes_back() -> Check {
         ensure!(
             CONTEXT,
             returned,
-            "a heartbeat with context \"{context}\" came; contexts of the answers: {seen:?}"
+            "a heartbeat with context \"{context}\" arrived; contexts of the responses: {seen:?}"
         );
     }
     Ok(())
@@ -141,23 +141,24 @@ pub fn heartbeat_context_comes_back() -> Check {
 const ONE_LEADER: Promise = Promise::new(
     "§5.2",
     "there is one leader in a term: a leader never follows another one of its own term",
-    "if it does, somebody has voted twice, and following hides it",
+    "two leaders in one term mean that a peer has voted twice, and following the other leader hides that \
+     bug",
 );
 
-/// A leader hears a heartbeat of its own term from somebody else, which cannot be.
+/// Delivers another peer's heartbeat of the same term to a leader. This cannot happen in a correct group.
 pub fn leader_follows_nobody_in_its_term() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.wins()?;
     if peer.survives(msg::heartbeat(2, 1, 1, 0)) {
         peer.round()?;
         let leads = peer.role() == Role::Leader && peer.status().leader_id == 1;
-        ensure!(ONE_LEADER, leads, "leader of term 1 heard a heartbeat of 2, term 1; {}", peer.describe());
+        ensure!(ONE_LEADER, leads, "leader of term 1 received a heartbeat of 2, term 1; {}", peer.describe());
         let answers = peer.sends_kind(MsgHeartbeatResponse);
         let agrees = answers.iter().any(|answer| !answer.reject);
         ensure!(
             ONE_LEADER,
             !agrees,
-            "leader of term 1 answers 2 as its follower: {}",
+            "the leader of term 1 responded to 2 as if it were its follower: {}",
             msg::describe_all(&answers)
         );
     }
@@ -166,11 +167,12 @@ pub fn leader_follows_nobody_in_its_term() -> Check {
 
 const BEAT: Promise = Promise::new(
     "handout",
-    "MsgBeat makes a leader send a heartbeat to every other member at once; to others it means nothing",
-    "followers that hear nothing campaign",
+    "MsgBeat makes a leader send a heartbeat to every other member immediately; peers in other roles ignore \
+     it",
+    "followers that receive no heartbeats start an election",
 );
 
-/// The host asks for heartbeats.
+/// Passes `MsgBeat` to a leader and to peers that do not lead.
 pub fn beat_sends_heartbeats() -> Check {
     let mut peer = Setup::bare(1, 5).start()?;
     peer.wins()?;

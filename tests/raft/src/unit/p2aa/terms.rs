@@ -1,4 +1,4 @@
-//! Terms: a higher one is adopted, an older one is not listened to.
+//! Tests of term handling: a peer adopts a higher term and ignores messages with an older one.
 
 use proto::eraftpb::Message;
 use proto::eraftpb::MessageType::{
@@ -10,7 +10,7 @@ use crate::unit::fixture::{Peer, Setup};
 use crate::unit::kinds::{self, Since};
 use crate::unit::{Check, Promise, ensure, msg};
 
-/// Peer 1 of three in the given role, in term 1.
+/// Returns peer 1 of a group of three, in term 1 and with the given role.
 fn peer_as(role: Role) -> Check<Peer> {
     let mut peer = Setup::bare(1, 3).hard(1, NONE, 0).start()?;
     match role {
@@ -32,12 +32,13 @@ const ROLES: [Role; 3] = [Role::Follower, Role::Candidate, Role::Leader];
 
 const HIGHER: Promise = Promise::new(
     "§5.1",
-    "a message of a higher term, of whatever kind, makes any peer a follower of that term, with no vote given in it yet",
-    "a deposed leader would go on leading; terms would never meet",
+    "a message of any type with a higher term makes its receiver a follower in that term, and clears its \
+     vote",
+    "a deposed leader would keep leading, and the peers would never agree on a term",
 );
 
-/// Every role, every kind of message that peers can handle by now; terms that are a little higher, and much. Pre-votes are asked
-/// for a term that nobody has entered.
+/// Delivers each message type of this part to each role, with a slightly higher and a much higher term.
+/// Pre-vote requests are an exception, because they carry a term that no peer has entered.
 pub fn higher_term_makes_a_follower() -> Check {
     for (role, term) in ROLES.into_iter().flat_map(|role| [(role, 4), (role, 1_000_000)]) {
         let kinds = kinds::handled_by(Since::Elections).filter(|&kind| kind != MsgRequestPreVote);
@@ -46,14 +47,14 @@ pub fn higher_term_makes_a_follower() -> Check {
             let mut peer = peer_as(role)?;
             peer.hears(message.clone())?;
             let status = peer.status();
-            // Whoever asks for the vote may get it.
+            // The peer may grant its vote if the message was a vote request.
             let free = status.vote == NONE || (msg::is(&message, MsgRequestVote) && status.vote == 2);
             let follows = status.role == Role::Follower && status.term == term && free;
             let heard = msg::describe(&message);
-            ensure!(HIGHER, follows, "{role:?} of term 1 heard {heard}; now {}", peer.describe());
+            ensure!(HIGHER, follows, "{role:?} of term 1 received {heard}; now {}", peer.describe());
             let stored = peer.disk_state();
             let same = (stored.term, stored.vote) == (term, status.vote);
-            ensure!(HIGHER, same, "it heard {heard}; on disk: {stored:?}");
+            ensure!(HIGHER, same, "it received {heard}; on disk: {stored:?}");
         }
     }
     Ok(())
@@ -61,30 +62,30 @@ pub fn higher_term_makes_a_follower() -> Check {
 
 const WHO_LEADS: Promise = Promise::new(
     "§5.2",
-    "the leader of a term is whoever sends heartbeats in it: nobody is known to lead a new term before that, and the leader \
-     of the old one leads no more",
+    "the leader of a term is the peer that sends heartbeats in it: until then the new term has no known \
+     leader, and the previous term's leader no longer counts",
     "clients would be sent to a leader that is deposed",
 );
 
-/// Leader ids across term changes.
+/// Checks `leader_id` across term changes.
 pub fn leader_is_known_only_from_its_own_messages() -> Check {
     for role in ROLES {
         let mut peer = peer_as(role)?;
         peer.hears(msg::refuse(2, 1, 4))?;
         let unknown = peer.status().leader_id == NONE;
-        ensure!(WHO_LEADS, unknown, "{role:?} heard of term 4 from a voter; {}", peer.describe());
+        ensure!(WHO_LEADS, unknown, "{role:?} learned of term 4 from a voter; {}", peer.describe());
         peer.hears(msg::heartbeat(2, 1, 4, 0))?;
         ensure!(
             WHO_LEADS,
             peer.status().leader_id == 2,
-            "a heartbeat of 2 came in term 4; {}",
+            "a heartbeat of 2 arrived in term 4; {}",
             peer.describe()
         );
         peer.hears(msg::heartbeat(3, 1, 5, 0))?;
         ensure!(
             WHO_LEADS,
             peer.status().leader_id == 3,
-            "a heartbeat of 3 came in term 5; {}",
+            "a heartbeat of 3 arrived in term 5; {}",
             peer.describe()
         );
         peer.campaigns()?;
@@ -97,11 +98,11 @@ pub fn leader_is_known_only_from_its_own_messages() -> Check {
 
 const STALE: Promise = Promise::new(
     "§5.1",
-    "a message of an older term changes nothing: the world that it speaks of is gone",
-    "a deposed leader or a late answer would undo what the new term has decided",
+    "a message with an older term is stale, and does not change the receiver's state",
+    "a deposed leader or a late response would undo what the new term has decided",
 );
 
-/// Every role hears messages of every kind, of an older term.
+/// Delivers each message type with an older term to each role.
 pub fn older_terms_change_nothing() -> Check {
     for role in ROLES {
         let heard = kinds::travelling().map(|kind| kinds::sample(kind, 2, 1, 2));
@@ -118,7 +119,7 @@ pub fn older_terms_change_nothing() -> Check {
             let same = (now.role, now.term, now.vote, now.leader_id)
                 == (before.role, before.term, before.vote, before.leader_id);
             let heard = msg::describe(&message);
-            ensure!(STALE, same, "{role:?} of term 3 heard {heard}; now {}", peer.describe());
+            ensure!(STALE, same, "{role:?} of term 3 received {heard}; now {}", peer.describe());
         }
     }
     Ok(())
@@ -127,10 +128,11 @@ pub fn older_terms_change_nothing() -> Check {
 const LATE_LEADER: Promise = Promise::new(
     "§5.1, figure 2",
     "a leader of an older term is answered with the current one (reply false if term < currentTerm)",
-    "a deposed leader that hears nothing else would believe for ever that it leads, and keep its clients waiting",
+    "a deposed leader that receives no other messages would never step down, and would keep its clients \
+     waiting",
 );
 
-/// What a peer of term 3 answers to this message.
+/// Returns the responses to `message` from a peer in term 3 with the given role.
 fn answers_in_term_3(role: Role, message: Message) -> Check<Vec<Message>> {
     let mut peer = Setup::bare(1, 3).hard(2, NONE, 0).start()?;
     match role {
@@ -142,12 +144,14 @@ fn answers_in_term_3(role: Role, message: Message) -> Check<Vec<Message>> {
     Ok(peer.sends())
 }
 
-/// A kind of message that does not travel tells nothing: its receiver refuses it.
+/// Returns whether `message` informs peer `to` of term 3. Local message types do not count, because their
+/// receiver rejects them.
 fn tells_term_3(message: &Message, to: u64) -> bool {
     message.to == to && message.term == 3 && kinds::travelling().any(|kind| msg::is(message, kind))
 }
 
-/// A deposed leader sends whatever only leaders send: 2, a member, and 9, which was removed meanwhile.
+/// Delivers each leader-only message type from two deposed leaders: member 2, and peer 9, which has since
+/// been removed.
 pub fn deposed_leader_learns_of_its_end() -> Check {
     for role in [Role::Follower, Role::Leader] {
         let kinds = kinds::travelling().filter(|&kind| kinds::is_from_leader(kind));
@@ -157,7 +161,7 @@ pub fn deposed_leader_learns_of_its_end() -> Check {
             let sent = answers_in_term_3(role, message)?;
             let told = sent.iter().any(|message| tells_term_3(message, from));
             let all = msg::describe_all(&sent);
-            ensure!(LATE_LEADER, told, "{role:?} of term 3 heard {heard}; it sent {all}");
+            ensure!(LATE_LEADER, told, "{role:?} of term 3 received {heard}; it sent {all}");
         }
     }
     Ok(())
@@ -165,11 +169,12 @@ pub fn deposed_leader_learns_of_its_end() -> Check {
 
 const LATE_PRE_CANDIDATE: Promise = Promise::new(
     "§5.1, thesis §9.6",
-    "a peer that asks for pre-votes in an older term is refused, in the current term",
-    "a pre-candidate does not raise its term by itself: if it is the only one that could win, it must hear of the current one",
+    "a peer that asks for pre-votes in an older term is rejected, in the current term",
+    "a pre-candidate does not raise its own term: if it is the only peer that could win, it must learn the \
+     current term from others",
 );
 
-/// A peer that has missed a term asks whether it would be elected.
+/// Delivers a pre-vote request from a peer that has missed a term.
 pub fn late_pre_candidate_is_told() -> Check {
     for role in [Role::Follower, Role::Leader] {
         let sent = answers_in_term_3(role, kinds::sample(MsgRequestPreVote, 2, 1, 2))?;
@@ -191,10 +196,10 @@ pub fn late_pre_candidate_is_told() -> Check {
 const OWN_TERM: Promise = Promise::new(
     "§5.1",
     "every message to another peer carries the term of its sender",
-    "its receiver could not tell a current message from one that the network kept for an hour",
+    "the receiver could not distinguish a current message from one that was delayed for an hour",
 );
 
-/// Whatever it does, it says its term.
+/// Checks the term of the messages that a peer sends as follower, candidate and leader.
 pub fn messages_carry_the_term() -> Check {
     let mut peer = Setup::bare(1, 3).hard(7, NONE, 0).start()?;
     peer.hears(msg::heartbeat(2, 1, 8, 0))?;

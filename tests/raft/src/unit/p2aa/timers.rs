@@ -1,4 +1,4 @@
-//! Time: when a peer campaigns, when it waits, when it sends heartbeats.
+//! Tests of the election timer and the heartbeat timer.
 
 use std::collections::BTreeSet;
 
@@ -8,21 +8,22 @@ use raft::Role;
 use crate::unit::fixture::{ELECTION, HEARTBEAT, Peer, Setup};
 use crate::unit::{Check, Promise, ensure, msg};
 
-/// Peers with so many different timeouts are tried, so that chance decides nothing.
+/// Number of seeds per test. Each draws different timeouts, so that no test passes by luck.
 const SEEDS: u64 = 40;
 
-/// A follower of term 2 that has not voted; its timeout is one of many.
+/// Returns a follower in term 2 that has not voted. `seed` determines its election timeout.
 fn follower(seed: u64) -> Check<Peer> {
     Setup::bare(1, 3).hard(2, 0, 0).seed(seed).start()
 }
 
 const RANGE: Promise = Promise::new(
     "§5.2",
-    "a peer that hears nothing campaigns after election_ticks to 2 * election_ticks ticks, never earlier, never later",
-    "earlier, it deposes a leader that is alive; later, the group stays without one",
+    "a peer that receives no messages campaigns after at least election_ticks and at most 2 * \
+     election_ticks ticks",
+    "a shorter timeout deposes a live leader; a longer one leaves the group without a leader for too long",
 );
 
-/// The first timeout, and those of a candidate that nobody answers.
+/// Measures a peer's first election timeout, and its later timeouts as a candidate without responses.
 pub fn timeout_is_in_range() -> Check {
     for seed in 0..SEEDS {
         let mut peer = follower(seed)?;
@@ -41,11 +42,11 @@ pub fn timeout_is_in_range() -> Check {
 
 const RANDOM: Promise = Promise::new(
     "§5.2",
-    "election timeouts are chosen at random, anew for each election, and differently by each peer",
+    "each peer draws its own random election timeout, and draws again for each election",
     "peers that time out together split the vote, again and again",
 );
 
-/// Many timeouts of one peer, and the same election at several peers with the same seed.
+/// Compares successive timeouts of one peer, and the timeouts of several peers with the same seed.
 pub fn timeout_is_random() -> Check {
     let mut peer = follower(1)?;
     let mut own = BTreeSet::new();
@@ -68,7 +69,7 @@ pub fn timeout_is_random() -> Check {
     let first: Check<BTreeSet<u32>> = (0..SEEDS).map(|seed| follower(seed)?.until_campaign()).collect();
     let first = first?;
     ensure!(RANDOM, first.len() >= 4, "peer 1 with {SEEDS} seeds, first timeouts in ticks: {first:?}");
-    // Long timeouts are as far apart, for their length.
+    // The spread of the timeouts must grow with `election_ticks`.
     let mut setup = Setup::bare(1, 3);
     setup.config.election_ticks = 10 * ELECTION;
     let mut peer = setup.start()?;
@@ -86,11 +87,12 @@ pub fn timeout_is_random() -> Check {
 
 const HEARS_LEADER: Promise = Promise::new(
     "§5.2",
-    "a follower remains a follower as long as it hears from its leader: each heartbeat starts the wait anew",
-    "followers would depose a leader that is alive and well",
+    "a follower stays a follower as long as it hears from its leader: each heartbeat resets its election \
+     timer",
+    "followers would depose a healthy leader",
 );
 
-/// Heartbeats, each just before the shortest timeout.
+/// Delivers each heartbeat just before the shortest possible timeout.
 pub fn heartbeat_restarts_the_wait() -> Check {
     for seed in 0..SEEDS {
         let mut peer = follower(seed)?;
@@ -109,11 +111,11 @@ pub fn heartbeat_restarts_the_wait() -> Check {
 
 const NEW_LEADER: Promise = Promise::new(
     "§5.2",
-    "whoever meets the leader of a new term waits a whole election timeout for its next sign",
-    "a leader that was just elected would be deposed by a peer that had grown impatient with its predecessor",
+    "a message from the leader of a new term resets the receiver's election timer",
+    "a newly elected leader would be deposed by a peer whose timer was still running from the previous term",
 );
 
-/// A follower, and a candidate, meet a new leader just before they would campaign.
+/// Delivers a new leader's heartbeat to a follower and to a candidate, just before they could time out.
 pub fn new_leader_restarts_the_wait() -> Check {
     for seed in 0..SEEDS {
         for campaigned in [false, true] {
@@ -143,7 +145,7 @@ const VOTED: Promise = Promise::new(
     "voters would start rival elections before the winner can send its first heartbeat",
 );
 
-/// A vote, just before the timeout.
+/// Lets a follower grant its vote just before it could time out.
 pub fn given_vote_restarts_the_wait() -> Check {
     for seed in 0..SEEDS {
         let mut peer = follower(seed)?;
@@ -164,12 +166,12 @@ pub fn given_vote_restarts_the_wait() -> Check {
 
 const NOT_VOTED: Promise = Promise::new(
     "§5.2, figure 2",
-    "a vote request that is refused does not keep a peer from campaigning: only a given vote and a leader are worth \
-     waiting for",
-    "a candidate that cannot win, but keeps asking, would silence everybody who could",
+    "a rejected vote request does not reset the election timer: only a granted vote or a leader's message \
+     does",
+    "a candidate that cannot win but keeps retrying would stop the peers that could win from campaigning",
 );
 
-/// A refused candidate of the same term keeps asking.
+/// Repeatedly delivers a vote request of the current term that the peer must reject.
 pub fn refused_vote_does_not_restart_the_wait() -> Check {
     for seed in 0..SEEDS {
         let mut peer = Setup::bare(1, 3).hard(2, 3, 0).seed(seed).start()?;
@@ -183,7 +185,7 @@ pub fn refused_vote_does_not_restart_the_wait() -> Check {
         ensure!(
             NOT_VOTED,
             stands,
-            "2 asked {ticks} times in term 2, in vain, the vote is 3's; {}",
+            "it voted for 3 in term 2, then 2 requested its vote {ticks} times in that term; {}",
             peer.describe()
         );
     }
@@ -192,11 +194,12 @@ pub fn refused_vote_does_not_restart_the_wait() -> Check {
 
 const OLD_LEADER: Promise = Promise::new(
     "§5.1, §5.2",
-    "what a deposed leader or an old candidate sends does not keep a peer from campaigning",
-    "a deposed leader that cannot hear the others would keep its old followers quiet, and the group without a leader",
+    "messages from a deposed leader or from a candidate of an older term do not reset the election timer",
+    "a deposed leader that cannot hear the others would stop its former followers from campaigning, and the \
+     group would have no leader",
 );
 
-/// Heartbeats and vote requests of an older term, at each tick.
+/// Delivers a heartbeat or vote request with an older term at every tick.
 pub fn old_messages_do_not_restart_the_wait() -> Check {
     for seed in 0..SEEDS {
         for message in [msg::heartbeat(2, 1, 1, 0), msg::vote(2, 1, 1, msg::at(0, 0)), msg::grant(2, 1, 1)] {
@@ -208,7 +211,7 @@ pub fn old_messages_do_not_restart_the_wait() -> Check {
                 ticks += 1;
             }
             let heard = msg::describe(&message);
-            ensure!(OLD_LEADER, peer.term() == 3, "{ticks} times it heard {heard}; {}", peer.describe());
+            ensure!(OLD_LEADER, peer.term() == 3, "{ticks} times it received {heard}; {}", peer.describe());
         }
     }
     Ok(())
@@ -217,10 +220,10 @@ pub fn old_messages_do_not_restart_the_wait() -> Check {
 const BEATS: Promise = Promise::new(
     "§5.2",
     "a leader sends a heartbeat to every other member, once in heartbeat_ticks ticks",
-    "more seldom, its followers campaign; more often, heartbeats fill the network",
+    "with fewer heartbeats, followers start elections; with more, heartbeats flood the network",
 );
 
-/// A leader's heartbeats over a long time, and nobody else's.
+/// Counts a leader's heartbeats to each follower over many intervals.
 pub fn leader_sends_heartbeats() -> Check {
     for interval in [1, HEARTBEAT, 7] {
         let mut setup = Setup::bare(1, 5);
@@ -256,9 +259,9 @@ pub fn leader_sends_heartbeats() -> Check {
 }
 
 const ONLY_LEADERS: Promise =
-    Promise::new("§5.2", "only leaders send heartbeats", "others would follow a peer that nobody elected");
+    Promise::new("§5.2", "only leaders send heartbeats", "others would follow a peer that was not elected");
 
-/// A follower and a candidate, for a long time.
+/// Ticks a follower and a candidate for a long time, and checks that they send no heartbeats.
 pub fn only_leaders_send_heartbeats() -> Check {
     let mut peer = follower(3)?;
     peer.hears(msg::heartbeat(2, 1, 2, 0))?;

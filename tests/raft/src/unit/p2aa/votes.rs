@@ -1,4 +1,4 @@
-//! Giving votes.
+//! Tests of granting and rejecting votes.
 
 use proto::eraftpb::MessageType::MsgRequestVoteResponse;
 use raft::{NONE, PeerId, Role, Term};
@@ -6,7 +6,8 @@ use raft::{NONE, PeerId, Role, Term};
 use crate::unit::fixture::{Peer, Setup};
 use crate::unit::{Check, Promise, ensure, msg};
 
-/// A candidate with an empty log asks `peer` for its vote; returns the answers to it: is each a grant?
+/// Delivers a vote request from a candidate with an empty log. Returns, for each response, whether it grants
+/// the vote.
 fn asks(peer: &mut Peer, candidate: PeerId, term: Term) -> Check<Vec<bool>> {
     peer.sends();
     peer.hears(msg::vote(candidate, peer.id(), term, msg::at(0, 0)))?;
@@ -20,7 +21,7 @@ const FREE_VOTE: Promise = Promise::new(
     "candidates would never reach a majority",
 );
 
-/// A free vote: of a member, and of a peer that has just been created, and knows no group yet.
+/// Requests the unused vote of a member, and of an uninitialized peer that does not know its group yet.
 pub fn free_vote_is_given() -> Check {
     for (is_new, term, candidate) in [(false, 1, 2), (false, 1, 3), (false, 7, 2), (true, 1, 3), (true, 7, 2)]
     {
@@ -54,7 +55,7 @@ const ONE_VOTE: Promise = Promise::new(
     "two candidates could both reach a majority, and lead in the same term",
 );
 
-/// Two candidates of one term.
+/// Delivers vote requests from two candidates of the same term.
 pub fn one_vote_per_term() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     asks(&mut peer, 2, 3)?;
@@ -71,18 +72,18 @@ pub fn one_vote_per_term() -> Check {
 
 const REFUSAL_TOLD: Promise = Promise::new(
     "§5.2, figure 2",
-    "a vote that cannot be given is refused in words: RequestVote is answered, by a grant or by a refusal",
+    "every vote request gets a response, which either grants or rejects it",
     "a candidate that cannot win would wait for its whole timeout",
 );
 
-/// The second candidate learns that it was refused.
+/// Checks that the second candidate of a term gets a rejection.
 pub fn refused_candidate_is_told() -> Check {
     let mut peer = Setup::bare(1, 3).hard(3, 2, 0).start()?;
     let answers = asks(&mut peer, 3, 3)?;
     ensure!(
         REFUSAL_TOLD,
         answers.contains(&false),
-        "3 asked for term 3, the vote was 2's; answers: {}",
+        "it had voted for 2, then 3 requested its vote for term 3; responses: {}",
         msg::describe_votes(&answers)
     );
     Ok(())
@@ -91,10 +92,10 @@ pub fn refused_candidate_is_told() -> Check {
 const SAME_AGAIN: Promise = Promise::new(
     "§5.2, figure 2",
     "a candidate that asks again in the same term gets the vote that it already has (votedFor is null or candidateId)",
-    "if the first answer was lost, the vote would be lost with it",
+    "if the first response was lost, the vote would be lost with it",
 );
 
-/// The answer got lost, the candidate asks again.
+/// Repeats a vote request, as a candidate does when the response is lost.
 pub fn same_candidate_is_granted_again() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     for round in 1..=3 {
@@ -103,7 +104,7 @@ pub fn same_candidate_is_granted_again() -> Check {
         ensure!(
             SAME_AGAIN,
             granted,
-            "2 asked for term 3, time {round}; answers: {}",
+            "2 requested the vote for term 3 (request {round}); responses: {}",
             msg::describe_votes(&answers)
         );
     }
@@ -112,11 +113,11 @@ pub fn same_candidate_is_granted_again() -> Check {
 
 const NEW_TERM: Promise = Promise::new(
     "§5.2",
-    "a new term brings a new vote, whoever had the last one",
-    "after a few elections everybody would have voted, and no leader could be elected any more",
+    "a peer can vote again in each new term, regardless of its previous vote",
+    "after a few elections every peer would have used its vote, and no leader could be elected",
 );
 
-/// Term after term, another candidate each time.
+/// Delivers a vote request from a different candidate in each of several terms.
 pub fn new_term_frees_the_vote() -> Check {
     let mut peer = Setup::bare(1, 3).hard(1, 1, 0).start()?;
     for (term, candidate) in [(2, 2), (3, 3), (5, 2), (9, 3)] {
@@ -124,7 +125,7 @@ pub fn new_term_frees_the_vote() -> Check {
         ensure!(
             NEW_TERM,
             answers.contains(&true),
-            "{candidate} asked for term {term}, higher than before; it refused"
+            "{candidate} asked for term {term}, higher than before; the request was rejected"
         );
         ensure!(NEW_TERM, peer.status().vote == candidate, "{candidate} has its vote; {}", peer.describe());
     }
@@ -133,12 +134,13 @@ pub fn new_term_frees_the_vote() -> Check {
 
 const ANY_STATE: Promise = Promise::new(
     "§5.1, §5.2",
-    "whatever a peer is, a candidate of a higher term makes it a follower of that term that can vote for it, and that \
-     knows no leader yet",
-    "a leader or candidate of an old term could not be replaced; a candidate taken for a leader would be sent proposals",
+    "a vote request with a higher term makes a peer of any role a follower in that term, with no known \
+     leader and free to vote for the candidate",
+    "a leader or candidate of an old term could not be replaced; a candidate mistaken for a leader would be \
+     sent proposals",
 );
 
-/// A follower, a candidate, and a leader are asked.
+/// Delivers a vote request with a higher term to a follower, a candidate and a leader.
 pub fn votes_from_any_role() -> Check {
     for role in [Role::Follower, Role::Candidate, Role::Leader] {
         let mut peer = Setup::bare(1, 3).start()?;
@@ -173,12 +175,12 @@ pub fn votes_from_any_role() -> Check {
 
 const OWN_VOTE: Promise = Promise::new(
     "§5.2",
-    "candidates and leaders have voted for themselves: they refuse every other candidate of their term, and stay what \
-     they are",
+    "candidates and leaders have voted for themselves: they reject other candidates of their term, and keep \
+     their role",
     "a candidate that gives its vote away counts it twice, and two leaders are elected",
 );
 
-/// Another candidate of the same term asks a candidate, and a leader.
+/// Delivers a vote request of their own term to a candidate and to a leader.
 pub fn candidate_keeps_its_own_vote() -> Check {
     for role in [Role::Candidate, Role::Leader] {
         let mut peer = Setup::bare(1, 3).start()?;
@@ -208,7 +210,7 @@ const STALE_CANDIDATE: Promise = Promise::new(
     "the vote of the current term would be spent on an election that is over",
 );
 
-/// A candidate of an older term.
+/// Delivers a vote request with an older term.
 pub fn stale_candidate_gets_nothing() -> Check {
     let mut peer = Setup::bare(1, 3).hard(5, NONE, 0).start()?;
     peer.hears(msg::vote(2, 1, 4, msg::at(9, 4)))?;
@@ -235,11 +237,11 @@ pub fn stale_candidate_gets_nothing() -> Check {
 
 const KEPT_VOTE: Promise = Promise::new(
     "§5.2",
-    "the vote stays given for the whole term, also when a candidate gives up because another peer leads",
+    "a vote holds for the whole term, even if a candidate steps down because another peer has won",
     "a second vote in the same term elects a second leader",
 );
 
-/// A candidate hears of the leader of its term, and is then asked for a vote in that term.
+/// Lets a candidate step down for the leader of its term, then requests its vote in that term.
 pub fn vote_is_kept_when_a_candidate_gives_up() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.campaigns()?;

@@ -1,4 +1,4 @@
-//! Answers to a leader come late, twice, in any order, and from other times.
+//! Tests of how a leader handles responses that are delayed, duplicated, reordered or from an older term.
 
 use proto::eraftpb::MessageType::{MsgAppend, MsgRequestPreVote};
 use raft::{Index, NONE, PeerId, ProgressState, ProgressStatus};
@@ -8,7 +8,8 @@ use crate::unit::kinds::{self, Since};
 use crate::unit::msg::at;
 use crate::unit::{Check, Promise, ensure, msg};
 
-/// The leader of term 2 in a group of `voters`: entry 1 of term 1, its empty entry at 2, proposals up to 6.
+/// Returns the leader of term 2 in a group of `voters`. Its log has entry 1 of term 1, its empty entry at
+/// index 2 and proposals up to index 6.
 fn leader(voters: u64) -> Check<Peer> {
     let mut peer = Setup::bare(1, voters).log(&[1]).leader()?;
     for number in 3..=6 {
@@ -20,17 +21,17 @@ fn leader(voters: u64) -> Check<Peer> {
 
 fn known(promise: Promise, peer: &Peer, follower: PeerId) -> Check<ProgressStatus> {
     let progress = peer.progress(follower);
-    ensure!(promise, progress.is_some(), "{} leads, and knows nothing of member {follower}", peer.id());
+    ensure!(promise, progress.is_some(), "{} is the leader, but has no progress entry for member {follower}", peer.id());
     Ok(progress.expect("just checked"))
 }
 
 const NEVER_BACK: Promise = Promise::new(
     "§5.3, figure 2",
-    "matchIndex only grows while a peer leads: an older answer that was overtaken says nothing new",
-    "the commit index would be computed from less than what is stored, or entries be sent again without need",
+    "matchIndex never decreases while a peer leads: a delayed, older response carries no new information",
+    "the commit index would lag behind what is replicated, or entries would be resent unnecessarily",
 );
 
-/// An old success comes late, and again.
+/// Delivers an old acknowledgement late, and repeats it.
 pub fn late_success_does_not_lower_match() -> Check {
     let mut peer = leader(3)?;
     peer.hears(msg::append_ok(2, 1, 2, 6))?;
@@ -41,7 +42,8 @@ pub fn late_success_does_not_lower_match() -> Check {
         ensure!(
             NEVER_BACK,
             right,
-            "2 holds 6 entries, an answer for {late} came late; match {matched}, next {next}, {}",
+            "follower 2 has 6 entries, then a delayed acknowledgement of {late} arrived; match {matched}, \
+             next {next}, {}",
             peer.describe()
         );
     }
@@ -50,11 +52,12 @@ pub fn late_success_does_not_lower_match() -> Check {
 
 const LATE_REFUSAL: Promise = Promise::new(
     "§5.3",
-    "a refusal at or below what the follower is known to hold was overtaken, and changes nothing",
-    "next would fall below match: entries, or a whole snapshot, are sent that the follower has",
+    "a rejection at or below the follower's match index is stale, and changes nothing",
+    "the next index would fall below the match index, and the leader would send entries or a snapshot that \
+     the follower already has",
 );
 
-/// A refusal comes after the success that answered the retry.
+/// Delivers a rejection after the acknowledgement of the retried append.
 pub fn late_refusal_changes_nothing() -> Check {
     for on_their_way in [0, 2] {
         let mut peer = leader(3)?;
@@ -70,11 +73,11 @@ pub fn late_refusal_changes_nothing() -> Check {
             ensure!(
                 LATE_REFUSAL,
                 matched == 6 && next == before.next,
-                "2 holds 6 entries, {on_their_way} are on their way, a refusal of {rejected} came late; match {matched}, next \
-                 {next}"
+                "follower 2 has 6 entries and {on_their_way} are in flight, then a delayed rejection of \
+                 {rejected} arrived; match {matched}, next {next}"
             );
             let sent = peer.sends_kind(MsgAppend);
-            // Who probes cannot tell whether it is late.
+            // A leader that is probing cannot tell whether a rejection is stale.
             let probes = !matches!(before.state, ProgressState::Replicate);
             let again = sent.iter().any(|append| append.to == 2 && (append.index < 6 || !probes));
             ensure!(LATE_REFUSAL, !again, "2 holds 6 entries; it sent {}", msg::describe_all(&sent));
@@ -85,11 +88,11 @@ pub fn late_refusal_changes_nothing() -> Check {
 
 const OLD_TERM: Promise = Promise::new(
     "§5.1, §5.3",
-    "an answer of an older term says nothing about the current one: the follower's log may have been replaced since",
+    "a response of an older term says nothing about the current one: the follower's log may have been replaced since",
     "an entry would be committed that a majority does not hold",
 );
 
-/// Answers from the leader's earlier leadership arrive late.
+/// Delivers delayed responses from an earlier term of the same leader.
 pub fn old_answers_are_not_counted() -> Check {
     let mut peer = leader(3)?;
     for follower in [2, 3] {
@@ -99,7 +102,8 @@ pub fn old_answers_are_not_counted() -> Check {
         ensure!(
             OLD_TERM,
             right,
-            "{follower} answered for 6 in term 1, now is term 2; match {matched}, {}",
+            "follower {follower} acknowledged index 6 in term 1, but the current term is 2; match \
+             {matched}, {}",
             peer.describe()
         );
     }
@@ -107,7 +111,7 @@ pub fn old_answers_are_not_counted() -> Check {
     peer.hears(msg::append_reject(2, 1, 1, 6, at(0, 0)))?;
     let ProgressStatus { matched, next, .. } = known(OLD_TERM, &peer, 2)?;
     let right = matched == 6 && next == 7;
-    ensure!(OLD_TERM, right, "2 holds 6 entries, and refused 6 in term 1; match {matched}, next {next}");
+    ensure!(OLD_TERM, right, "2 holds 6 entries, and rejected 6 in term 1; match {matched}, next {next}");
     Ok(())
 }
 
@@ -117,7 +121,7 @@ const FORGOTTEN: Promise = Promise::new(
     "an entry would be committed that a majority does not hold",
 );
 
-/// Elected, deposed, elected again.
+/// Elects a peer, deposes it and elects it again.
 pub fn match_is_forgotten_at_each_election() -> Check {
     let mut peer = leader(5)?;
     for follower in [2, 3, 4, 5] {
@@ -131,7 +135,7 @@ pub fn match_is_forgotten_at_each_election() -> Check {
         ensure!(
             FORGOTTEN,
             matched == 0,
-            "elected again in term 4, and nobody has answered yet: match of {follower} is {matched}"
+            "re-elected in term 4, with no responses yet: the match index of {follower} is {matched}"
         );
     }
     peer.hears(msg::append_ok(2, 1, 4, 7))?;
@@ -143,11 +147,12 @@ pub fn match_is_forgotten_at_each_election() -> Check {
 
 const ONLY_LEADERS: Promise = Promise::new(
     "§5.3",
-    "answers to appends mean something to leaders only",
+    "a peer that is not the leader ignores append responses",
     "a follower would commit what its leader has not committed",
 );
 
-/// A deposed leader gets answers to its old appends, and to nothing that it has sent.
+/// Delivers append responses to a deposed leader, both for its old appends and for appends that it never
+/// sent.
 pub fn followers_ignore_answers() -> Check {
     let mut peer = leader(3)?;
     peer.hears(msg::heartbeat(3, 1, 3, 0))?;
@@ -156,7 +161,7 @@ pub fn followers_ignore_answers() -> Check {
         peer.hears(msg::append_reject(follower, 1, 3, 6, at(1, 1)))?;
         peer.hears(msg::heartbeat_ok(follower, 1, 3))?;
     }
-    ensure!(ONLY_LEADERS, peer.commit() == 0, "follower of term 3 got answers for 6; {}", peer.describe());
+    ensure!(ONLY_LEADERS, peer.commit() == 0, "follower of term 3 got responses for 6; {}", peer.describe());
     let appends = peer.sends_kind(MsgAppend);
     ensure!(ONLY_LEADERS, appends.is_empty(), "follower of term 3 sent {}", msg::describe_all(&appends));
     Ok(())
@@ -164,12 +169,12 @@ pub fn followers_ignore_answers() -> Check {
 
 const HIGHER: Promise = Promise::new(
     "§5.1",
-    "a message of a higher term, of whatever kind, ends a leadership",
-    "two leaders would go on side by side",
+    "a message of any type with a higher term makes a leader step down",
+    "two leaders would be active at the same time",
 );
 
-/// Followers that have seen a higher term answer, and whoever is in that term sends what it likes. Pre-votes are asked for a
-/// term that nobody has entered.
+/// Delivers responses and other messages with a higher term to a leader. Pre-vote requests are an exception,
+/// because they carry a term that no peer has entered.
 pub fn higher_answer_deposes() -> Check {
     let kinds = kinds::handled_by(Since::Replication).filter(|&kind| kind != MsgRequestPreVote);
     let samples = kinds.map(|kind| kinds::sample(kind, 2, 1, 7));
@@ -182,19 +187,20 @@ pub fn higher_answer_deposes() -> Check {
         let status = peer.status();
         let follows = status.role == raft::Role::Follower
             && (status.term, status.leader_id, status.commit) == (7, leads, 0);
-        ensure!(HIGHER, follows, "leader of term 2 heard {heard}; {}", peer.describe());
+        ensure!(HIGHER, follows, "leader of term 2 received {heard}; {}", peer.describe());
     }
     Ok(())
 }
 
 const ANY_ORDER: Promise = Promise::new(
     "§5.3, figure 2",
-    "whatever the order in which answers arrive: match and commit only grow, match stays below next, and next at most one \
-     behind the last entry",
-    "entries would be sent that do not exist, or be committed that are not stored",
+    "in whatever order responses arrive, the match and commit indexes never decrease, match stays below \
+     next, and next is at most the last index plus one",
+    "the leader would send entries that do not exist, or commit entries that are not replicated",
 );
 
-/// Answers of one honest follower, shuffled and repeated: it holds more and more; refusals are of what it did not hold yet.
+/// Delivers the responses of one correct follower, shuffled and duplicated. The follower's log only grows,
+/// and it rejects only indexes that it did not have yet.
 pub fn answers_in_any_order() -> Check {
     for seed in 1..=30_u64 {
         let mut peer = leader(3)?;
@@ -220,12 +226,12 @@ pub fn answers_in_any_order() -> Check {
             let now = known(ANY_ORDER, &peer, 2)?;
             let ProgressStatus { matched, next, .. } = now;
             let name =
-                format!("seed {seed}: it heard {heard}; match {matched}, next {next}, {}", peer.describe());
+                format!("seed {seed}: it received {heard}; match {matched}, next {next}, {}", peer.describe());
             ensure!(ANY_ORDER, matched >= before.matched && peer.commit() >= commit, "{name}");
             ensure!(
                 ANY_ORDER,
                 matched <= told && peer.commit() <= told,
-                "2 has told of {told} entries at most; {name}"
+                "follower 2 has acknowledged at most {told} entries; {name}"
             );
             ensure!(ANY_ORDER, matched < next && next <= 7, "the last entry is 6; {name}");
             (before, commit) = (now, peer.commit());

@@ -12,10 +12,10 @@ const FIGURE_7: Promise = Promise::new(
     "§5.3, figure 7",
     "whatever a follower's log looks like, the leader makes it equal to its own: it goes back to where the logs agree, and \
      sends what follows",
-    "followers that missed something would never be of use again",
+    "a follower that missed entries could never catch up",
 );
 
-/// The leader of figure 7, and its followers a to f.
+/// The terms of the leader's entries in figure 7 of the Raft paper.
 const FIGURE_7_LEADER: &[Term] = &[1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
 const FIGURE_7_FOLLOWERS: [(&str, &[Term]); 8] = [
     ("a", &[1, 1, 1, 4, 4, 5, 5, 6, 6]),
@@ -28,7 +28,7 @@ const FIGURE_7_FOLLOWERS: [(&str, &[Term]); 8] = [
     ("that shares nothing", &[2, 2, 3, 3]),
 ];
 
-/// Followers with good hints and with poor ones.
+/// Lets each follower of figure 7 catch up, with both good and poor rejection hints.
 pub fn followers_of_figure_7_catch_up() -> Check {
     for (name, log) in FIGURE_7_FOLLOWERS {
         for mate in [Mate::new(2, log), Mate::poor(2, log)] {
@@ -47,11 +47,11 @@ pub fn followers_of_figure_7_catch_up() -> Check {
 
 const RETRIES: Promise = Promise::new(
     "§5.3",
-    "after a refusal the leader goes back, and tries again at once",
+    "after a rejection, the leader lowers the follower's next index and retries immediately",
     "catching up would take one heartbeat interval for each step back, or never end",
 );
 
-/// One refusal, then another.
+/// Rejects successive appends, and expects an immediate retry after each.
 pub fn refused_append_is_tried_again_at_once() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1, 1, 1, 1]).start()?;
     peer.wins()?;
@@ -63,7 +63,7 @@ pub fn refused_append_is_tried_again_at_once() -> Check {
         ensure!(
             RETRIES,
             retry.is_some_and(|index| index < last),
-            "round {round}, to 2 after its refusal: {all}"
+            "round {round}, to 2 after its rejection: {all}"
         );
         let Some(index) = retry.filter(|&index| index > 0) else { return Ok(()) };
         last = index;
@@ -74,11 +74,12 @@ pub fn refused_append_is_tried_again_at_once() -> Check {
 
 const HINT: Promise = Promise::new(
     "§5.3",
-    "a leader goes back no further than a refusal demands: what the follower is likely to hold is not sent again",
+    "a leader backs up no further than a rejection requires, and does not resend entries that the follower \
+     is likely to have",
     "a follower that misses two entries would be sent the whole log, or a snapshot",
 );
 
-/// A follower that misses the end of a long log, and says so.
+/// Checks a follower that lacks the end of a long log and gives a good hint.
 pub fn leader_goes_back_no_further_than_needed() -> Check {
     let log = [70; 60];
     let mut peer = Setup::bare(1, 3).log(&log).start()?;
@@ -91,18 +92,18 @@ pub fn leader_goes_back_no_further_than_needed() -> Check {
     ensure!(
         HINT,
         lowest >= 20,
-        "the follower holds 50 of 61 entries, and hinted so; an append started behind {lowest}"
+        "the follower has 50 of 61 entries and said so in its hint; an append started after index {lowest}"
     );
     Ok(())
 }
 
 const LOSSES: Promise = Promise::new(
     "§5.3",
-    "appends that are lost are sent again, after some heartbeats at the latest",
-    "one lost message would leave a follower behind for ever",
+    "lost appends are resent within a few heartbeat intervals",
+    "one lost message would leave a follower behind forever",
 );
 
-/// The network eats everything for a while.
+/// Drops all appends for a while.
 pub fn lost_appends_are_sent_again() -> Check {
     let log = [1; 9];
     let mut peer = Setup::bare(1, 3).log(&log).start()?;
@@ -124,11 +125,11 @@ pub fn lost_appends_are_sent_again() -> Check {
             mate.id
         );
     }
-    ensure!(LOSSES, peer.commit() == 13, "everybody holds 13 entries; {}", peer.describe());
+    ensure!(LOSSES, peer.commit() == 13, "every peer holds 13 entries; {}", peer.describe());
     Ok(())
 }
 
-/// The followers get everything, but their answers are lost.
+/// Delivers all appends, but drops the responses for a while.
 pub fn lost_answers_are_made_up_for() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.wins()?;
@@ -146,7 +147,7 @@ pub fn lost_answers_are_made_up_for() -> Check {
     ensure!(
         LOSSES,
         all && peer.commit() == 4,
-        "answers were lost; 4 heartbeat intervals later {}",
+        "responses were lost; 4 heartbeat intervals later {}",
         peer.describe()
     );
     Ok(())
@@ -154,16 +155,17 @@ pub fn lost_answers_are_made_up_for() -> Check {
 
 const UNREADABLE: Promise = Promise::new(
     "handout",
-    "a log that cannot be read for a moment has nothing sent from it, and a few heartbeats later all of it",
-    "one bad read, and a leader hangs, or leaves a follower behind for ever",
+    "while its log is temporarily unreadable, a leader sends nothing from it; once it is readable, the \
+     leader sends the entries within a few heartbeat intervals",
+    "one failed read would hang the leader, or leave a follower behind forever",
 );
 
-/// A follower lacks everything while the leader's disk cannot be read; then it can again.
+/// Makes the leader's disk temporarily unreadable while a follower lacks all entries.
 pub fn unreadable_log_is_sent_later() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1; 9]).start()?;
     peer.wins()?;
     let mut mates = [Mate::new(2, &[])];
-    // The first one has the leader read what it has taken over.
+    // The first proposal makes the leader read the entries that it inherited.
     peer.proposes("first")?;
     peer.core.storage_mut().unreadable = true;
     peer.serves_for(2, &mut mates)?;
@@ -172,7 +174,7 @@ pub fn unreadable_log_is_sent_later() -> Check {
     ensure!(
         UNREADABLE,
         answer.is_ok(),
-        "the log cannot be read, and a proposal does not need that: {answer:?}"
+        "a proposal does not need to read the log, but failed while the log was unreadable: {answer:?}"
     );
     peer.serves_for(2, &mut mates)?;
     let sent = msg::of_kind(&mates[0].heard, MsgSnapshot).len();
@@ -183,18 +185,20 @@ pub fn unreadable_log_is_sent_later() -> Check {
     ensure!(
         UNREADABLE,
         mates[0].entries() == peer.disk_entries(),
-        "the log can be read again since 4 heartbeat intervals; 2 holds {held} of 12 entries"
+        "the log has been readable again for 4 heartbeat intervals; follower 2 has {held} of 12 entries"
     );
     unreadable_log_is_not_cut_off()
 }
 
 const NOT_CUT_OFF: Promise = Promise::new(
     "§5.3",
-    "entries are removed only if they conflict: one that cannot be read for a moment is not one that is missing",
-    "what the follower has acknowledged behind it would be lost",
+    "entries are removed only if they conflict: a temporarily unreadable entry must not be treated as \
+     missing",
+    "the later entries that the follower has acknowledged would be lost",
 );
 
-/// The first half of a follower's log comes again while it cannot read its own. It may refuse it, or panic.
+/// Resends the first half of a follower's log while its disk is unreadable. The follower may reject the
+/// append or panic.
 fn unreadable_log_is_not_cut_off() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1; 4]).start()?;
     peer.core.storage_mut().terms_unreadable = true;
@@ -205,7 +209,7 @@ fn unreadable_log_is_not_cut_off() -> Check {
         ensure!(
             NOT_CUT_OFF,
             last == at(4, 1),
-            "4 entries; 1 and 2 came again while none could be read; last {last:?}"
+            "the log had 4 entries; entries 1 and 2 were resent while it was unreadable; last {last:?}"
         );
     }
     Ok(())
@@ -213,11 +217,11 @@ fn unreadable_log_is_not_cut_off() -> Check {
 
 const REJOINS: Promise = Promise::new(
     "§5.3",
-    "a follower that was away catches up after its return, from heartbeats alone",
-    "it would stay behind until a client writes, and count for nothing until then",
+    "heartbeats alone are enough to make a follower catch up after it was unreachable",
+    "it would lag until the next client write, and add no fault tolerance until then",
 );
 
-/// One follower misses everything, its return shows in its answer to a heartbeat.
+/// Lets one follower miss all entries. The leader notices its return only through a heartbeat response.
 pub fn returning_follower_catches_up() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1]).start()?;
     peer.wins()?;
@@ -234,7 +238,7 @@ pub fn returning_follower_catches_up() -> Check {
         all[1].entries() == peer.disk_entries(),
         "23 entries; 4 heartbeat intervals later 3 holds {theirs}"
     );
-    ensure!(REJOINS, all[1].commit == 23, "all are committed; 3 knows of {}", all[1].commit);
+    ensure!(REJOINS, all[1].commit == 23, "all entries are committed; the commit index of follower 3 is {}", all[1].commit);
     ensure!(REJOINS, ids(&[1, 1]).iter().all(|id| peer.log().contains(id)), "the leader's log changed");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! When a leader commits.
+//! Tests of how a leader advances its commit index.
 
 use proto::eraftpb::MessageType::MsgHeartbeat;
 use raft::{Index, PeerId};
@@ -8,7 +8,8 @@ use crate::unit::mate::Mate;
 use crate::unit::msg::at;
 use crate::unit::{Check, Promise, ensure, msg};
 
-/// The leader of term 1 in a group of `voters`, with its empty entry and `proposals` more: the last index is one more.
+/// Returns the leader of term 1 in a group of `voters`. Its log has its empty entry and `proposals` more, so
+/// the last index is `proposals + 1`.
 fn leader(voters: u64, proposals: u64) -> Check<Peer> {
     let mut peer = Setup::bare(1, voters).leader()?;
     for number in 1..=proposals {
@@ -21,10 +22,11 @@ fn leader(voters: u64, proposals: u64) -> Check<Peer> {
 const MAJORITY: Promise = Promise::new(
     "§5.3",
     "an entry of the leader's term is committed once a majority, the leader included, has stored it, and not before",
-    "with less, a committed entry can be lost; with more, a dead member stops the group",
+    "with fewer replicas, a committed entry can be lost; if more are required, one failed member stops the \
+     group",
 );
 
-/// Every group size, every number of answers.
+/// Checks each combination of group size and number of acknowledgements.
 pub fn majority_commits() -> Check {
     for voters in 2..=7 {
         let mut peer = leader(voters, 1)?;
@@ -46,10 +48,10 @@ pub fn majority_commits() -> Check {
 const ORDER: Promise = Promise::new(
     "§5.3, §5.4",
     "the commit index is the highest index that a majority has stored",
-    "one index higher, and entries are committed that a crash can lose; one lower, and they wait for nothing",
+    "a higher commit index covers entries that a crash can lose; a lower one delays entries unnecessarily",
 );
 
-/// Followers that are differently far.
+/// Checks the commit index with followers at different match indexes.
 pub fn commit_is_what_a_majority_holds() -> Check {
     let cases: [(&[Index], Index); 8] = [
         (&[5, 0], 5),
@@ -88,10 +90,10 @@ pub fn commit_is_what_a_majority_holds() -> Check {
 const ALONE: Promise = Promise::new(
     "§5.3",
     "a leader that is alone in its group is a majority: what it appends is committed at once",
-    "a group of one would never answer a client",
+    "a group of one would never respond to a client",
 );
 
-/// A group of one, and one voter with a learner that is down.
+/// Checks a single voter, both alone and with a learner that is down.
 pub fn single_peer_commits_at_once() -> Check {
     for learners in [&[4][..], &[]] {
         let mut peer = Setup::bare(1, 1).learners(learners).leader()?;
@@ -112,7 +114,7 @@ const OWN_TERM: Promise = Promise::new(
     "an entry that a majority holds can still be replaced if its term is old: it would be lost after it was committed",
 );
 
-/// A majority holds the entries of earlier terms; then also the leader's own.
+/// Replicates entries of earlier terms to a majority first, and the leader's own entry afterwards.
 pub fn old_terms_are_not_counted() -> Check {
     let mut peer = Setup::bare(1, 5).log(&[1, 2, 2]).leader()?;
     for index in [1, 2, 3] {
@@ -135,11 +137,12 @@ pub fn old_terms_are_not_counted() -> Check {
 
 const ONCE_EACH: Promise = Promise::new(
     "§5.3",
-    "a majority is counted in members: a repeated answer counts once, a stranger's not at all",
+    "a majority consists of distinct members: a duplicated response counts once, and a non-member's \
+     response does not count",
     "an entry would be committed that a majority does not hold",
 );
 
-/// Repeated answers, and answers from peers that are no members.
+/// Delivers duplicated acknowledgements, and acknowledgements from peers outside the group.
 pub fn answers_count_once_and_from_members_only() -> Check {
     let mut peer = leader(5, 1)?;
     for _ in 0..4 {
@@ -150,7 +153,7 @@ pub fn answers_count_once_and_from_members_only() -> Check {
     for stranger in [7, 8, 9] {
         peer.hears(msg::append_ok(stranger, 1, 1, 2))?;
     }
-    ensure!(ONCE_EACH, peer.commit() == 0, "7, 8 and 9 are no members of 1..=5; {}", peer.describe());
+    ensure!(ONCE_EACH, peer.commit() == 0, "7, 8 and 9 are not members of 1..=5; {}", peer.describe());
     Ok(())
 }
 
@@ -160,7 +163,7 @@ const TOLD: Promise = Promise::new(
     "followers would apply the last write only when a client writes again",
 );
 
-/// One proposal, then silence.
+/// Commits one proposal, then lets only heartbeat intervals pass.
 pub fn followers_learn_of_the_commit() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.wins()?;
@@ -168,13 +171,14 @@ pub fn followers_learn_of_the_commit() -> Check {
     peer.serves(&mut mates)?;
     peer.proposes("a")?;
     peer.serves_for(2, &mut mates)?;
-    ensure!(TOLD, peer.commit() == 2, "everybody holds the entry at 2; {}", peer.describe());
+    ensure!(TOLD, peer.commit() == 2, "every peer holds the entry at 2; {}", peer.describe());
     for mate in &mates {
         let commit = mate.commit;
         ensure!(
             TOLD,
             commit == 2,
-            "2 is committed, two heartbeat intervals passed; {} knows of {commit}",
+            "index 2 is committed and two heartbeat intervals have passed; follower {} has commit index \
+             {commit}",
             mate.id
         );
     }
@@ -183,12 +187,13 @@ pub fn followers_learn_of_the_commit() -> Check {
 
 const NEWS_LOST: Promise = Promise::new(
     "§5.3",
-    "a follower that missed the news of a commit gets it with the next heartbeats: from the heartbeats themselves, or from \
-     appends that their answers bring",
-    "one lost message, and a follower applies the last write only when a client writes again",
+    "a follower that missed a commit index update gets it with the next heartbeats, either in the \
+     heartbeats or in appends that their responses trigger",
+    "after one lost message, a follower would not apply the last write until a client writes again",
 );
 
-/// Every message that tells of the commit is lost, until all is quiet; then heartbeats pass.
+/// Drops every message that carries the new commit index until the group is idle, then lets heartbeat
+/// intervals pass.
 pub fn lost_commit_news_is_made_up_for() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.wins()?;
@@ -207,14 +212,15 @@ pub fn lost_commit_news_is_made_up_for() -> Check {
             }
         }
     }
-    ensure!(NEWS_LOST, peer.commit() == 2, "everybody holds the entry at 2; {}", peer.describe());
+    ensure!(NEWS_LOST, peer.commit() == 2, "every peer holds the entry at 2; {}", peer.describe());
     peer.serves_for(3, &mut mates)?;
     for mate in &mates {
         let commit = mate.commit;
         ensure!(
             NEWS_LOST,
             commit == 2,
-            "2 is committed, the news got lost, three heartbeat intervals passed; {} knows of {commit}",
+            "index 2 is committed, its announcement was lost, and three heartbeat intervals have passed; \
+             follower {} has commit index {commit}",
             mate.id
         );
     }
@@ -224,10 +230,10 @@ pub fn lost_commit_news_is_made_up_for() -> Check {
 const WITHIN_MATCH: Promise = Promise::new(
     "§5.3",
     "a heartbeat carries no commit index beyond what its receiver is known to hold",
-    "the receiver may hold other entries there, and would take them for committed",
+    "the receiver may have different entries at those indexes, and would treat them as committed",
 );
 
-/// One follower is up to date, the other has not answered at all.
+/// Checks heartbeats when one follower is up to date and the other has never responded.
 pub fn heartbeat_commit_stays_within_match() -> Check {
     let mut peer = leader(3, 4)?;
     peer.hears(msg::append_ok(2, 1, 1, 5))?;
@@ -257,7 +263,7 @@ const WITHIN_COMMIT: Promise = Promise::new(
     "the receiver would apply entries that only a minority has, and that the next leader may replace",
 );
 
-/// Of five peers, one follower holds more than is committed.
+/// Checks heartbeats in a group of five in which one follower has entries beyond the commit index.
 fn heartbeat_commit_stays_within_commit() -> Check {
     let mut peer = leader(5, 4)?;
     peer.hears(msg::append_ok(2, 1, 1, 5))?;
@@ -273,11 +279,11 @@ fn heartbeat_commit_stays_within_commit() -> Check {
 
 const GIVEN: Promise = Promise::new(
     "§5.3",
-    "committed entries are given to the state machine, each once, in the order of the log, those of earlier terms too",
+    "committed entries, including those of earlier terms, are applied exactly once and in log order",
     "state machines would differ",
 );
 
-/// Entries of an earlier term, the empty one, and proposals.
+/// Commits entries of an earlier term, the leader's empty entry and new proposals.
 pub fn leader_applies_in_order() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1]).start()?;
     peer.wins()?;
@@ -289,17 +295,17 @@ pub fn leader_applies_in_order() -> Check {
     }
     let (given, log) = (peer.applied.clone(), peer.disk_entries());
     let seen = msg::describe_entries(&given);
-    ensure!(GIVEN, given == log, "1 to 6 are committed; the state machine was given {seen}");
+    ensure!(GIVEN, given == log, "1 to 6 are committed; the state machine applied {seen}");
     Ok(())
 }
 
 const NOT_BEFORE: Promise = Promise::new(
     "§5.3",
-    "nothing is given to the state machine before it is committed",
+    "no entry is applied before it is committed",
     "a write could take effect, and be lost",
 );
 
-/// Proposals that nobody acknowledges.
+/// Makes proposals that no follower acknowledges at first.
 pub fn nothing_is_applied_before_it_is_committed() -> Check {
     let mut peer = leader(3, 3)?;
     peer.tick(20)?;
@@ -307,12 +313,12 @@ pub fn nothing_is_applied_before_it_is_committed() -> Check {
     ensure!(
         NOT_BEFORE,
         peer.applied.is_empty(),
-        "nobody answered, commit {}; it was given {seen}",
+        "no follower responded, commit {}; it applied {seen}",
         peer.commit()
     );
     peer.hears(msg::append_ok(3, 1, 1, 2))?;
     let given: Vec<Index> = peer.applied.iter().map(|entry| entry.index).collect();
-    ensure!(NOT_BEFORE, given == [1, 2], "3 holds the log up to 2; the state machine was given {given:?}");
+    ensure!(NOT_BEFORE, given == [1, 2], "3 holds the log up to 2; the state machine applied {given:?}");
     let terms = [1, 2].map(|index| peer.core.log_term(index));
     ensure!(
         NOT_BEFORE,

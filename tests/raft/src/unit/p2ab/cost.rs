@@ -1,5 +1,6 @@
-//! What replication costs, in copies of entries and in messages: units that no machine changes. The budgets are those of the
-//! chapter; a correct leader needs a quarter of them, so that only gross waste breaks one.
+//! Tests of the cost of replication, measured in entry copies and messages so that it is the same on every
+//! machine. The budgets are those in the chapter. A correct leader needs a quarter of them, so only gross
+//! waste exceeds them.
 
 use std::collections::VecDeque;
 
@@ -12,14 +13,15 @@ use crate::unit::mate::Mate;
 use crate::unit::net::Net;
 use crate::unit::{Check, Promise, ensure, msg};
 
-/// So many copies of an entry may go to one follower, on average.
+/// Maximum number of times that an entry may be sent to one follower, on average.
 const COPIES: usize = 4;
-/// Proposals of one scene.
+/// Number of proposals per scenario.
 const PROPOSALS: usize = 50;
-/// Deliveries after which a leader and its follower must have settled.
+/// Maximum number of deliveries before a leader and its follower must be idle.
 const STORM: usize = 20_000;
 
-/// A leader, its follower 2, and what is on its way between them, oldest first. Follower 3 is silent.
+/// A leader, its follower 2, and the messages in flight between them, oldest first. Follower 3 never
+/// responds.
 struct Line {
     leader: Peer,
     mate: Mate,
@@ -29,7 +31,8 @@ struct Line {
 }
 
 impl Line {
-    /// The follower holds all of the leader's log; then all proposals are on their way, so many of them together, and no answer.
+    /// Brings the follower up to date, then makes all proposals in batches of `together`. Their appends stay
+    /// in flight, unacknowledged.
     fn busy(promise: Promise, together: usize) -> Check<Line> {
         let mut leader = Setup::bare(1, 3).start()?;
         leader.wins()?;
@@ -45,7 +48,7 @@ impl Line {
         Ok(line)
     }
 
-    /// What the leader has sent is on its way.
+    /// Moves the messages that the leader has sent into the in-flight queue.
     fn collect(&mut self) {
         for message in self.leader.sends().into_iter().filter(|message| message.to == self.mate.id) {
             self.sent += message.entries.len();
@@ -53,7 +56,7 @@ impl Line {
         }
     }
 
-    /// Everything arrives, until nobody has anything to say.
+    /// Delivers messages until none is left.
     fn settle(&mut self, promise: Promise) -> Check {
         for _ in 0..STORM {
             self.collect();
@@ -64,10 +67,10 @@ impl Line {
                 self.leader.hears(message)?;
             }
         }
-        Err(promise.broken(format!("{STORM} messages between a leader and its follower, and no end")))
+        Err(promise.broken(format!("a leader and its follower are still exchanging messages after {STORM} deliveries")))
     }
 
-    /// The follower holds everything, and was not sent too much.
+    /// Fails unless the follower has the whole log and the entries sent to it stayed within the budget.
     fn ensure_cheap(&self, promise: Promise, when: &str) -> Check {
         let Line { leader, mate, sent, .. } = self;
         let held = mate.entries().len();
@@ -84,28 +87,30 @@ impl Line {
 
 const LATE_ANSWERS: Promise = Promise::new(
     "handout",
-    "a follower whose answers come late is sent each entry about once: four copies are the limit, on average",
-    "the busier a group, the more of its network would go into copies, and the later its answers would come",
+    "a follower whose responses are delayed is sent each entry about once, and at most four times on \
+     average",
+    "the busier the group, the more bandwidth would go to resent entries, which delays responses further",
 );
 
-/// All answers come after the last proposal; that to a heartbeat comes before.
+/// Delays all append responses until after the last proposal. A heartbeat response arrives before them.
 pub fn late_answers_cost_no_copies() -> Check {
     for together in [1, 25] {
         let mut line = Line::busy(LATE_ANSWERS, together)?;
         line.leader.hears(msg::heartbeat_ok(2, 1, 1))?;
         line.settle(LATE_ANSWERS)?;
-        line.ensure_cheap(LATE_ANSWERS, &format!("{together} proposals came at once, and all answers late"))?;
+        line.ensure_cheap(LATE_ANSWERS, &format!("{together} proposals came at once, and all responses late"))?;
     }
     Ok(())
 }
 
 const ONE_LOSS: Promise = Promise::new(
     "handout",
-    "one lost append costs about one copy of what came behind it: four copies are the limit, on average",
-    "a network that loses a little would be filled with copies, and lose more",
+    "after one lost append, the entries that follow it are resent about once; each is sent at most four \
+     times on average",
+    "a slightly lossy network would be flooded with resent entries, and lose even more",
 );
 
-/// One of many appends on their way is lost; the follower refuses those behind it.
+/// Drops one of many in-flight appends, so that the follower rejects the later ones.
 pub fn one_loss_costs_few_copies() -> Check {
     for lost in [0, 10, 40] {
         let mut line = Line::busy(ONE_LOSS, 1)?;
@@ -115,19 +120,19 @@ pub fn one_loss_costs_few_copies() -> Check {
             line.leader.tick(1)?;
             line.settle(ONE_LOSS)?;
         }
-        line.ensure_cheap(ONE_LOSS, &format!("append {lost} of those on their way was lost"))?;
+        line.ensure_cheap(ONE_LOSS, &format!("append {lost} of those in flight was lost"))?;
     }
     Ok(())
 }
 
 const SMALL_GAP: Promise = Promise::new(
     "§5.3, handout",
-    "what it costs to bring a follower up to date depends on what it lacks, and not on the length of the log: the hint of a \
-     refusal is not below the last entry that the logs share, and names its term",
+    "the cost of catching up depends on the entries that a follower lacks, not on the length of the log: a \
+     rejection's hint is not below the last entry that the logs share, and includes its term",
     "a follower that missed four entries would be sent thousands",
 );
 
-/// Logs that are long, and differ in the last entries only.
+/// Checks long logs that differ only in their last entries.
 pub fn small_gap_costs_little() -> Check {
     const SHARED: usize = 300;
     let ends: [(&str, &[Term]); 4] =
@@ -159,12 +164,12 @@ pub fn small_gap_costs_little() -> Check {
 
 const CALM: Promise = Promise::new(
     "handout",
-    "when nothing is proposed a group exchanges heartbeats and their answers: eight messages for each follower and interval are \
-     the limit",
+    "an idle group exchanges heartbeats and their responses, and at most eight messages per follower and \
+     heartbeat interval",
     "ten thousand idle groups on one machine would keep it busy",
 );
 
-/// Everybody holds everything, and time passes.
+/// Counts the messages of an idle group whose followers are up to date.
 pub fn calm_group_is_quiet() -> Check {
     let mut net = Net::bare(3)?;
     net.elect(1)?;
@@ -176,6 +181,6 @@ pub fn calm_group_is_quiet() -> Check {
     net.beats(1, intervals)?;
     let sent = net.sent.messages - before;
     let quiet = sent <= 2 * 8 * intervals as usize;
-    ensure!(CALM, quiet, "{intervals} heartbeat intervals, two followers, nothing to do: {sent} messages");
+    ensure!(CALM, quiet, "an idle group with two followers sent {sent} messages in {intervals} heartbeat intervals");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! How much a leader sends.
+//! Tests of flow control: the limits on how much a leader sends.
 
 use proto::eraftpb::MessageType::{MsgAppend, MsgHeartbeat};
 
@@ -8,12 +8,13 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const BYTES: Promise = Promise::new(
     "handout",
-    "an append carries at most max_message_bytes of entry data, but always at least one entry that is to be sent; with 0, \
-     one entry a message",
+    "an append carries at most max_message_bytes of entry data, but at least one entry if any is pending; a \
+     limit of 0 means one entry per message",
     "a follower that is far behind would be sent its whole backlog in one message, again and again",
 );
 
-/// A follower that is far behind, and several limits. Each entry of the log has 3 or 4 bytes.
+/// Lets a follower that is far behind catch up under several size limits. Each entry has 3 or 4 bytes of
+/// data.
 pub fn appends_respect_the_byte_limit() -> Check {
     for limit in [0, 1, 7, 10, 1 << 20] {
         let mut setup = Setup::bare(1, 3).log(&[1; 30]);
@@ -43,17 +44,18 @@ pub fn appends_respect_the_byte_limit() -> Check {
 
 const INFLIGHT: Promise = Promise::new(
     "handout",
-    "at most max_inflight_messages appends with entries are on their way to a follower that does not answer",
-    "a leader would bury a slow follower, and its own memory, under messages",
+    "at most max_inflight_messages appends with entries are in flight to a follower that does not respond",
+    "messages would overwhelm a slow follower and exhaust the leader's memory",
 );
 
 const STILL_LED: Promise = Promise::new(
     "§5.2, handout",
-    "a follower that may be sent no more appends still gets heartbeats: their answers get things going again",
-    "if the answers to the appends are lost, nobody would ever notice",
+    "a follower whose in-flight window is full still gets heartbeats, and their responses resume \
+     replication",
+    "if the append responses are lost, replication to that follower would stall forever",
 );
 
-/// A follower that answered until now stops answering; then all its answers come, or are lost.
+/// Lets a follower stop responding. Its responses then either arrive late or are lost.
 pub fn unanswered_appends_are_limited() -> Check {
     for (limit, lost) in [(1, false), (3, false), (1, true), (3, true)] {
         let mut setup = Setup::bare(1, 3);
@@ -71,7 +73,7 @@ pub fn unanswered_appends_are_limited() -> Check {
         ensure!(
             INFLIGHT,
             carrying <= limit,
-            "20 proposals, no answer, limit {limit}: {}",
+            "20 proposals, no response, limit {limit}: {}",
             msg::describe_all(&waiting)
         );
         peer.tick(HEARTBEAT)?;
@@ -93,7 +95,7 @@ pub fn unanswered_appends_are_limited() -> Check {
         ensure!(
             if lost { STILL_LED } else { INFLIGHT },
             held == 21,
-            "limit {limit}; then all answers {what}, and 4 heartbeat intervals passed; 2 holds {held} of 21 entries"
+            "limit {limit}; then all responses {what}, and 4 heartbeat intervals passed; 2 holds {held} of 21 entries"
         );
     }
     Ok(())
@@ -101,12 +103,12 @@ pub fn unanswered_appends_are_limited() -> Check {
 
 const INFLIGHT_BYTES: Promise = Promise::new(
     "handout",
-    "no more appends go to a follower that does not answer once those on their way hold max_inflight_bytes; the one that \
-     reaches the limit still goes",
+    "a leader stops sending appends to a follower once those in flight total max_inflight_bytes; the append \
+     that reaches the limit is still sent",
     "a few large entries would fill the memory of a leader with a slow follower",
 );
 
-/// As before, with large entries, one in a message.
+/// Lets a follower stop responding while the leader sends large entries, one per message.
 pub fn unanswered_bytes_are_limited() -> Check {
     for limit in [1, 100] {
         let mut setup = Setup::bare(1, 3);
@@ -127,7 +129,7 @@ pub fn unanswered_bytes_are_limited() -> Check {
         ensure!(
             INFLIGHT_BYTES,
             before_last < limit,
-            "20 proposals, no answer, limit {limit}; bytes on their way: {held:?}"
+            "20 proposals, no response, limit {limit}; bytes in flight: {held:?}"
         );
         for message in waiting {
             if let Some(answer) = mates[0].answer(&message)? {
@@ -147,11 +149,11 @@ pub fn unanswered_bytes_are_limited() -> Check {
 
 const ROOM: Promise = Promise::new(
     "handout",
-    "an append that was acknowledged is no longer on its way: it makes room for the next",
-    "once as many appends were sent as may be on their way, replication goes at the pace of heartbeats",
+    "an acknowledged append is no longer in flight, and frees a slot for the next",
+    "once the in-flight limit is reached, replication would proceed only at the pace of heartbeats",
 );
 
-/// Proposals that are acknowledged one by one, while no time passes.
+/// Acknowledges proposals one by one, without any ticks.
 pub fn acknowledged_appends_make_room() -> Check {
     for limit in [1, 2] {
         let mut setup = Setup::bare(1, 3);
@@ -179,7 +181,7 @@ pub fn acknowledged_appends_make_room() -> Check {
     Ok(())
 }
 
-/// The oldest append is answered, then more is proposed: the others are on their way as before.
+/// Acknowledges only the oldest append, then proposes more. The other appends must still count as in flight.
 fn answer_makes_room_for_what_it_covers(mut peer: Peer, limit: usize) -> Check {
     let mut out = Vec::new();
     for number in 10..20 {
@@ -203,11 +205,11 @@ fn answer_makes_room_for_what_it_covers(mut peer: Peer, limit: usize) -> Check {
 
 const OTHERS: Promise = Promise::new(
     "§5.3",
-    "a follower that does not answer holds up nobody but itself",
-    "one slow machine, and every write takes until the next heartbeat",
+    "a follower that does not respond does not delay the other followers",
+    "one slow machine would delay every write until the next heartbeat",
 );
 
-/// One follower is silent from the start; the other gets each proposal at once.
+/// Checks that one follower gets each proposal immediately while the other never responds.
 pub fn silent_follower_holds_up_nobody() -> Check {
     for silent in [2, 3] {
         let mut setup = Setup::bare(1, 3);

@@ -1,4 +1,4 @@
-//! What a follower does with an append.
+//! Tests of how a follower handles appends.
 
 use proto::eraftpb::Message;
 use proto::eraftpb::MessageType::MsgAppendResponse;
@@ -8,12 +8,14 @@ use crate::unit::fixture::{Peer, Setup};
 use crate::unit::msg::{at, describe_log, ids};
 use crate::unit::{Check, Promise, ensure, msg, story};
 
-/// Log before; position before the new entries, and their terms; log after. Logs as the terms of their entries.
+/// A test case: the log before, the append's previous entry, its new entries, and the log afterwards. Entries
+/// are given by their terms.
 type Replacement = (&'static [Term], LogId, &'static [Term], &'static [Term]);
-/// Log before; position before the new entries, and their terms; the leader's commit index; the follower's, after.
+/// A test case: the log before, the append's previous entry, the terms of its new entries, the leader's
+/// commit index, and the follower's expected commit index.
 type Commit = (&'static [Term], LogId, &'static [Term], Index, Index);
 
-/// Peer 1, a follower of peer 2 in term 5, with entries of the given terms.
+/// Returns peer 1 as a follower of peer 2 in term 5, with entries of the given terms.
 fn follower(log: &[Term], commit: Index) -> Check<Peer> {
     let mut peer = Setup::bare(1, 3).log(log).hard(5, NONE, commit).start()?;
     peer.hears(msg::heartbeat(2, 1, 5, 0))?;
@@ -21,25 +23,25 @@ fn follower(log: &[Term], commit: Index) -> Check<Peer> {
     Ok(peer)
 }
 
-/// The follower's answer to an append of its leader.
+/// Delivers an append and returns the follower's response. Fails unless there is exactly one.
 fn answer(promise: Promise, peer: &mut Peer, append: Message) -> Check<Message> {
     let heard = msg::describe(&append);
     peer.hears(append)?;
     let sent = peer.sends_kind(MsgAppendResponse);
-    ensure!(promise, sent.len() == 1, "it heard {heard}, and sent {}", msg::describe_all(&sent));
+    ensure!(promise, sent.len() == 1, "it received {heard}, and sent {}", msg::describe_all(&sent));
     let right = (sent[0].to, sent[0].term) == (2, 5);
-    ensure!(promise, right, "it heard {heard}, and sent {}", msg::describe(&sent[0]));
+    ensure!(promise, right, "it received {heard}, and sent {}", msg::describe(&sent[0]));
     Ok(sent[0].clone())
 }
 
 const TAKES: Promise = Promise::new(
     "§5.3",
-    "a follower that holds the entry before the new ones stores them, and answers with the last index that it now shares \
-     with the leader: that of the entry before them plus their number",
+    "a follower that has an append's previous entry stores the new entries, and acknowledges the previous \
+     index plus the number of new entries",
     "the leader would not know what it may commit",
 );
 
-/// Appends that fit.
+/// Delivers appends that match the follower's log.
 pub fn matching_append_is_taken() -> Check {
     let cases: [Replacement; 5] = [
         (&[], at(0, 0), &[5], &[5]),
@@ -52,22 +54,22 @@ pub fn matching_append_is_taken() -> Check {
         let mut peer = follower(log, 0)?;
         let answer = answer(TAKES, &mut peer, msg::append(2, 1, 5, prev, new, 0))?;
         let (ours, seen) = (describe_log(&ids(log)), describe_log(&peer.log()));
-        let name = format!("log {ours}, {} entries came to follow {}@{}", new.len(), prev.index, prev.term);
+        let name = format!("log {ours}, received {} entries after {}@{}", new.len(), prev.index, prev.term);
         ensure!(TAKES, peer.log() == ids(expected), "{name}; on disk: {seen}");
         let right = !answer.reject && answer.index == prev.index + new.len() as u64;
-        ensure!(TAKES, right, "{name}; it answered {}", msg::describe(&answer));
+        ensure!(TAKES, right, "{name}; it responded {}", msg::describe(&answer));
     }
     Ok(())
 }
 
 const COVERED: Promise = Promise::new(
     "§5.3",
-    "the answer names the last index that *this* append showed to match, not the follower's last entry: what it holds \
-     behind that may not be the leader's",
+    "a response acknowledges the last index that *this* append proved to match, not the follower's last \
+     index: later entries may differ from the leader's",
     "the leader would count entries as stored that its followers do not hold, and lose what it committed",
 );
 
-/// Short appends to a follower with a long log that differs at the end.
+/// Delivers short appends to a follower whose long log differs from the leader's at the end.
 pub fn success_names_what_was_covered() -> Check {
     let cases: [(LogId, &[Term], Index); 4] =
         [(at(2, 1), &[], 2), (at(1, 1), &[1], 2), (at(0, 0), &[1], 1), (at(2, 1), &[1], 3)];
@@ -76,19 +78,19 @@ pub fn success_names_what_was_covered() -> Check {
         let answer = answer(COVERED, &mut peer, msg::append(2, 1, 5, prev, new, 0))?;
         let right = !answer.reject && answer.index == expected;
         let name = format!("its log has 6 entries, the append ended at {expected}");
-        ensure!(COVERED, right, "{name}; it answered {}", msg::describe(&answer));
+        ensure!(COVERED, right, "{name}; it responded {}", msg::describe(&answer));
     }
     Ok(())
 }
 
 const CHECKS: Promise = Promise::new(
     "§5.3",
-    "a follower that does not hold the entry before the new ones refuses them: it answers with reject and the index of \
-     that entry, and its log stays as it is",
+    "a follower that lacks an append's previous entry responds with reject and that entry's index, and \
+     leaves its log unchanged",
     "logs would have gaps, or differ below entries that are equal",
 );
 
-/// Gaps, and other terms at the place before the new entries.
+/// Delivers appends whose previous entry is missing from the log or has a different term.
 pub fn append_that_does_not_fit_is_refused() -> Check {
     let cases: [(&[Term], LogId, &[Term]); 6] = [
         (&[], at(1, 1), &[5]),
@@ -102,9 +104,9 @@ pub fn append_that_does_not_fit_is_refused() -> Check {
         let mut peer = follower(log, 0)?;
         let answer = answer(CHECKS, &mut peer, msg::append(2, 1, 5, prev, new, 9))?;
         let (ours, seen) = (describe_log(&ids(log)), describe_log(&peer.log()));
-        let name = format!("log {ours}, {} entries came to follow {}@{}", new.len(), prev.index, prev.term);
+        let name = format!("log {ours}, received {} entries after {}@{}", new.len(), prev.index, prev.term);
         let right = answer.reject && answer.index == prev.index;
-        ensure!(CHECKS, right, "{name}; it answered {}", msg::describe(&answer));
+        ensure!(CHECKS, right, "{name}; it responded {}", msg::describe(&answer));
         ensure!(CHECKS, peer.log() == ids(log), "{name}; on disk: {seen}");
         ensure!(CHECKS, peer.commit() == 0, "{name}, with commit 9; {}", peer.describe());
     }
@@ -113,13 +115,13 @@ pub fn append_that_does_not_fit_is_refused() -> Check {
 
 const HONEST: Promise = Promise::new(
     "§5.3, handout",
-    "the hint of a refusal is not below the last entry that the logs share, and names the term that the follower has there",
+    "the hint of a rejection is not below the last entry that the logs share, and names the term that the follower has there",
     "the leader would go back further than it must, and send again what the follower holds",
 );
 
-/// Logs of high terms that end early, or differ.
+/// Checks the hints of followers whose logs have high terms and are too short or conflict.
 pub fn refusal_hints_honestly() -> Check {
-    // The follower's log; what came to follow; the last entry that it shares with the leader.
+    // Each case has the follower's log, the append's previous entry, and the last index that both logs share.
     let cases: [(&[Term], LogId, Index); 4] = [
         (&[30, 30, 31, 31], at(6, 33), 4),
         (&[30, 30, 32, 32], at(5, 33), 2),
@@ -135,7 +137,7 @@ pub fn refusal_hints_honestly() -> Check {
             ensure!(
                 HONEST,
                 answer.reject && hint >= shared && answer.log_term == ours,
-                "log {}, entries came to follow {}@{}, both logs hold {shared}; it answered {}",
+                "log {}, received entries after {}@{}, the logs match up to {shared}; it responded {}",
                 describe_log(&ids(log)),
                 prev.index,
                 prev.term,
@@ -150,10 +152,10 @@ const REPLACES: Promise = Promise::new(
     "§5.3",
     "an entry that conflicts with a new one (same index, another term) is deleted with all that follow it, and the new \
      ones take their place, on disk too",
-    "logs would differ for ever",
+    "logs would differ forever",
 );
 
-/// Conflicts at several places.
+/// Delivers appends that conflict with the log at various indexes.
 pub fn conflicting_entries_are_replaced() -> Check {
     let cases: [Replacement; 6] = [
         (&[1, 1, 1], at(2, 1), &[2], &[1, 1, 2]),
@@ -170,14 +172,14 @@ pub fn conflicting_entries_are_replaced() -> Check {
         let sent = describe_log(
             &(prev.index + 1..).zip(new).map(|(index, &term)| at(index, term)).collect::<Vec<_>>(),
         );
-        ensure!(REPLACES, peer.log() == ids(expected), "log {ours}, {sent} came; on disk: {seen}");
+        ensure!(REPLACES, peer.log() == ids(expected), "log {ours}, {sent} arrived; on disk: {seen}");
         ensure!(
             REPLACES,
             peer.status().last == ids(expected)[expected.len() - 1],
-            "log {ours}, {sent} came; {:?}",
+            "log {ours}, {sent} arrived; {:?}",
             peer.status()
         );
-        ensure!(REPLACES, !answer.reject, "log {ours}, {sent} came; it answered {}", msg::describe(&answer));
+        ensure!(REPLACES, !answer.reject, "log {ours}, {sent} arrived; it responded {}", msg::describe(&answer));
         let peer = peer.restarts()?;
         ensure!(
             REPLACES,
@@ -189,7 +191,7 @@ pub fn conflicting_entries_are_replaced() -> Check {
     Ok(())
 }
 
-/// The entries in conflict are not on disk yet when the new ones come.
+/// Delivers an append that conflicts with entries that are not persisted yet.
 pub fn unwritten_conflicts_are_replaced() -> Check {
     let cases: [Replacement; 4] = [
         (&[1, 1, 1], at(2, 1), &[2], &[1, 1, 2]),
@@ -204,18 +206,18 @@ pub fn unwritten_conflicts_are_replaced() -> Check {
             msg::append(2, 1, 2, at(prev.index + 1, prev.term), new, 0),
         );
         let heard = format!("{}; then {}", msg::describe(&old), msg::describe(&new));
-        story::note(format!("peer 1 hears, before anything is written, {heard}"));
+        story::note(format!("peer 1 receives, before anything is persisted, {heard}"));
         peer.answer = peer.core.step(old);
         peer.answer = peer.core.step(new);
         peer.round()?;
         let expected: Vec<LogId> = ids(&[&[1][..], expected].concat());
         let seen = describe_log(&peer.log());
-        ensure!(REPLACES, peer.log() == expected, "log 1@1, it heard {heard}; on disk: {seen}");
+        ensure!(REPLACES, peer.log() == expected, "log 1@1, it received {heard}; on disk: {seen}");
         let last = peer.status().last;
-        ensure!(REPLACES, last == expected[expected.len() - 1], "log 1@1, it heard {heard}; last {last:?}");
+        ensure!(REPLACES, last == expected[expected.len() - 1], "log 1@1, it received {heard}; last {last:?}");
         let peer = peer.restarts()?;
         let seen = describe_log(&peer.log());
-        ensure!(REPLACES, peer.log() == expected, "log 1@1, it heard {heard}; after a crash: {seen}");
+        ensure!(REPLACES, peer.log() == expected, "log 1@1, it received {heard}; after a crash: {seen}");
     }
     Ok(())
 }
@@ -224,10 +226,10 @@ const KEEPS: Promise = Promise::new(
     "§5.3",
     "entries are deleted only if they conflict: an append that is older than what the follower holds must not shorten its \
      log",
-    "entries that the leader counts as stored, and perhaps committed, would be gone: a message came late, that is all",
+    "a delayed message would delete entries that the leader counts as replicated and may have committed",
 );
 
-/// Old appends come late, or twice.
+/// Delivers delayed and duplicated appends.
 pub fn late_append_does_not_shorten_the_log() -> Check {
     let cases: [(LogId, &[Term]); 6] = [
         (at(0, 0), &[1]),
@@ -246,11 +248,11 @@ pub fn late_append_does_not_shorten_the_log() -> Check {
             let answer = answer(KEEPS, &mut peer, append.clone())?;
             let seen = describe_log(&peer.log());
             let same = peer.log() == ids(&[1, 1, 2, 2, 5]) && peer.status().last == at(5, 5);
-            ensure!(KEEPS, same, "log 1@1 2@1 3@2 4@2 5@5, it heard {heard}; now {seen}");
+            ensure!(KEEPS, same, "log 1@1 2@1 3@2 4@2 5@5, it received {heard}; now {seen}");
             ensure!(
                 KEEPS,
                 !answer.reject && (end..=end.max(commit)).contains(&answer.index),
-                "commit {commit}; it heard {heard}, which fits; it answered {}",
+                "commit {commit}; it received {heard}, which fits; it responded {}",
                 msg::describe(&answer)
             );
         }
@@ -260,12 +262,12 @@ pub fn late_append_does_not_shorten_the_log() -> Check {
 
 const COMMIT: Promise = Promise::new(
     "§5.3, figure 2",
-    "an append raises the commit index to min(leader's commit, index of its last entry): behind that, the follower's log \
-     is not known to be the leader's",
+    "an append raises the commit index to min(leader's commit, index of its last entry): later entries are \
+     not known to match the leader's log",
     "a follower would apply entries that the leader is about to replace",
 );
 
-/// Commit indexes below, at and behind what the append covers.
+/// Delivers appends whose commit index is below, at and beyond their last entry.
 pub fn commit_stops_at_the_last_new_entry() -> Check {
     let cases: [Commit; 8] = [
         (&[1, 1, 1], at(1, 1), &[], 3, 1),
@@ -286,23 +288,23 @@ pub fn commit_stops_at_the_last_new_entry() -> Check {
         ensure!(
             COMMIT,
             peer.commit() == expected,
-            "log {ours}, it heard {heard}; commit {}, not {expected}",
+            "log {ours}, it received {heard}; commit {}, not {expected}",
             peer.commit()
         );
         let given: Vec<Index> = peer.applied.iter().map(|entry| entry.index).collect();
         let right = given.iter().copied().eq(1..=expected);
-        ensure!(COMMIT, right, "commit {expected}; the state machine was given {given:?}");
+        ensure!(COMMIT, right, "commit {expected}; the state machine applied {given:?}");
     }
     Ok(())
 }
 
 const NEVER_BACK: Promise = Promise::new(
     "§5.3",
-    "the commit index never goes back",
-    "what is committed has been applied, and cannot be taken back",
+    "the commit index never decreases",
+    "committed entries may already be applied, which cannot be undone",
 );
 
-/// Appends and heartbeats with lower commit indexes.
+/// Delivers appends and heartbeats whose commit index is lower than the follower's.
 pub fn commit_never_falls() -> Check {
     let mut peer = follower(&[1, 1, 1, 1], 3)?;
     let heard = [
@@ -315,18 +317,19 @@ pub fn commit_never_falls() -> Check {
     for message in heard {
         let name = msg::describe(&message);
         peer.hears(message)?;
-        ensure!(NEVER_BACK, peer.commit() == 3, "3 was committed, it heard {name}; {}", peer.describe());
+        ensure!(NEVER_BACK, peer.commit() == 3, "3 was committed, it received {name}; {}", peer.describe());
     }
     Ok(())
 }
 
 const BEAT_COMMIT: Promise = Promise::new(
     "§5.3",
-    "a heartbeat brings the leader's commit index, as far as the follower holds the entries",
+    "a heartbeat raises the follower's commit index to its own, but not beyond the follower's last entry",
     "followers would apply the last write only when a client writes again",
 );
 
-/// Heartbeats with rising commit indexes, and one that no correct leader sends.
+/// Delivers heartbeats with increasing commit indexes, and one whose commit index is beyond the log, which no
+/// correct leader sends.
 pub fn heartbeat_raises_the_commit() -> Check {
     let mut peer = follower(&[1, 1, 1], 0)?;
     for commit in [1, 3] {
@@ -334,7 +337,7 @@ pub fn heartbeat_raises_the_commit() -> Check {
         ensure!(
             BEAT_COMMIT,
             peer.commit() == commit,
-            "a heartbeat with commit {commit} came; {}",
+            "a heartbeat with commit {commit} arrived; {}",
             peer.describe()
         );
     }
@@ -352,11 +355,11 @@ pub fn heartbeat_raises_the_commit() -> Check {
 
 const APPLIES: Promise = Promise::new(
     "§5.3",
-    "a follower gives committed entries to its state machine, each once, in the order of the log",
+    "a follower applies committed entries exactly once and in log order",
     "state machines would differ",
 );
 
-/// Entries and commit indexes come in pieces, some of them twice.
+/// Delivers entries and commit indexes in several appends, some of them duplicated.
 pub fn follower_applies_in_order() -> Check {
     let mut peer = follower(&[], 0)?;
     let heard = [
@@ -372,18 +375,18 @@ pub fn follower_applies_in_order() -> Check {
     }
     let seen = msg::describe_entries(&peer.applied);
     let right = peer.applied == msg::entries(1, &[1, 1, 2, 5, 5, 5]);
-    ensure!(APPLIES, right, "6 entries are committed; the state machine was given {seen}");
+    ensure!(APPLIES, right, "6 entries are committed; the state machine applied {seen}");
     Ok(())
 }
 
 const GIVEN_ONCE: Promise = Promise::new(
     "handout",
-    "committed entries are handed out once, in order, in batches of at most max_ready_bytes, and whatever did not fit into \
-     one batch is in the next: also while the state machine has not caught up",
+    "committed entries are returned once and in order, in batches of at most max_ready_bytes; entries that \
+     do not fit are in the next batch, even if the state machine has not caught up",
     "writes would be applied twice, or not at all",
 );
 
-/// Twenty committed entries, in batches of several sizes; the state machine is slow.
+/// Takes twenty committed entries in batches of several sizes, while the state machine lags.
 pub fn committed_entries_are_given_once() -> Check {
     for limit in [1, 7, 8, 1 << 20] {
         let mut setup = Setup::bare(1, 3).log(&[1; 20]);
@@ -396,7 +399,7 @@ pub fn committed_entries_are_given_once() -> Check {
             given.extend(ready.committed_entries.iter().map(|entry| entry.index));
             let bytes: usize = ready.committed_entries.iter().map(|entry| entry.data.len()).sum();
             let fits = ready.committed_entries.len() <= 1 || bytes as u64 <= limit;
-            ensure!(GIVEN_ONCE, fits, "max_ready_bytes {limit}; {bytes} bytes were handed out at once");
+            ensure!(GIVEN_ONCE, fits, "max_ready_bytes {limit}; {bytes} bytes were returned at once");
             peer.writes(&ready);
             peer.core.advance(ready);
         }
@@ -414,11 +417,11 @@ pub fn committed_entries_are_given_once() -> Check {
 
 const NOT_WRITTEN_YET: Promise = Promise::new(
     "handout",
-    "entries that come while earlier ones are being written are still to be written then",
-    "they would be acknowledged, and on no disk",
+    "entries that arrive while earlier ones are being persisted remain pending for the next write",
+    "they would be acknowledged without being persisted",
 );
 
-/// One append is being written while the next one comes.
+/// Delivers an append while the previous one is being persisted.
 pub fn entries_that_come_during_a_write_are_written() -> Check {
     let mut peer = follower(&[1], 0)?;
     peer.answer = peer.core.step(msg::append(2, 1, 5, at(1, 1), &[5], 0));
@@ -429,6 +432,6 @@ pub fn entries_that_come_during_a_write_are_written() -> Check {
     peer.round()?;
     let seen = describe_log(&peer.log());
     let right = peer.log() == ids(&[1, 5, 5, 5]);
-    ensure!(NOT_WRITTEN_YET, right, "3@5 and 4@5 came while 2@5 was being written; on disk: {seen}");
+    ensure!(NOT_WRITTEN_YET, right, "3@5 and 4@5 arrived while 2@5 was being written; on disk: {seen}");
     Ok(())
 }

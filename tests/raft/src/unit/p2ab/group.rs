@@ -1,4 +1,4 @@
-//! Several peers replicate a log.
+//! Tests of log replication in a group of several peers.
 
 use raft::Role;
 
@@ -22,11 +22,11 @@ fn ensure_equal(promise: Promise, net: &Net, when: &str) -> Check {
 
 const REPLICATES: Promise = Promise::new(
     "§5.3",
-    "what the leader takes reaches every peer's log and every state machine, in the same order",
+    "every proposal that the leader accepts reaches every peer's log and state machine, in the same order",
     "replicas would differ",
 );
 
-/// Proposals under two leaders.
+/// Makes proposals under two successive leaders.
 pub fn proposals_reach_everybody() -> Check {
     for n in [2, 3, 5] {
         let mut net = Net::bare(n)?;
@@ -48,11 +48,13 @@ pub fn proposals_reach_everybody() -> Check {
 
 const MAJORITY_SIDE: Promise = Promise::new(
     "§5.3, §5.4",
-    "a leader without a majority commits nothing; when the network heals, its entries give way to those of the new leader",
-    "clients would be told of writes that are lost, or replicas differ for ever",
+    "a leader without a majority commits nothing; when the network heals, the new leader's entries replace \
+     its own",
+    "lost writes would be acknowledged to clients, or replicas would diverge permanently",
 );
 
-/// The leader is cut off with one follower, goes on taking proposals, and comes back.
+/// Partitions the leader and one follower from the majority, makes proposals on both sides, then heals the
+/// network.
 pub fn minority_leader_gives_way() -> Check {
     let mut net = Net::bare(5)?;
     net.elect(1)?;
@@ -79,12 +81,13 @@ pub fn minority_leader_gives_way() -> Check {
 
 const OVERWRITES: Promise = Promise::new(
     "§5.2, §5.3, §5.4.1",
-    "a candidate that lost its first election wins with a later term, and replaces uncommitted entries, newer ones too, \
-     that a majority does not hold",
-    "a peer that once led would hold on to entries that nobody else has",
+    "a candidate that lost its first election can win a later term, and then replaces uncommitted entries \
+     of a minority, even newer ones",
+    "a former leader would keep entries that no other peer has",
 );
 
-/// 1 and 2 hold an entry of term 1, 3 one of term 2; 4 and 5 voted in term 2, and hold nothing.
+/// Elects peer 1 in this state: peers 1 and 2 have an entry of term 1, peer 3 has one of term 2, and peers 4
+/// and 5 voted in term 2 and have empty logs.
 pub fn newer_uncommitted_entries_are_replaced() -> Check {
     let mut net = Net::start([
         Setup::bare(1, 5).log(&[1]),
@@ -111,11 +114,11 @@ pub fn newer_uncommitted_entries_are_replaced() -> Check {
 
 const NEW_LEADER_COMMITS: Promise = Promise::new(
     "§5.4.2, §8",
-    "a new leader commits what its predecessor left, by its own empty entry, without any client",
-    "the last writes of a leader that crashed would hang until somebody writes again",
+    "a new leader commits its predecessor's entries by committing its own empty entry, without any proposal",
+    "the last writes of a crashed leader would hang until a client writes again",
 );
 
-/// The old leader stores entries at a majority, and crashes before it commits them.
+/// Lets the old leader replicate entries to a majority and crash before it commits them.
 pub fn new_leader_commits_what_was_left() -> Check {
     let mut net = Net::bare(3)?;
     net.elect(1)?;
@@ -123,7 +126,7 @@ pub fn new_leader_commits_what_was_left() -> Check {
     net.cut(1, 3);
     net.peer(1).proposes("b")?;
     for message in net.collect() {
-        // The append reaches 2; its answer, and 1 itself, are lost.
+        // The append reaches peer 2, but the response is lost and peer 1 becomes unreachable.
         net.peer(message.to).hears(message)?;
     }
     net.isolate(1);
@@ -146,7 +149,7 @@ const STALE_CANDIDATE: Promise = Promise::new(
     "committed entries would be lost",
 );
 
-/// A peer was cut off while others committed.
+/// Lets a peer campaign after it was partitioned away while the others committed entries.
 pub fn peer_without_committed_entries_is_not_elected() -> Check {
     let mut net = Net::bare(3)?;
     net.elect(1)?;
@@ -174,12 +177,12 @@ pub fn peer_without_committed_entries_is_not_elected() -> Check {
 
 const REJOINS: Promise = Promise::new(
     "§5.1, §5.2",
-    "a peer that comes back with a higher term costs the group an election at most: soon there is a leader again, all \
-     committed entries are there, and new ones are committed",
-    "one peer with a bad cable would stop the group",
+    "a peer that rejoins with a higher term causes at most one election: the group soon has a leader again, \
+     keeps its committed entries and commits new ones",
+    "one peer with an unreliable link would stop the group",
 );
 
-/// A peer campaigns alone for a long time, then the network heals.
+/// Lets a partitioned peer campaign for a long time, then heals the network.
 pub fn returning_peer_does_not_stop_the_group() -> Check {
     let mut net = Net::bare(3)?;
     net.elect(1)?;
@@ -190,7 +193,7 @@ pub fn returning_peer_does_not_stop_the_group() -> Check {
         net.tick()?;
     }
     let (ours, theirs) = (net.peer(1).term(), net.peer(3).term());
-    ensure!(REJOINS, theirs > ours, "3 heard nobody for {} ticks; {}", 8 * ELECTION, net.describe());
+    ensure!(REJOINS, theirs > ours, "3 was isolated for {} ticks; {}", 8 * ELECTION, net.describe());
     net.heal();
     let settled = |net: &Net| match net.leaders()[..] {
         [leader] => net.peers.values().all(|peer| peer.status().leader_id == leader && peer.term() >= theirs),
@@ -216,10 +219,10 @@ pub fn returning_peer_does_not_stop_the_group() -> Check {
 const CRASHES: Promise = Promise::new(
     "§5.3, §5.4",
     "committed entries survive the crash of every peer at once, as long as the disks do",
-    "writes that clients were told of would be lost",
+    "writes that were acknowledged to clients would be lost",
 );
 
-/// Everybody crashes, somebody else is elected.
+/// Crashes all peers, then elects a different leader.
 pub fn committed_entries_survive_crashes() -> Check {
     let mut net = Net::bare(3)?;
     net.elect(1)?;
@@ -244,10 +247,10 @@ pub fn committed_entries_survive_crashes() -> Check {
 const LOSING_CANDIDATE: Promise = Promise::new(
     "§5.2, §5.3",
     "a candidate that was cut off follows the leader that the others elected, and takes its log",
-    "it would campaign for ever",
+    "it would campaign forever",
 );
 
-/// Two candidates; the loser hears from the winner only later.
+/// Lets two candidates compete. The loser receives the winner's messages only later.
 pub fn cut_off_candidate_follows() -> Check {
     let mut net = Net::bare(3)?;
     net.isolate(1);

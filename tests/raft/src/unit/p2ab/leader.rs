@@ -1,4 +1,4 @@
-//! What a leader appends, and who gets it.
+//! Tests of the entries that a leader appends and sends.
 
 use proto::eraftpb::MessageType::{MsgAppend, MsgPropose};
 use proto::eraftpb::{Entry, EntryType, Message};
@@ -11,22 +11,22 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const EMPTY_ENTRY: Promise = Promise::new(
     "§8",
-    "a new leader appends an empty entry of its own term behind its log",
+    "a new leader appends an empty entry of its own term to its log",
     "entries of earlier terms could not be committed before a client writes again, and reads would hang",
 );
 const SENT_AT_ONCE: Promise = Promise::new(
     "§5.3, §8",
     "a new leader sends its empty entry to all others at once",
-    "nothing is committed, and nobody hears of the new leader, until the next heartbeat",
+    "until the next heartbeat, nothing is committed and no peer learns of the new leader",
 );
 
 const NO_MORE: Promise = Promise::new(
     "§5.3",
-    "an append says what the leader knows to be committed, and no more",
+    "an append's commit index does not exceed the leader's",
     "followers would apply entries that may still be replaced",
 );
 
-/// Elected with logs of several lengths.
+/// Elects leaders with logs of several lengths.
 pub fn new_leader_appends_an_empty_entry() -> Check {
     let logs: [&[Term]; 4] = [&[], &[1], &[1, 1, 2], &[3, 3, 3, 5]];
     for log in logs {
@@ -68,10 +68,10 @@ pub fn new_leader_appends_an_empty_entry() -> Check {
 const PROPOSED: Promise = Promise::new(
     "§5.3",
     "the leader appends a proposal to its log as a new entry of its term, then sends it to all others",
-    "writes would be lost, or stand in the log of some peers only",
+    "writes would be lost, or reach the logs of only some peers",
 );
 
-/// Three proposals, one after another; one of them is a command without data.
+/// Makes three proposals in sequence, one of them without data.
 pub fn proposal_is_appended_and_sent() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1]).start()?;
     peer.wins()?;
@@ -79,7 +79,7 @@ pub fn proposal_is_appended_and_sent() -> Check {
     peer.serves(&mut mates)?;
     for (index, data) in [(3, "a"), (4, ""), (5, "c")] {
         peer.proposes(data)?;
-        ensure!(PROPOSED, peer.answer.is_ok(), "the leader refused \"{data}\": {:?}", peer.answer);
+        ensure!(PROPOSED, peer.answer.is_ok(), "the leader rejected \"{data}\": {:?}", peer.answer);
         let entry = peer.disk_entries().pop().unwrap_or_default();
         let right = (entry.index, entry.term, &entry.data[..]) == (index, 2, data.as_bytes());
         let seen = msg::describe_log(&peer.log());
@@ -101,11 +101,12 @@ pub fn proposal_is_appended_and_sent() -> Check {
 
 const BATCH: Promise = Promise::new(
     "§5.3",
-    "entries that are proposed together get consecutive indexes, in their order; a proposal of nothing is refused",
+    "entries that are proposed together get consecutive indexes in their order; a proposal without entries \
+     is rejected",
     "all but one of the proposals would be lost",
 );
 
-/// Four entries in one MsgPropose.
+/// Proposes four entries in one `MsgPropose`.
 pub fn proposals_in_one_message_follow_each_other() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.wins()?;
@@ -133,11 +134,11 @@ pub fn proposals_in_one_message_follow_each_other() -> Check {
 
 const LEADERS_ONLY: Promise = Promise::new(
     "§5.3",
-    "only a leader takes proposals; everybody else refuses them with an error, and appends nothing",
-    "the entry would stand in one log only, and the client would believe that it is on its way",
+    "only a leader accepts proposals; other peers return an error and append nothing",
+    "the entry would be in one log only, while the client believes that it is being replicated",
 );
 
-/// A follower, a candidate and a deposed leader are asked.
+/// Proposes to a follower, a candidate and a deposed leader.
 pub fn only_a_leader_takes_proposals() -> Check {
     for role in ["follower", "follower of nobody", "candidate", "deposed leader"] {
         let mut peer = Setup::bare(1, 3).log(&[1]).start()?;
@@ -165,11 +166,11 @@ pub fn only_a_leader_takes_proposals() -> Check {
 
 const STORED: Promise = Promise::new(
     "§5.3, figure 2",
-    "what a peer finds on its disk at start is its log: entries, terms and commit index, no more and no less",
-    "committed entries would be lost, or entries be taken for present that are not",
+    "a restarted peer has exactly the entries, terms and commit index that are on its disk",
+    "committed entries would be lost, or missing entries would be treated as present",
 );
 
-/// A restart with a log.
+/// Restarts a peer whose disk holds a log.
 pub fn restart_keeps_the_log() -> Check {
     let log = [1, 1, 2, 4];
     let mut peer = Setup::bare(1, 3).log(&log).hard(5, 0, 2).start()?;
@@ -198,11 +199,11 @@ pub fn restart_keeps_the_log() -> Check {
 
 const OUTSIDE: Promise = Promise::new(
     "§5.3",
-    "the log has no entries, and no terms, behind its last index",
-    "an append behind the end would seem to fit, and leave a gap",
+    "the log has no entries and no terms past its last index",
+    "an append past the end of the log would seem to match, and leave a gap",
 );
 
-/// Terms behind the end, before and after an append.
+/// Queries terms past the end of the log, before and after an append.
 pub fn no_term_behind_the_end() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1]).start()?;
     for index in [3, 4, 100] {

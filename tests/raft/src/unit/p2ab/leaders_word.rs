@@ -1,4 +1,4 @@
-//! An append is the word of a leader: what it means for role, term and timer.
+//! Tests of how an append affects its receiver's role, term and election timer.
 
 use raft::{NONE, Role};
 
@@ -12,7 +12,7 @@ const YIELDS: Promise = Promise::new(
     "it would go on campaigning, and depose a leader that was rightly elected",
 );
 
-/// A candidate hears an append.
+/// Delivers an append of its own term to a candidate.
 pub fn candidate_follows_an_append() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1]).start()?;
     peer.campaigns()?;
@@ -36,11 +36,12 @@ pub fn candidate_follows_an_append() -> Check {
 
 const HIGHER: Promise = Promise::new(
     "§5.1, §5.3",
-    "an append of a higher term makes anybody a follower of its sender; what a deposed leader appended alone is replaced",
-    "two leaders would go on side by side",
+    "an append with a higher term makes any peer a follower of its sender, and replaces a deposed leader's \
+     conflicting entries",
+    "two leaders would be active at the same time",
 );
 
-/// A leader with entries that nobody else has hears from the leader of the next term.
+/// Delivers an append with a higher term to a leader that has unreplicated entries.
 pub fn higher_append_deposes_a_leader() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1]).leader()?;
     peer.proposes("a")?;
@@ -49,7 +50,7 @@ pub fn higher_append_deposes_a_leader() -> Check {
     let status = peer.status();
     let follows =
         status.role == Role::Follower && (status.term, status.leader_id, status.vote) == (4, 3, NONE);
-    ensure!(HIGHER, follows, "leader of term 2 heard an append of term 4 from 3; {}", peer.describe());
+    ensure!(HIGHER, follows, "leader of term 2 received an append of term 4 from 3; {}", peer.describe());
     let seen = describe_log(&peer.log());
     ensure!(
         HIGHER,
@@ -66,7 +67,7 @@ const STALE: Promise = Promise::new(
     "a deposed leader would overwrite committed entries, and never learn that it is deposed",
 );
 
-/// Old leaders try to extend, to overwrite and to commit.
+/// Delivers appends with an older term that would extend, overwrite or commit the log.
 pub fn old_append_changes_nothing() -> Check {
     for leads in [false, true] {
         let appends = [
@@ -87,10 +88,10 @@ pub fn old_append_changes_nothing() -> Check {
             peer.hears(append)?;
             let same = (peer.log(), peer.status()) == before;
             let log = describe_log(&peer.log());
-            ensure!(STALE, same, "in term 5 it heard {heard}; {}; log {log}", peer.describe());
+            ensure!(STALE, same, "in term 5 it received {heard}; {}; log {log}", peer.describe());
             let sent = peer.sends();
             let told = sent.iter().any(|message| message.to == 2 && message.term == 5);
-            ensure!(STALE, told, "in term 5 it heard {heard}; it sent {}", msg::describe_all(&sent));
+            ensure!(STALE, told, "in term 5 it received {heard}; it sent {}", msg::describe_all(&sent));
         }
     }
     Ok(())
@@ -98,11 +99,12 @@ pub fn old_append_changes_nothing() -> Check {
 
 const OWN_TERM: Promise = Promise::new(
     "§5.2, §5.3",
-    "there is one leader in a term, and a leader never overwrites its own log: it takes no append of its own term",
-    "if one comes, somebody has voted twice, and following hides it",
+    "a term has one leader, and a leader never overwrites its own log, so it does not accept an append of \
+     its own term",
+    "such an append means that a peer has voted twice, and accepting it hides that bug",
 );
 
-/// A leader gets an append of its own term from somebody else, which cannot be.
+/// Delivers another peer's append of the same term to a leader. This cannot happen in a correct group.
 pub fn leader_takes_no_append_of_its_term() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 1]).leader()?;
     let log = peer.log();
@@ -121,16 +123,16 @@ pub fn leader_takes_no_append_of_its_term() -> Check {
     Ok(())
 }
 
-/// Peers with so many different timeouts are tried, so that chance decides nothing.
+/// Number of seeds per test. Each draws different timeouts, so that no test passes by luck.
 const SEEDS: u64 = 40;
 
 const RESETS: Promise = Promise::new(
     "§5.2",
-    "each append of the current leader, taken or refused, starts a follower's wait anew",
+    "every append from the current leader, accepted or rejected, resets the follower's election timer",
     "followers would depose a leader that is alive, just when it is busy",
 );
 
-/// Appends, each just before the shortest timeout.
+/// Delivers each append just before the shortest possible timeout.
 pub fn append_restarts_the_wait() -> Check {
     for seed in 0..SEEDS {
         for prev in [at(1, 1), at(7, 2)] {
@@ -154,11 +156,12 @@ pub fn append_restarts_the_wait() -> Check {
 
 const NO_RESET: Promise = Promise::new(
     "§5.1, §5.2",
-    "an append of an older term does not keep a peer from campaigning",
-    "a deposed leader that cannot hear the others would keep its old followers quiet, and the group without a leader",
+    "an append with an older term does not reset the election timer",
+    "a deposed leader that cannot hear the others would stop its former followers from campaigning, and the \
+     group would have no leader",
 );
 
-/// A deposed leader sends an append at each tick.
+/// Delivers an append from a deposed leader at every tick.
 pub fn old_append_does_not_restart_the_wait() -> Check {
     for seed in 0..SEEDS {
         let mut peer = Setup::bare(1, 3).log(&[1]).hard(2, NONE, 0).seed(seed).start()?;

@@ -1,4 +1,4 @@
-//! Exact tests of part 2ab, log replication: driven below `RawNode`, without snapshots.
+//! Unit tests of part 2ab, log replication. They drive peers without `RawNode` and use no snapshots.
 
 pub mod answers;
 pub mod catch_up;

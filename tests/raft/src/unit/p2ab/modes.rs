@@ -1,5 +1,5 @@
-//! Replication as a store runs it: with check-quorum, reads and lazy news of commits, which are given, and rest on what is
-//! written here; and with learners.
+//! Tests of replication with learners, check-quorum, reads and lazy commit. The last three are given code
+//! that depends on the student's replication code.
 
 use proto::eraftpb::MessageType::{MsgAppend, MsgHeartbeat, MsgReadIndexResp};
 use raft::Role;
@@ -10,11 +10,12 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const ALIVE: Promise = Promise::new(
     "thesis §6.2, handout",
-    "any answer shows that a follower is alive: with check-quorum, a leader that a majority answers goes on leading",
+    "any response shows that a follower is alive: with check-quorum, a leader stays leader while a majority \
+     responds",
     "healthy leaders would step down again and again",
 );
 
-/// One of two followers answers, and only to heartbeats, or only to appends.
+/// Lets one of two followers respond, either only to heartbeats or only to appends.
 pub fn any_answer_keeps_a_leader() -> Check {
     for answered in [MsgHeartbeat, MsgAppend] {
         let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).start()?;
@@ -42,7 +43,7 @@ pub fn any_answer_keeps_a_leader() -> Check {
     refusals_keep_a_leader()
 }
 
-/// The first append got lost, so a follower refuses each one behind it.
+/// Drops the first append, so that a follower responds only with rejections.
 fn refusals_keep_a_leader() -> Check {
     let mut peer = Setup::bare(1, 3).mode(Mode::CheckQuorum).leader()?;
     let term = peer.term();
@@ -56,7 +57,7 @@ fn refusals_keep_a_leader() -> Check {
         ensure!(
             ALIVE,
             leads,
-            "for {tick} ticks 2 has refused appends, and answered nothing else; {}",
+            "for {tick} ticks 2 has rejected appends, and answered nothing else; {}",
             peer.describe()
         );
     }
@@ -65,12 +66,12 @@ fn refusals_keep_a_leader() -> Check {
 
 const READS: Promise = Promise::new(
     "thesis §6.4",
-    "a leader that is asked for a read sends a round of heartbeats with a context of its own, and answers when a majority has \
-     brought it back",
-    "a store could serve no read, or one that is out of date",
+    "for a read request, a leader sends a round of heartbeats with a new context, and responds once a \
+     majority has echoed that context",
+    "a store could not serve reads, or would serve stale ones",
 );
 
-/// A follower asks on behalf of its client.
+/// Lets a follower request a read index on behalf of its client.
 pub fn read_is_confirmed_by_heartbeats() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.wins()?;
@@ -98,11 +99,12 @@ pub fn read_is_confirmed_by_heartbeats() -> Check {
 
 const LAZY: Promise = Promise::new(
     "handout",
-    "with `lazy_commit`, what is committed is told with the next append or heartbeat, and not in messages of its own",
+    "with `lazy_commit`, the commit index is sent with the next append or heartbeat, not in a separate \
+     message",
     "a busy store would send twice as many messages as it needs",
 );
 
-/// A proposal is committed by the answer of one follower; then a heartbeat passes.
+/// Commits a proposal through one follower's acknowledgement, then lets heartbeat intervals pass.
 pub fn lazy_commit_needs_no_messages() -> Check {
     let mut setup = Setup::bare(1, 3).log(&[1]);
     setup.config.lazy_commit = true;
@@ -125,7 +127,8 @@ pub fn lazy_commit_needs_no_messages() -> Check {
     ensure!(
         LAZY,
         told,
-        "entry 3 is committed, two heartbeat intervals passed; 2 and 3 know of {:?}",
+        "entry 3 is committed and two heartbeat intervals have passed; followers 2 and 3 have commit \
+         indexes {:?}",
         mates.map(|mate| mate.commit)
     );
     Ok(())
@@ -133,11 +136,12 @@ pub fn lazy_commit_needs_no_messages() -> Check {
 
 const LEARNERS: Promise = Promise::new(
     "thesis §4.2.1",
-    "a learner is sent the log and learns what is committed, like any member; what it holds counts for no majority",
-    "a learner would never get ready to be a voter, or entries be committed that a majority of the voters does not hold",
+    "a learner receives the log and the commit index like any member, but does not count towards a majority",
+    "a learner would never catch up enough to become a voter, or entries would be committed without a \
+     majority of the voters",
 );
 
-/// Peer 4 learns from a leader of three voters; at first it is the only one that answers.
+/// Replicates to learner 4 in a group of three voters. At first only the learner responds.
 pub fn learner_gets_the_log_and_commits_nothing() -> Check {
     let mut peer = Setup::bare(1, 3).learners(&[4]).start()?;
     peer.wins()?;
@@ -158,7 +162,7 @@ pub fn learner_gets_the_log_and_commits_nothing() -> Check {
     ensure!(
         LEARNERS,
         commit == 3,
-        "3 is committed, two heartbeat intervals passed; the learner 4 knows of {commit}"
+        "index 3 is committed and two heartbeat intervals have passed; learner 4 has commit index {commit}"
     );
     peer.proposes("c")?;
     peer.sends();

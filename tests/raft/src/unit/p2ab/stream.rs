@@ -1,4 +1,4 @@
-//! The stream of appends to followers that keep up.
+//! Tests of pipelined appends to followers that are up to date.
 
 use proto::eraftpb::MessageType::MsgAppend;
 use raft::ProgressState;
@@ -7,7 +7,7 @@ use crate::unit::fixture::{Peer, Setup};
 use crate::unit::mate::Mate;
 use crate::unit::{Check, Promise, ensure, msg};
 
-/// The leader of term 1, and its followers, who hold its empty entry.
+/// Returns the leader of term 1 and its followers, which have its empty entry.
 fn leader(setup: Setup) -> Check<(Peer, Vec<Mate>)> {
     let mut peer = setup.start()?;
     peer.wins()?;
@@ -18,11 +18,13 @@ fn leader(setup: Setup) -> Check<(Peer, Vec<Mate>)> {
 
 const CLOSED: Promise = Promise::new(
     "§5.3",
-    "a refusal that is news is answered at once by what is missing, also if more appends are on their way",
-    "one lost append, and its follower lags until the next heartbeat",
+    "after a rejection that is not stale, the leader immediately resends the missing entries, even if more \
+     appends are in flight",
+    "after one lost append, the follower would lag until the next heartbeat",
 );
 
-/// The first of three appends is lost; the follower refuses the others. No tick passes, and the other follower is silent.
+/// Drops the first of three appends, so that the follower rejects the others. No tick passes, and the other
+/// follower does not respond.
 pub fn gap_in_the_stream_is_closed_at_once() -> Check {
     let (mut peer, mut mates) = leader(Setup::bare(1, 3))?;
     for number in 1..=3 {
@@ -37,23 +39,23 @@ pub fn gap_in_the_stream_is_closed_at_once() -> Check {
         }
     }
     peer.serves(&mut mates[..1])?;
-    // Who sends one append at a time hears no refusal: there it takes a heartbeat.
+    // A leader that sends one append at a time gets no rejection, so it recovers only after a heartbeat.
     let (held, same) = (mates[0].entries().len(), mates[0].entries() == peer.disk_entries());
     ensure!(
         CLOSED,
         same || !refused,
-        "the first of 3 appends was lost, 2 refused the others; without any tick, it holds {held} of 4 entries"
+        "the first of 3 appends was lost, 2 rejected the others; without any tick, it holds {held} of 4 entries"
     );
     Ok(())
 }
 
 const NO_PLACE: Promise = Promise::new(
     "handout",
-    "an append without entries takes no place among those that may be on their way",
-    "news of commits would hold up the entries behind them",
+    "an append without entries does not count towards the in-flight limit",
+    "appends that only announce a commit would delay later entries",
 );
 
-/// Commits are told and not answered; then something is proposed. One append with entries may be on its way.
+/// Leaves commit announcements unacknowledged, then proposes an entry. The in-flight limit is one append.
 pub fn empty_appends_take_no_place() -> Check {
     let mut setup = Setup::bare(1, 3);
     setup.config.max_inflight_messages = 1;
@@ -68,11 +70,11 @@ pub fn empty_appends_take_no_place() -> Check {
     let sent = peer.sends_kind(MsgAppend);
     for (follower, state) in [2, 3].into_iter().zip(states) {
         let gets = sent.iter().any(|append| append.to == follower && !append.entries.is_empty());
-        // Who probes waits for the answer to any append.
+        // A leader that is probing waits for the response to any append, even an empty one.
         ensure!(
             NO_PLACE,
             gets || !matches!(state, Some(ProgressState::Replicate)),
-            "{follower} has answered for all entries, after which it was sent {}; then \"b\" was proposed, and sent: {}",
+            "{follower} has acknowledged all entries, after which it was sent {}; then \"b\" was proposed, and sent: {}",
             msg::describe_all(&told),
             msg::describe_all(&sent)
         );
@@ -82,11 +84,11 @@ pub fn empty_appends_take_no_place() -> Check {
 
 const NO_NEWS: Promise = Promise::new(
     "handout",
-    "an answer that commits nothing is no news for other followers",
-    "every answer would cost a message to everybody, and those would be answered, too",
+    "a response that commits nothing triggers no messages to other followers",
+    "every response would trigger a message to every follower, which would trigger more responses",
 );
 
-/// Two of four followers hold an entry, which commits it; then the others say that they do, too.
+/// Commits an entry through two of four followers, then delivers the acknowledgements of the other two.
 pub fn answer_that_commits_nothing_is_no_news() -> Check {
     let (mut peer, _) = leader(Setup::bare(1, 5))?;
     peer.proposes("a")?;
@@ -102,14 +104,14 @@ pub fn answer_that_commits_nothing_is_no_news() -> Check {
         ensure!(
             NO_NEWS,
             sent.is_empty(),
-            "2 was committed already when {follower} answered for it; to others it sent {}",
+            "2 was committed already when {follower} acknowledged it; to others it sent {}",
             msg::describe_all(&sent)
         );
     }
     late_answer_to_a_probe_is_no_news()
 }
 
-/// The first answer of a follower in this term comes when its entry is committed already.
+/// Delivers a follower's first response of the term after the acknowledged entry is already committed.
 fn late_answer_to_a_probe_is_no_news() -> Check {
     let mut peer = Setup::bare(1, 3).leader()?;
     peer.hears(msg::append_ok(3, 1, 1, 1))?;
@@ -120,7 +122,7 @@ fn late_answer_to_a_probe_is_no_news() -> Check {
     ensure!(
         NO_NEWS,
         right,
-        "1 was committed already when 2 answered for it; it sent {}",
+        "1 was committed already when 2 acknowledged it; it sent {}",
         msg::describe_all(&sent)
     );
     Ok(())
@@ -128,11 +130,11 @@ fn late_answer_to_a_probe_is_no_news() -> Check {
 
 const TOLD: Promise = Promise::new(
     "§5.3",
-    "an append tells how far the leader has committed",
+    "an append carries the leader's commit index",
     "under load, followers would apply an entry a heartbeat later, or never",
 );
 
-/// Each proposal is committed before the next one.
+/// Commits each proposal before making the next.
 pub fn appends_tell_the_commit() -> Check {
     let (mut peer, mut mates) = leader(Setup::bare(1, 3))?;
     for index in 2..=4 {

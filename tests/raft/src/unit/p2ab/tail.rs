@@ -1,4 +1,4 @@
-//! The tail of the log, which is not on disk yet.
+//! Tests of the log's tail: the entries that are not persisted yet.
 
 use proto::eraftpb::Message;
 use raft::{LogId, Term};
@@ -9,14 +9,17 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const LEAVES: Promise = Promise::new(
     "handout",
-    "what is written leaves the tail, and nothing else does: neither what came during the write, nor what replaced it",
-    "entries would be written again and again; or be acknowledged, and on no disk",
+    "persisted entries are removed from the tail; entries that arrived or were replaced during the write \
+     stay in it",
+    "entries would be written repeatedly, or be acknowledged without being persisted",
 );
 
-/// Terms of the entries that are being written, from 2 on; what comes meanwhile; what is left of the tail afterwards, and the log.
+/// A test case: the terms of the entries being written from index 2 on, the append that arrives during the
+/// write, the expected tail afterwards, and the terms of the expected log.
 type Case = (&'static [Term], Option<Message>, Vec<LogId>, &'static [Term]);
 
-/// Nothing comes during the write; more entries; others, in place of all of them, and of the last two.
+/// Checks the tail after a write during which nothing arrives, more entries arrive, all entries are replaced,
+/// or the last two are replaced.
 pub fn written_entries_leave_the_tail() -> Check {
     let cases: [Case; 4] = [
         (&[5], None, vec![], &[1, 5]),
@@ -35,20 +38,21 @@ pub fn written_entries_leave_the_tail() -> Check {
         peer.writes(&ready);
         peer.core.advance(ready);
         let tail = peer.core.unwritten();
-        // What was written, and stands where it stood, may stay if the last entry of the write does not stand any more.
+        // If the last written entry was replaced, the written entries that were not replaced may stay in the
+        // tail.
         let stands = |id: &LogId| id.term == 5 && log.len() < written.len() + 1;
         let right = tail.ends_with(&left) && tail[..tail.len() - left.len()].iter().all(stands);
         ensure!(
             LEAVES,
             right,
-            "{} entries from 2 on were being written, meanwhile came {came}; the tail was {}",
+            "{} entries from index 2 on were being written when it received {came}; the tail was {}",
             written.len(),
             describe_log(&tail)
         );
         peer.round()?;
         let tail = peer.core.unwritten();
         ensure!(LEAVES, tail.is_empty(), "all of it is written; the tail is {}", describe_log(&tail));
-        ensure!(LEAVES, peer.log() == ids(log), "then came {came}; on disk: {}", describe_log(&peer.log()));
+        ensure!(LEAVES, peer.log() == ids(log), "it then received {came}; on disk: {}", describe_log(&peer.log()));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Votes go to candidates with up-to-date logs only.
+//! Tests of the election restriction: only a candidate with an up-to-date log gets a vote.
 
 use proto::eraftpb::MessageType::{MsgRequestVote, MsgRequestVoteResponse};
 use raft::{LogId, NONE, Term};
@@ -14,7 +14,7 @@ const UP_TO_DATE: Promise = Promise::new(
     "a leader without all committed entries would be elected, and delete them everywhere; or none could be elected",
 );
 
-/// Voters and candidates with all kinds of logs. What is committed matters to nobody.
+/// Checks many combinations of voter and candidate logs. The commit index must not affect the vote.
 pub fn vote_needs_an_up_to_date_log() -> Check {
     let cases: [(&[Term], LogId, bool); 14] = [
         (&[], at(0, 0), true),
@@ -37,7 +37,7 @@ pub fn vote_needs_an_up_to_date_log() -> Check {
             let mut peer = Setup::bare(1, 3).log(log).hard(6, NONE, commit).start()?;
             peer.hears(msg::vote(2, 1, 7, last))?;
             let granted = peer.sends_kind(MsgRequestVoteResponse).iter().any(|answer| !answer.reject);
-            let (ours, what) = (msg::describe_log(&ids(log)), if granted { "granted" } else { "refused" });
+            let (ours, what) = (msg::describe_log(&ids(log)), if granted { "granted" } else { "rejected" });
             let name = format!(
                 "voter with log {ours}, commit {commit}; candidate's log ends at {}@{}",
                 last.index, last.term
@@ -60,7 +60,7 @@ const REQUEST: Promise = Promise::new(
     "voters would compare with something else, and elect the wrong candidate, or nobody",
 );
 
-/// Candidates with several logs.
+/// Checks the vote requests of candidates with different logs.
 pub fn request_names_the_last_entry() -> Check {
     let cases: [(&[Term], u64); 4] = [(&[], 0), (&[1, 1], 0), (&[1, 1, 2], 1), (&[1, 2, 4], 3)];
     for (log, commit) in cases {
@@ -78,11 +78,12 @@ pub fn request_names_the_last_entry() -> Check {
 
 const REFUSED_TERM: Promise = Promise::new(
     "§5.1, §5.4.1",
-    "a candidate of a higher term that is refused for its log still brings its term with it, and leaves the vote free",
-    "terms would never meet: the one that could win would stay in an old term, and be refused by all others",
+    "a peer that rejects a candidate for its outdated log still adopts the candidate's higher term, and \
+     keeps its vote unused",
+    "the peer that could win would stay in an old term, and all others would reject it",
 );
 
-/// A candidate with a short log, then one with a good log, in the same term.
+/// Delivers a vote request with an outdated log, then one with an up-to-date log in the same term.
 pub fn refusal_adopts_the_term_and_keeps_the_vote() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1, 2]).start()?;
     peer.hears(msg::vote(2, 1, 8, at(9, 1)))?;
@@ -98,7 +99,7 @@ pub fn refusal_adopts_the_term_and_keeps_the_vote() -> Check {
     ensure!(
         REFUSED_TERM,
         (status.term, status.vote) == (8, NONE),
-        "it refused 2 in term 8; {}",
+        "it rejected 2 in term 8; {}",
         peer.describe()
     );
     peer.hears(msg::vote(3, 1, 8, at(2, 2)))?;
@@ -108,18 +109,18 @@ pub fn refusal_adopts_the_term_and_keeps_the_vote() -> Check {
     ensure!(
         REFUSED_TERM,
         granted,
-        "it refused 2 in term 8; 3 has a good log, and asked for term 8; it sent {all}"
+        "it rejected 2 in term 8; 3 has a good log, and asked for term 8; it sent {all}"
     );
     Ok(())
 }
 
 const LEADER_YIELDS: Promise = Promise::new(
     "§5.1",
-    "a leader or candidate that hears of a higher term steps down, also if it refuses its vote",
-    "two leaders would go on side by side",
+    "a leader or candidate steps down for a vote request with a higher term, even if it rejects the request",
+    "two leaders would be active at the same time",
 );
 
-/// A leader and a candidate are asked by a candidate with a bad log.
+/// Delivers a vote request with a higher term and an outdated log to a leader and to a candidate.
 pub fn leader_steps_down_even_if_it_refuses() -> Check {
     for leads in [true, false] {
         let mut peer = Setup::bare(1, 3).log(&[1, 2]).start()?;
@@ -131,7 +132,7 @@ pub fn leader_steps_down_even_if_it_refuses() -> Check {
         peer.hears(msg::vote(2, 1, 9, at(1, 1)))?;
         let status = peer.status();
         let follows = status.role == raft::Role::Follower && status.term == 9 && status.leader_id == NONE;
-        ensure!(LEADER_YIELDS, follows, "it heard of term 9; {}", peer.describe());
+        ensure!(LEADER_YIELDS, follows, "it received a vote request of term 9; {}", peer.describe());
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Entries: handed out for the disk until they are there, and for the state machine once.
+//! Tests of the entries in a `Ready`: those to persist, and the committed ones to apply.
 
 use proto::eraftpb::{Message, MessageType::MsgPropose};
 use raft::{Index, Role};
@@ -18,7 +18,7 @@ const UNTIL_STORED: Promise = Promise::new(
     "each Ready would write the whole log, or overwrite what is on disk",
 );
 
-/// Entries on disk, then new ones, one after another.
+/// Starts with persisted entries, then proposes new ones one at a time.
 pub fn entries_are_handed_out_until_stored() -> Check {
     let mut peer = Setup::raw(1, 3).log(&[1, 1, 1]).start()?;
     peer.wins()?;
@@ -48,10 +48,10 @@ pub fn entries_are_handed_out_until_stored() -> Check {
 const IN_BETWEEN: Promise = Promise::new(
     "handout",
     "advance() reports the entries of its own Ready as stored; what was appended in the meantime is in the next one",
-    "entries would be acknowledged that are on no disk",
+    "entries would be acknowledged without being persisted",
 );
 
-/// A proposal between `ready()` and `advance()`.
+/// Makes proposals between `ready()` and `advance()`.
 pub fn entries_appended_in_between_are_kept() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.core.campaign();
@@ -71,15 +71,16 @@ pub fn entries_appended_in_between_are_kept() -> Check {
 
 const REPLACED: Promise = Promise::new(
     "handout, §5.3",
-    "entries that a newer leader replaces while they are being written are handed out again in their new form",
+    "if a newer leader replaces entries while they are being persisted, the next Ready contains the \
+     replacements",
     "the disk would keep what the log has dropped",
 );
 
-/// Another leader's append between `ready()` and `advance()`.
+/// Delivers a new leader's append between `ready()` and `advance()`.
 pub fn entries_replaced_in_between_are_kept() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.core.step(msg::append(2, 1, 1, at(0, 0), &[1, 1, 1], 0));
-    let first = next(REPLACED, &mut peer, "an append came")?;
+    let first = next(REPLACED, &mut peer, "an append arrived")?;
     peer.answer = peer.core.step(msg::append(3, 1, 2, at(1, 1), &[2, 2], 0));
     finish(&mut peer, first);
     let second = next(REPLACED, &mut peer, "two entries were replaced between ready() and advance()")?;
@@ -96,19 +97,19 @@ pub fn entries_replaced_in_between_are_kept() -> Check {
 
 const ONCE: Promise = Promise::new(
     "handout",
-    "each committed entry is handed out once, in order, no matter how far the state machine has got; status().applied is \
-     what advance_apply() said last",
+    "each committed entry is returned once and in order, regardless of the state machine's progress; \
+     status().applied is the index last passed to advance_apply()",
     "a state machine that applies on another thread would get its entries twice",
 );
 
-/// A state machine that is slow.
+/// Takes several `Ready`s before it reports any entry as applied.
 pub fn committed_entries_are_handed_out_once() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     let mut handed: Vec<Index> = Vec::new();
     for (prev, commit) in [(0, 1), (1, 1), (2, 3), (3, 4)] {
         let term = u64::from(prev > 0);
         peer.answer = peer.core.step(msg::append(2, 1, 1, at(prev, term), &[1], commit));
-        // Entries may be handed out for applying along with their write, or in the Ready after it.
+        // An entry may be returned for applying in the `Ready` that persists it, or in the next one.
         for _ in 0..3 {
             if peer.core.has_ready() {
                 let ready = peer.core.ready();
@@ -119,7 +120,7 @@ pub fn committed_entries_are_handed_out_once() -> Check {
         let applied = peer.status().applied;
         ensure!(ONCE, applied == 0, "nothing was reported as applied; status().applied is {applied}");
     }
-    ensure!(ONCE, handed == [1, 2, 3, 4], "4 entries were committed, none applied; handed out: {handed:?}");
+    ensure!(ONCE, handed == [1, 2, 3, 4], "4 entries were committed, none applied; returned: {handed:?}");
     for index in [2, 4] {
         peer.core.advance_apply(index);
         let applied = peer.status().applied;
@@ -137,11 +138,12 @@ pub fn committed_entries_are_handed_out_once() -> Check {
 
 const STORED_FIRST: Promise = Promise::new(
     "handout",
-    "a committed entry is handed out for applying not before it is handed out for the disk",
+    "an entry is not returned for applying before it is returned for persisting",
     "after a crash the state machine would be ahead of the log",
 );
 
-/// Followers and a group of one, through the host's eyes.
+/// Acts as the host of followers and of a single voter, and checks that each entry is persisted before it is
+/// applied.
 pub fn committed_entries_are_on_disk() -> Check {
     for voters in [1, 3] {
         let mut peer = Setup::raw(1, voters).start()?;
@@ -179,10 +181,10 @@ pub fn committed_entries_are_on_disk() -> Check {
 const LIMIT: Promise = Promise::new(
     "handout",
     "a Ready's committed entries have at most max_ready_bytes of data, but there is at least one if there is any to apply",
-    "a peer that restarts would apply its whole log in one go, and block all others",
+    "a restarted peer would apply its whole log at once, and block the store's other peers",
 );
 
-/// Many committed entries, at the start and later, and several limits.
+/// Checks several size limits with many committed entries, both at startup and later.
 pub fn committed_entries_respect_the_limit() -> Check {
     for limit in [0, 9, 12, 1 << 20] {
         let mut setup = Setup::raw(1, 3).log(&[1; 9]).hard(1, 0, 9);
@@ -212,24 +214,26 @@ pub fn committed_entries_respect_the_limit() -> Check {
             handed += count;
             finish(&mut peer, ready);
         }
-        ensure!(LIMIT, handed == 9, "9 entries were committed; handed out: {handed}");
+        ensure!(LIMIT, handed == 9, "9 entries were committed; returned: {handed}");
     }
     Ok(())
 }
 
 const NOT_FROM_OUTSIDE: Promise = Promise::new(
     "handout",
-    "step() takes whatever peers send, and no local messages: those are refused with an error, and change nothing",
+    "step() accepts all messages that peers send, but rejects local message types with an error and without \
+     changing state",
     "any peer could force elections, or propose at a follower",
 );
 
 const IMPOSSIBLE: Promise = Promise::new(
     "handout",
-    "step() returns an error for a message that no correct peer can have sent: for somebody else, from ourselves, of term 0",
-    "nobody would hear that a peer has another's disk, or a broken memory",
+    "step() returns an error for a message that no correct peer can have sent: one addressed to another \
+     peer, one from the receiver itself, or one with term 0",
+    "a peer with another peer's disk or with corrupted memory would go unnoticed",
 );
 
-/// Local messages arrive as if from the network, also with a term, which they have none of; and messages that cannot be.
+/// Passes `step` local message types, with and without a term, and messages that no correct peer can send.
 pub fn local_messages_are_refused() -> Check {
     for (kind, term) in kinds::local().flat_map(|kind| [(kind, 0), (kind, 1)]) {
         for leads in [false, true] {
@@ -243,23 +247,23 @@ pub fn local_messages_are_refused() -> Check {
             let refused = peer.core.step(Message { from: 2, term, entries, ..msg::local(kind, 1) }).is_err();
             peer.round()?;
             let (name, sent) = (kind.as_str_name(), peer.sends());
-            ensure!(NOT_FROM_OUTSIDE, refused, "{name} came from 2, and was accepted");
+            ensure!(NOT_FROM_OUTSIDE, refused, "{name} arrived from 2, and was accepted");
             let same = (peer.status(), peer.log()) == before && sent.is_empty();
             let all = msg::describe_all(&sent);
-            ensure!(NOT_FROM_OUTSIDE, same, "{name} came from 2; now {}; it sent {all}", peer.describe());
+            ensure!(NOT_FROM_OUTSIDE, same, "{name} arrived from 2; now {}; it sent {all}", peer.describe());
         }
     }
     let mut peer = Setup::raw(1, 3).hard(5, 0, 0).start()?;
     for kind in kinds::travelling() {
-        // Of an older term, so that nothing comes of it.
+        // The message has an older term, so it has no effect.
         peer.hears(kinds::sample(kind, 2, 1, 4))?;
         let (name, answer) = (kind.as_str_name(), &peer.answer);
-        ensure!(NOT_FROM_OUTSIDE, answer.is_ok(), "{name} of an older term came from 2: {answer:?}");
+        ensure!(NOT_FROM_OUTSIDE, answer.is_ok(), "{name} of an older term arrived from 2: {answer:?}");
     }
     for message in [msg::heartbeat(2, 3, 5, 0), msg::heartbeat(1, 1, 5, 0), msg::vote(2, 1, 0, at(0, 0))] {
         let heard = msg::describe(&message);
         peer.hears(message)?;
-        ensure!(IMPOSSIBLE, peer.answer.is_err(), "peer 1 heard {heard}, and step() returned Ok");
+        ensure!(IMPOSSIBLE, peer.answer.is_err(), "peer 1 received {heard}, and step() returned Ok");
     }
     Ok(())
 }
@@ -267,10 +271,10 @@ pub fn local_messages_are_refused() -> Check {
 const REFUSAL: Promise = Promise::new(
     "handout",
     "propose() returns an error if nothing was appended, as on followers and candidates",
-    "the client would wait for an entry that nobody has",
+    "the client would wait for an entry that is in no log",
 );
 
-/// A follower, a candidate; and a leader, who accepts.
+/// Proposes to a follower and a candidate, which must reject, and to a leader, which must accept.
 pub fn refused_proposal_is_an_error() -> Check {
     let mut peer = Setup::raw(1, 3).hard(1, 0, 0).start()?;
     for (name, accepts) in [("follower", false), ("candidate", false), ("leader", true)] {
@@ -298,7 +302,7 @@ const WORKS: Promise = Promise::new(
     "the store could not use the core",
 );
 
-/// Three peers behind `RawNode`, and one with honest followers.
+/// Drives a group of three through `RawNode`, and then one leader with model followers.
 pub fn group_works_through_ready() -> Check {
     let mut net = Net::raw(3)?;
     net.elect(1)?;

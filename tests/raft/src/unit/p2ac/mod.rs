@@ -1,4 +1,5 @@
-//! Exact tests of part 2ac, `RawNode`: what `Ready` hands out, and what `advance` and `advance_apply` mean.
+//! Unit tests of part 2ac, `RawNode`: the contents of `Ready`, and the effects of `advance` and
+//! `advance_apply`.
 
 pub mod handing;
 pub mod news;
@@ -9,18 +10,19 @@ use super::fixture::Peer;
 use super::{Check, Promise, ensure};
 use raft::Ready;
 
-/// The next `Ready`, of which there must be one because of `what`. Neither written nor advanced.
+/// Returns the next `Ready` without persisting or advancing it. Fails if there is none; `what` describes the
+/// event that should have produced it.
 fn next(promise: Promise, peer: &mut Peer, what: &str) -> Check<Ready> {
     ensure!(promise, peer.core.has_ready(), "{what}, and has_ready() is false");
     Ok(peer.core.ready())
 }
 
-/// The next `Ready` if there is one, else an empty one.
+/// Returns the next `Ready`, or an empty one if there is none.
 fn left_over(peer: &mut Peer) -> Ready {
     if peer.core.has_ready() { peer.core.ready() } else { Ready::default() }
 }
 
-/// The host does its duty to `ready`; nothing is applied.
+/// Persists and advances `ready` without applying its committed entries.
 fn finish(peer: &mut Peer, ready: Ready) {
     peer.writes(&ready);
     peer.core.advance(ready);

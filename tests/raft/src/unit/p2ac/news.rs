@@ -1,4 +1,4 @@
-//! A `Ready` comes when there is news, and tells each piece of news once.
+//! Tests that a `Ready` exists exactly when there is pending work, and reports each change once.
 
 use std::collections::BTreeSet;
 
@@ -13,18 +13,18 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const QUIET: Promise = Promise::new(
     "handout",
-    "without news there is no Ready: has_ready() is false, also after a tick that changed nothing",
+    "without pending work has_ready() is false, even after a tick that changed nothing",
     "a store with ten thousand peers would write and sync for nothing",
 );
 
-/// Idle peers.
+/// Checks that idle peers have no `Ready`.
 pub fn idle_peer_has_no_ready() -> Check {
     let mut peer = Setup::raw(1, 3).log(&[1, 1]).hard(1, 2, 2).applied(2).start()?;
     ensure!(QUIET, !peer.core.has_ready(), "started, everything is applied, and has_ready() is true");
     peer.core.tick();
     ensure!(QUIET, !peer.core.has_ready(), "one tick of a follower, and has_ready() is true");
     peer.wins()?;
-    // A tick of the leader may bring heartbeats; answers of an older term bring nothing.
+    // A leader's tick may produce heartbeats, but responses with an older term produce nothing.
     for old in [None, Some(msg::grant(2, 1, 1)), Some(msg::append_ok(2, 1, 1, 1))] {
         match old {
             Some(answer) => peer.answer = peer.core.step(answer),
@@ -40,11 +40,11 @@ pub fn idle_peer_has_no_ready() -> Check {
 
 const ANY_NEWS: Promise = Promise::new(
     "handout",
-    "each kind of news alone makes has_ready() true",
+    "any single kind of pending work makes has_ready() true",
     "a message, an entry or a vote would wait until something else happens",
 );
 
-/// A message alone.
+/// Checks that an outgoing message alone produces a `Ready`.
 pub fn message_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).hard(5, 2, 0).start()?;
     peer.hears(msg::heartbeat(2, 1, 5, 0))?;
@@ -54,28 +54,28 @@ pub fn message_alone_is_news() -> Check {
     ensure!(
         ANY_NEWS,
         answered,
-        "a heartbeat came; the Ready's messages: {}",
+        "a heartbeat arrived; the Ready's messages: {}",
         msg::describe_all(&ready.messages)
     );
     Ok(())
 }
 
-/// A new term alone; then a new commit index, with one entry at a time to apply.
+/// Checks that a changed hard state alone produces a `Ready`.
 pub fn hard_state_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).hard(5, 2, 0).start()?;
     peer.answer = peer.core.step(msg::refuse(2, 1, 7));
-    let ready = next(ANY_NEWS, &mut peer, "term 7 was heard of, nothing else changed")?;
+    let ready = next(ANY_NEWS, &mut peer, "it learned of term 7, nothing else changed")?;
     let expected = HardState { term: 7, vote: NONE, commit: 0 };
     ensure!(
         ANY_NEWS,
         ready.hard_state == Some(expected),
-        "term 7 was heard of; hard state {:?}",
+        "it learned of term 7; hard state {:?}",
         ready.hard_state
     );
     Ok(())
 }
 
-/// A proposal, while both followers owe an answer to the first append.
+/// Makes a proposal while both followers have yet to acknowledge the first append.
 pub fn entry_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).leader()?;
     peer.answer = peer.core.propose("a");
@@ -86,31 +86,31 @@ pub fn entry_alone_is_news() -> Check {
     Ok(())
 }
 
-/// Committed entries, of which a `Ready` may carry one only.
+/// Checks that committed entries alone produce a `Ready`, with a limit of one entry per `Ready`.
 pub fn committed_entry_alone_is_news() -> Check {
     let mut setup = Setup::raw(1, 3).log(&[1, 1, 1]);
     setup.config.max_ready_bytes = 1;
     let mut peer = setup.start()?;
     peer.answer = peer.core.step(msg::heartbeat(2, 1, 1, 3));
     for index in 1..=3 {
-        let what = format!("3 entries are committed, {} were handed out, one at a time", index - 1);
+        let what = format!("3 entries are committed, {} were returned, one at a time", index - 1);
         let ready = next(ANY_NEWS, &mut peer, &what)?;
         let seen = msg::describe_entries(&ready.committed_entries);
         let right = ready.committed_entries == [msg::entry(index, 1)];
         ensure!(ANY_NEWS, right, "{what}, max_ready_bytes is 1; committed entries: {seen}");
         finish(&mut peer, ready);
     }
-    ensure!(ANY_NEWS, !peer.core.has_ready(), "everything was handed out, and has_ready() is true");
+    ensure!(ANY_NEWS, !peer.core.has_ready(), "everything was returned, and has_ready() is true");
     Ok(())
 }
 
 const ON_CHANGE: Promise = Promise::new(
     "handout",
     "hard_state is there if, and only if, term, vote or commit index changed since the last Ready that had one",
-    "without it, votes and terms are lost in a crash; with too much of it, each message costs a sync",
+    "if it is missing, a crash loses votes and terms; if it is always present, each message costs an fsync",
 );
 
-/// A life: campaign, silence, a proposal, a commit, silence.
+/// Checks `hard_state` through a campaign, an idle period, a proposal, a commit and another idle period.
 pub fn hard_state_comes_on_change_only() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.core.campaign();
@@ -132,7 +132,7 @@ pub fn hard_state_comes_on_change_only() -> Check {
         ready.hard_state
     );
     finish(&mut peer, ready);
-    ensure!(ON_CHANGE, !peer.core.has_ready(), "everything was handed out, and has_ready() is true");
+    ensure!(ON_CHANGE, !peer.core.has_ready(), "everything was returned, and has_ready() is true");
     peer.answer = peer.core.propose("a");
     let ready = next(ON_CHANGE, &mut peer, "an entry was proposed")?;
     ensure!(ON_CHANGE, ready.hard_state.is_none(), "a proposal; hard state {:?}", ready.hard_state);
@@ -158,7 +158,8 @@ const SOFT: Promise = Promise::new(
     "the store would not notice that it leads, or has ceased to",
 );
 
-/// Follower of nobody, candidate, leader, follower of 3.
+/// Checks `soft_state` as a peer goes from follower without a leader to candidate, leader and follower of
+/// peer 3.
 pub fn soft_state_comes_on_change_only() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     let mut told = Vec::new();
@@ -184,12 +185,14 @@ pub fn soft_state_comes_on_change_only() -> Check {
     ensure!(
         SOFT,
         told == expected,
-        "candidate, leader, proposal, follower of 3, heartbeat of 3; it told {told:?}"
+        "it became candidate, became leader, proposed, followed 3 and received a heartbeat from 3; the soft \
+         states were {told:?}"
     );
     Ok(())
 }
 
-/// A candidate that gives up because a majority has refused, if it does.
+/// Lets a majority reject a candidate. If the candidate steps down, the new role alone must produce a
+/// `Ready`.
 pub fn soft_state_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.campaigns()?;
@@ -213,10 +216,11 @@ pub fn soft_state_alone_is_news() -> Check {
 const SYNC: Promise = Promise::new(
     "handout",
     "must_sync is set whenever term, vote or entries are to be written",
-    "a vote or an acknowledgement goes out that a crash takes back: two leaders, or a lost entry",
+    "a crash could undo a vote or an acknowledgement that was already sent, causing two leaders or a lost \
+     entry",
 );
 
-/// A given vote, a campaign, a proposal, an append, a higher term.
+/// Checks `must_sync` after a granted vote, a campaign, a proposal, an append and a higher term.
 pub fn must_sync_is_set_for_what_must_last() -> Check {
     type Act = fn(&mut Peer) -> raft::Result<()>;
     let cases: [(&str, bool, Act); 6] = [
@@ -226,8 +230,8 @@ pub fn must_sync_is_set_for_what_must_last() -> Check {
         }),
         ("it campaigned", false, |peer| peer.core.campaign()),
         ("an entry was proposed", true, |peer| peer.core.propose("a")),
-        ("an append came", false, |peer| peer.core.step(msg::append(2, 1, 2, at(0, 0), &[2], 0))),
-        ("term 7 was heard of", false, |peer| peer.core.step(msg::refuse(2, 1, 7))),
+        ("an append arrived", false, |peer| peer.core.step(msg::append(2, 1, 2, at(0, 0), &[2], 0))),
+        ("it learned of term 7", false, |peer| peer.core.step(msg::refuse(2, 1, 7))),
     ];
     for (what, leads, act) in cases {
         let mut peer = Setup::raw(1, 3).hard(2, NONE, 0).start()?;
@@ -247,9 +251,10 @@ pub fn must_sync_is_set_for_what_must_last() -> Check {
 }
 
 const ONCE: Promise =
-    Promise::new("handout", "each message is handed out once", "the network fills with copies");
+    Promise::new("handout", "each message is returned once", "the network fills with copies");
 
-/// What one Ready has handed out is not in the next one. (A peer may well ask twice by itself.)
+/// Checks that the messages of one `Ready` are not repeated in the next. A peer may still choose to send a
+/// request twice.
 pub fn messages_are_handed_out_once() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.core.campaign();
@@ -270,25 +275,25 @@ pub fn messages_are_handed_out_once() -> Check {
 
 const IN_BETWEEN: Promise = Promise::new(
     "handout",
-    "what comes up between ready() and advance() is in the next Ready",
-    "answers would be lost, and elections with them",
+    "output that is produced between ready() and advance() is in the next Ready",
+    "responses would be lost, and elections with them",
 );
 
-/// Messages made while the host writes.
+/// Makes the peer produce messages between `ready()` and `advance()`.
 pub fn messages_made_in_between_are_kept() -> Check {
     let mut peer = Setup::raw(1, 3).hard(5, 2, 0).start()?;
     peer.answer = peer.core.step(msg::heartbeat(2, 1, 5, 0));
     let first = next(IN_BETWEEN, &mut peer, "a heartbeat was answered")?;
     peer.answer = peer.core.step(msg::append(2, 1, 5, at(0, 0), &[], 0));
     finish(&mut peer, first);
-    let second = next(IN_BETWEEN, &mut peer, "an append came between ready() and advance()")?;
+    let second = next(IN_BETWEEN, &mut peer, "an append arrived between ready() and advance()")?;
     let seen = msg::describe_all(&second.messages);
     let answered = second.messages.iter().any(|message| !msg::is(message, MsgHeartbeatResponse));
     let repeated = second.messages.iter().any(|message| msg::is(message, MsgHeartbeatResponse));
     ensure!(
         IN_BETWEEN,
         answered && !repeated,
-        "an append came in between; the next Ready's messages: {seen}"
+        "an append arrived in between; the next Ready's messages: {seen}"
     );
     let appends = msg::of_kind(&second.messages, MsgAppend).len();
     ensure!(IN_BETWEEN, appends == 0, "a follower sent {seen}");

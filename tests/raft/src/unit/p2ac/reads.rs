@@ -1,4 +1,4 @@
-//! What only a store that is busy sees of `Ready`: confirmed reads, and a state machine that lags behind.
+//! Tests of confirmed reads in a `Ready`, and of backpressure from a lagging state machine.
 
 use proto::eraftpb::{Message, MessageType::MsgReadIndexResp};
 use raft::{Index, Ready};
@@ -10,17 +10,18 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const CONFIRMED: Promise = Promise::new(
     "handout, thesis §6.4",
-    "a confirmed read is handed out in the next Ready, alone if need be, and in no later one",
-    "the client that reads would wait for ever, or be answered twice",
+    "a confirmed read is in the next Ready, even if that contains nothing else, and in no later one",
+    "the client that reads would wait forever, or be answered twice",
 );
 
-/// Name and index of each read in a `Ready`.
+/// Returns the context and index of each read in a `Ready`.
 fn reads(ready: &Ready) -> Vec<(String, Index)> {
     let name = |context: &[u8]| String::from_utf8_lossy(context).into_owned();
     ready.read_states.iter().map(|read| (name(&read.context), read.index)).collect()
 }
 
-/// In a group of one, of a leader whose followers answer, and of a follower whose leader answers.
+/// Checks confirmed reads on a single voter, on a leader whose followers respond, and on a follower whose
+/// leader responds.
 pub fn confirmed_read_is_handed_out_once() -> Check {
     let mut alone = Setup::raw(1, 1).leader()?;
     let mut leader = Setup::raw(1, 3).start()?;
@@ -37,7 +38,7 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
     ensure!(
         CONFIRMED,
         leader.reads.is_empty(),
-        "nobody has answered, and a read is confirmed: {:?}",
+        "no peer has responded, and a read is confirmed: {:?}",
         leader.reads
     );
     for beat in leader.sends().into_iter().filter(|message| message.to == 2) {
@@ -56,22 +57,23 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
             next(CONFIRMED, &mut peer, &format!("{name}: reads were confirmed, nothing else changed"))?;
         let told = reads(&ready);
         let right = told == [("a".to_owned(), 1), ("b".to_owned(), 1)];
-        ensure!(CONFIRMED, right, "{name}: the reads \"a\" and \"b\" were confirmed at 1; told: {told:?}");
+        ensure!(CONFIRMED, right, "{name}: the reads \"a\" and \"b\" were confirmed at index 1; the Ready has {told:?}");
         finish(&mut peer, ready);
         let again = reads(&left_over(&mut peer));
-        ensure!(CONFIRMED, again.is_empty(), "{name}: \"a\" and \"b\" were told, and then {again:?}");
+        ensure!(CONFIRMED, again.is_empty(), "{name}: one Ready had \"a\" and \"b\", and the next had {again:?}");
     }
     Ok(())
 }
 
 const NOT_BURIED: Promise = Promise::new(
     "handout",
-    "while the entries that were handed out and are not applied hold max_unapplied_bytes, no more are handed out; the one that \
-     reaches the limit still is, and what was held back comes as soon as there is room",
+    "no more committed entries are returned while the returned but unapplied ones total \
+     max_unapplied_bytes; the entry that reaches the limit is still returned, and the rest follow as soon \
+     as the total drops",
     "a state machine that is slower than the log would fill the memory",
 );
 
-/// Nine committed entries of 3 bytes, and a state machine that applies a few at a time.
+/// Commits nine entries of 3 bytes each, and applies a few at a time.
 pub fn slow_state_machine_is_not_buried() -> Check {
     for limit in [1, 6, 7] {
         let mut setup = Setup::raw(1, 3).log(&[1; 9]);
@@ -93,12 +95,12 @@ pub fn slow_state_machine_is_not_buried() -> Check {
             ensure!(
                 NOT_BURIED,
                 right,
-                "limit {limit}, applied up to {applied}; {held} bytes are handed out: {given:?}"
+                "limit {limit}, applied up to {applied}; {held} bytes are returned: {given:?}"
             );
             ensure!(
                 NOT_BURIED,
                 !peer.core.has_ready(),
-                "limit {limit}: there is no room, and has_ready() is true"
+                "limit {limit}: the limit is reached, but has_ready() is true"
             );
             applied = last;
             peer.core.advance_apply(applied);

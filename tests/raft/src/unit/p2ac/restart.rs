@@ -1,4 +1,4 @@
-//! Starting again from the disk.
+//! Tests of restarting a `RawNode` from its disk.
 
 use proto::eraftpb::MessageType::{MsgAppendResponse, MsgRequestVote};
 use raft::{Index, PeerId, Role};
@@ -11,12 +11,12 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const RESUMES: Promise = Promise::new(
     "handout",
-    "after a restart the first Readys hand out what is committed and not applied yet, and ask for no write: everything is \
+    "after a restart the first Readys return what is committed and not applied yet, and ask for no write: everything is \
      on disk already",
     "writes would be applied twice, or not at all",
 );
 
-/// A disk with four entries, three of them committed, and a state machine that has applied some.
+/// Restarts from a disk with four entries, three of them committed, at various applied indexes.
 pub fn restart_resumes_after_applied() -> Check {
     for applied in 0..=3 {
         let mut disk = Disk::new(&[1, 2, 3]);
@@ -43,7 +43,7 @@ pub fn restart_resumes_after_applied() -> Check {
             continue;
         }
         let mut given: Vec<Index> = Vec::new();
-        // A Ready may hold fewer committed entries than there are; each holds one, while there is one.
+        // A `Ready` need not contain all pending committed entries, but it must contain at least one.
         for _ in applied..3 {
             let ready = core.ready();
             given.extend(ready.committed_entries.iter().map(|entry| entry.index));
@@ -60,9 +60,9 @@ pub fn restart_resumes_after_applied() -> Check {
         ensure!(
             RESUMES,
             given.iter().copied().eq(applied + 1..=3),
-            "commit 3, applied {applied}; handed out {given:?}"
+            "commit 3, applied {applied}; returned {given:?}"
         );
-        ensure!(RESUMES, !core.has_ready(), "everything is handed out, and has_ready() is true");
+        ensure!(RESUMES, !core.has_ready(), "everything is returned, and has_ready() is true");
     }
     Ok(())
 }
@@ -70,10 +70,10 @@ pub fn restart_resumes_after_applied() -> Check {
 const MEMBERS: Promise = Promise::new(
     "handout",
     "the members of the group are those that the storage's ConfState names",
-    "a peer would count with the wrong majority",
+    "a peer would compute majorities over the wrong members",
 );
 
-/// A group with five unusual ids.
+/// Starts a peer in a group of five with non-consecutive ids.
 pub fn restart_takes_members_from_storage() -> Check {
     let voters: [PeerId; 5] = [1, 4, 7, 8, 9];
     let mut peer = Setup::raw(1, 5).voters(&voters).start()?;
@@ -90,7 +90,7 @@ pub fn restart_takes_members_from_storage() -> Check {
     ensure!(
         MEMBERS,
         peer.role() == Role::Candidate,
-        "4 granted, and 2, who is no member; {}",
+        "4 granted, and 2, which is not a member; {}",
         peer.describe()
     );
     peer.hears(msg::grant(9, 1, 1))?;
@@ -100,19 +100,19 @@ pub fn restart_takes_members_from_storage() -> Check {
 
 const DURABLE: Promise = Promise::new(
     "handout, figure 2",
-    "everything that a message promises was in a Ready before that message, or in the same one: entries before their \
-     acknowledgement, term and vote before the vote",
-    "a crash takes back what others rely on",
+    "the state that a message depends on is in the same Ready as the message or in an earlier one: entries \
+     before their acknowledgement, term and vote before the vote response",
+    "a crash would lose state that other peers rely on",
 );
 
-/// Crashes right after a message went out.
+/// Crashes a peer right after it has sent a message.
 pub fn promises_survive_a_crash() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.hears(msg::append(2, 1, 3, msg::at(0, 0), &[1, 3, 3], 1))?;
     peer.hears(msg::vote(3, 1, 4, msg::at(5, 3)))?;
     let sent = peer.sends();
     let answered = sent.iter().any(|message| !message.reject && message.index == 3);
-    ensure!(DURABLE, answered, "an append of 3 entries came; it sent {}", msg::describe_all(&sent));
+    ensure!(DURABLE, answered, "an append of 3 entries arrived; it sent {}", msg::describe_all(&sent));
     let mut peer = peer.restarts()?;
     let log = describe_log(&peer.log());
     ensure!(
@@ -133,7 +133,8 @@ pub fn promises_survive_a_crash() -> Check {
     long_append_is_written_first()
 }
 
-/// Two thousand entries come in one append; a crash may follow each Ready, after its messages went out.
+/// Delivers 2,000 entries in one append, and checks after each `Ready` that a crash would lose no
+/// acknowledged entry.
 fn long_append_is_written_first() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.core.step(msg::append(2, 1, 1, msg::at(0, 0), &[1; 2_000], 0));
@@ -147,7 +148,7 @@ fn long_append_is_written_first() -> Check {
         let answers = msg::of_kind(&ready.messages, MsgAppendResponse);
         let kept = answers.iter().all(|answer| answer.reject || answer.index <= written);
         let all = msg::describe_all(&ready.messages);
-        ensure!(DURABLE, kept, "2000 entries came, {written} are on disk after a Ready with {all}");
+        ensure!(DURABLE, kept, "2000 entries arrived, {written} are on disk after a Ready with {all}");
         peer.core.advance(ready);
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Snapshots and appends that are behind what a follower has; compaction; a whole group.
+//! Tests of stale snapshots and appends, of log compaction, and of snapshots in a whole group.
 
 use harness::exact::measure;
 use proto::eraftpb::MessageType::{MsgAppendResponse, MsgSnapshot};
@@ -24,7 +24,8 @@ const OLD: Promise = Promise::new(
     "the state machine would be set back, and committed entries be lost",
 );
 
-/// Snapshots below and at the commit index; the follower's own log is whole, or begins at 5.
+/// Delivers snapshots at and below the commit index, to a follower whose log is complete or starts at index
+/// 5.
 pub fn old_snapshot_is_not_installed() -> Check {
     for (index, term, compacted) in [(2, 1, false), (4, 2, false), (5, 2, false), (2, 1, true), (4, 2, true)]
     {
@@ -35,13 +36,13 @@ pub fn old_snapshot_is_not_installed() -> Check {
         let before = (peer.status(), peer.log());
         peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(index, term), &[1, 2, 3]));
         let ready = peer.core.ready();
-        ensure!(OLD, ready.snapshot.is_none(), "commit 5, a snapshot at {index} came; it is to be installed");
+        ensure!(OLD, ready.snapshot.is_none(), "commit 5, a snapshot at {index} arrived; it is to be installed");
         let told = ready.messages.iter().any(|message| {
             let within = (index..=5).contains(&message.index);
             msg::is(message, MsgAppendResponse) && message.to == 2 && !message.reject && within
         });
         let all = msg::describe_all(&ready.messages);
-        ensure!(OLD, told, "commit 5, a snapshot at {index} came; it sent {all}");
+        ensure!(OLD, told, "commit 5, a snapshot at {index} arrived; it sent {all}");
         peer.writes(&ready);
         peer.core.advance(ready);
         peer.round()?;
@@ -49,7 +50,7 @@ pub fn old_snapshot_is_not_installed() -> Check {
         ensure!(
             OLD,
             same,
-            "commit 5, a snapshot at {index} came; {}, log {}",
+            "commit 5, a snapshot at {index} arrived; {}, log {}",
             peer.describe(),
             describe_log(&peer.log())
         );
@@ -59,12 +60,12 @@ pub fn old_snapshot_is_not_installed() -> Check {
 
 const KEEPS: Promise = Promise::new(
     "§7",
-    "if a follower holds the snapshot's last entry, with its term, the entries behind it are kept: they are right, and may \
-     have been acknowledged",
+    "if a follower has the snapshot's last entry with the same term, it keeps the later entries, which it \
+     may have acknowledged",
     "a committed entry could be lost",
 );
 
-/// A snapshot in the middle of a log that agrees with it.
+/// Delivers a snapshot that ends in the middle of a matching log.
 pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
     let mut peer = follower(&[1, 1, 1, 2, 2, 2], 2)?;
     peer.hears(msg::snapshot(2, 1, 4, at(4, 2), &[1, 2, 3]))?;
@@ -73,7 +74,7 @@ pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
     ensure!(
         KEEPS,
         honest,
-        "a snapshot at 4@2 says nothing of 5@2 and 6@2; it answered {}",
+        "a snapshot at 4@2 says nothing of 5@2 and 6@2; it responded {}",
         msg::describe_all(&sent)
     );
     let (status, log) = (peer.status(), describe_log(&peer.log()));
@@ -81,7 +82,7 @@ pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
     ensure!(
         KEEPS,
         kept,
-        "log 1@1 .. 4@2 5@2 6@2, a snapshot at 4@2 came; on disk now {log}, {}",
+        "log 1@1 .. 4@2 5@2 6@2, a snapshot at 4@2 arrived; on disk now {log}, {}",
         peer.describe()
     );
     ensure!(KEEPS, status.commit == 4, "a snapshot at 4@2 came: 4 is committed; {}", peer.describe());
@@ -97,12 +98,13 @@ pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
 
 const DIVERGENT: Promise = Promise::new(
     "§7",
-    "a snapshot ahead of the commit index is installed also if the follower's log is longer, unless it holds the \
-     snapshot's last entry: what it has there is not the leader's",
-    "the follower would keep entries that are not the group's, for ever",
+    "a snapshot ahead of the commit index is installed even if the follower's log is longer, unless that \
+     log has the snapshot's last entry: otherwise the log conflicts with the leader's",
+    "the follower would keep conflicting entries forever",
 );
 
-/// Long logs with another term at the snapshot's index: an older one, and a newer one, in which the follower has led alone.
+/// Delivers a snapshot to followers whose long logs have a different term at its index: an older term, or a
+/// newer one in which the follower was an isolated leader.
 pub fn longer_log_that_differs_gives_way() -> Check {
     for (ours, term) in [(1, 3), (3, 2)] {
         let mut terms = [ours; 12];
@@ -115,7 +117,7 @@ pub fn longer_log_that_differs_gives_way() -> Check {
         ensure!(
             DIVERGENT,
             right,
-            "12 entries, from 3 on of term {ours}, a snapshot at 8@{term} came; {}, on disk {log}",
+            "12 entries, from 3 on of term {ours}, a snapshot at 8@{term} arrived; {}, on disk {log}",
             peer.describe()
         );
     }
@@ -125,10 +127,10 @@ pub fn longer_log_that_differs_gives_way() -> Check {
 const STALE: Promise = Promise::new(
     "§5.1",
     "a snapshot of an older term changes nothing, and its sender is told the current one",
-    "a deposed leader would replace a log that is not its own any more",
+    "a deposed leader could replace the log of a peer that no longer follows it",
 );
 
-/// A deposed leader's snapshot.
+/// Delivers a snapshot from a deposed leader.
 pub fn snapshot_of_an_older_term_changes_nothing() -> Check {
     let mut peer = follower(&[1, 1], 1)?;
     let before = (peer.status(), peer.log());
@@ -137,24 +139,24 @@ pub fn snapshot_of_an_older_term_changes_nothing() -> Check {
     ensure!(
         STALE,
         same,
-        "in term 4 a snapshot of term 3 came; {}, log {}",
+        "in term 4 a snapshot of term 3 arrived; {}, log {}",
         peer.describe(),
         describe_log(&peer.log())
     );
     let sent = peer.sends();
     let told = sent.iter().any(|message| message.to == 3 && message.term == 4);
-    ensure!(STALE, told, "in term 4 a snapshot of term 3 came from 3; it sent {}", msg::describe_all(&sent));
+    ensure!(STALE, told, "in term 4 a snapshot of term 3 arrived from 3; it sent {}", msg::describe_all(&sent));
     Ok(())
 }
 
 const BELOW: Promise = Promise::new(
     "§5.3, §7",
-    "an append that begins below the follower's snapshot is not refused: what the snapshot covers is committed, and equal \
+    "an append that begins below the follower's snapshot is not rejected: what the snapshot covers is committed, and equal \
      in every leader's log",
     "the leader would go further back, and fall back on a snapshot that the follower does not need",
 );
 
-/// Appends that begin, or end, in what is compacted.
+/// Delivers appends that start or end in the compacted part of the log.
 pub fn append_below_the_snapshot_is_accepted() -> Check {
     let appends = [
         msg::append(2, 1, 4, at(5, 1), &[], 10),
@@ -173,12 +175,12 @@ pub fn append_below_the_snapshot_is_accepted() -> Check {
         ensure!(
             BELOW,
             right,
-            "snapshot at 10@3, log 11@3 12@3, it heard {heard}; it sent {}",
+            "snapshot at 10@3, log 11@3 12@3, it received {heard}; it sent {}",
             msg::describe_all(&sent)
         );
         let log = peer.log();
         let kept = log.starts_with(&[at(11, 3), at(12, 3)]);
-        ensure!(BELOW, kept, "log 11@3 12@3, it heard {heard}; now {}", describe_log(&log));
+        ensure!(BELOW, kept, "log 11@3 12@3, it received {heard}; now {}", describe_log(&log));
     }
     Ok(())
 }
@@ -186,10 +188,10 @@ pub fn append_below_the_snapshot_is_accepted() -> Check {
 const COMPACTED: Promise = Promise::new(
     "§7",
     "what the host has compacted is no longer in the log; the term of the last compacted entry is still known",
-    "memory would grow for ever, or appends behind the snapshot be refused",
+    "memory would grow forever, or appends right after the snapshot would be rejected",
 );
 
-/// The host compacts, step by step.
+/// Compacts the log in several steps.
 pub fn log_shrinks_when_the_host_compacts() -> Check {
     let mut peer = Setup::raw(1, 3).log(&[1, 1, 1, 2, 2, 2]).hard(2, 0, 6).start()?;
     for index in [3, 5, 6] {
@@ -217,7 +219,7 @@ pub fn log_shrinks_when_the_host_compacts() -> Check {
     ensure!(
         COMPACTED,
         !refused && peer.log() == [at(7, 2)],
-        "compacted up to 6, then 7@2 came; log {}",
+        "compacted up to 6, then 7@2 arrived; log {}",
         describe_log(&peer.log())
     );
     Ok(())
@@ -225,11 +227,12 @@ pub fn log_shrinks_when_the_host_compacts() -> Check {
 
 const CATCHES_UP: Promise = Promise::new(
     "§7",
-    "a peer that was away while the log was compacted gets a snapshot, then entries, and is as good as any other",
-    "it would count for nothing for ever",
+    "a peer that was unreachable while the log was compacted gets a snapshot, then entries, and catches up \
+     fully",
+    "the peer would never catch up, and would add no fault tolerance",
 );
 
-/// A peer misses fifty entries.
+/// Lets a peer miss fifty entries, which are then compacted.
 pub fn absent_peer_catches_up_by_snapshot() -> Check {
     let mut net = Net::raw(3)?;
     net.elect(1)?;
@@ -281,7 +284,7 @@ const NO_STORM: Promise = Promise::new(
     "the network would be full of snapshots",
 );
 
-/// How many snapshots an absent peer is sent, in a network that loses nothing.
+/// Counts the snapshots that a returning peer is sent on a lossless network.
 pub fn one_snapshot_is_enough() -> Check {
     let mut net = Net::start((1..=3).map(|id| Setup::raw(id, 3)))?;
     net.elect(1)?;

@@ -1,4 +1,4 @@
-//! What a follower does with a snapshot that is ahead of it.
+//! Tests of how a follower installs a snapshot that is ahead of its log.
 
 use proto::eraftpb::MessageType::{MsgAppendResponse, MsgRequestVote, MsgRequestVoteResponse};
 use raft::{Index, PeerId, Role, Term};
@@ -7,7 +7,7 @@ use crate::unit::fixture::{Peer, Setup};
 use crate::unit::msg::{at, describe_entries, describe_log};
 use crate::unit::{Check, Promise, ensure, msg};
 
-/// Peer 1, a follower of 2 in term 4, with entries of the given terms.
+/// Returns peer 1 as a follower of peer 2 in term 4, with entries of the given terms.
 fn follower(log: &[Term], commit: Index) -> Check<Peer> {
     let mut peer = Setup::raw(1, 3).log(log).hard(4, 0, commit).start()?;
     peer.hears(msg::heartbeat(2, 1, 4, 0))?;
@@ -17,12 +17,12 @@ fn follower(log: &[Term], commit: Index) -> Check<Peer> {
 
 const REPLACES: Promise = Promise::new(
     "§7",
-    "a snapshot that is ahead of a follower replaces its log: the log is empty behind the snapshot, whose index and term \
-     are known, and whose index is committed",
-    "old entries would stand where the snapshot's should, and the next append be refused",
+    "a snapshot that is ahead of a follower replaces its log: no entries remain, the snapshot's index and \
+     term become the log's last, and its index is committed",
+    "old entries would remain at indexes that the snapshot covers, and the next append would be rejected",
 );
 
-/// Empty logs, short logs, and long logs that differ.
+/// Delivers a snapshot to followers with empty logs, short logs and long conflicting logs.
 pub fn snapshot_replaces_the_log() -> Check {
     let logs: [&[Term]; 4] = [&[], &[1, 1, 1], &[1; 10], &[1; 14]];
     for log in logs {
@@ -63,11 +63,11 @@ pub fn snapshot_replaces_the_log() -> Check {
 
 const ANSWERED: Promise = Promise::new(
     "§7",
-    "a snapshot is answered: the follower now holds the leader's log up to its index",
+    "a follower acknowledges a snapshot, because it now has the leader's log up to the snapshot's index",
     "the leader would wait, or send the snapshot again and again",
 );
 
-/// The answer, and the append that follows.
+/// Checks the response to a snapshot, and that the next append is accepted.
 pub fn snapshot_is_answered() -> Check {
     let mut peer = follower(&[1], 0)?;
     peer.hears(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]))?;
@@ -78,12 +78,12 @@ pub fn snapshot_is_answered() -> Check {
     peer.hears(msg::append(2, 1, 4, at(10, 3), &[3, 4], 11))?;
     let sent = peer.sends_kind(MsgAppendResponse);
     let right = sent.iter().any(|answer| !answer.reject && answer.index == 12);
-    ensure!(ANSWERED, right, "then 2 entries came to follow 10@3; it sent {}", msg::describe_all(&sent));
+    ensure!(ANSWERED, right, "it then received 2 entries after 10@3, and sent {}", msg::describe_all(&sent));
     let log = describe_log(&peer.log());
     ensure!(
         ANSWERED,
         peer.log() == [at(11, 3), at(12, 4)],
-        "then 2 entries came to follow 10@3; on disk: {log}"
+        "it then received 2 entries after 10@3; on disk: {log}"
     );
     let given = describe_entries(&peer.applied);
     ensure!(ANSWERED, peer.applied == msg::entries(11, &[3]), "11 is committed; it applied {given}");
@@ -93,10 +93,10 @@ pub fn snapshot_is_answered() -> Check {
 const MEMBERS: Promise = Promise::new(
     "§7",
     "the snapshot's membership replaces the follower's",
-    "the follower would count, and campaign, in a group that does not exist any more",
+    "the follower would campaign and count votes in an outdated membership",
 );
 
-/// A snapshot with other members; then a campaign.
+/// Delivers a snapshot with a different membership, then lets the peer campaign.
 pub fn snapshot_brings_the_members() -> Check {
     let mut peer = follower(&[], 0)?;
     let voters: [PeerId; 5] = [1, 2, 5, 6, 7];
@@ -113,23 +113,24 @@ pub fn snapshot_brings_the_members() -> Check {
         ensure!(MEMBERS, peer.role() == role, "members {voters:?}, {voter} granted; {}", peer.describe());
     }
     for member in [2, 5, 6, 7] {
-        ensure!(MEMBERS, peer.progress(member).is_some(), "leader of {voters:?} knows nothing of {member}");
+        ensure!(MEMBERS, peer.progress(member).is_some(), "the leader of {voters:?} has no progress entry for {member}");
     }
-    ensure!(MEMBERS, peer.progress(3).is_none(), "3 is no member of {voters:?}, and is tracked");
+    ensure!(MEMBERS, peer.progress(3).is_none(), "3 is not a member of {voters:?}, and is tracked");
     Ok(())
 }
 
 const ONCE: Promise = Promise::new(
     "handout",
-    "a snapshot is handed out in the next Ready, alone if need be, and in no later one; nothing is applied before it",
-    "the state machine would be set back again and again, or never hear of the snapshot",
+    "a snapshot is in the next Ready, even if that contains nothing else, and in no later one; no entry is \
+     applied before it",
+    "the state machine would be reset repeatedly, or never receive the snapshot",
 );
 
-/// By hand, Ready by Ready.
+/// Inspects each `Ready` after a snapshot has arrived.
 pub fn snapshot_is_handed_out_once() -> Check {
     let mut peer = follower(&[1, 1, 1], 0)?;
     peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
-    ensure!(ONCE, peer.core.has_ready(), "a snapshot came, and has_ready() is false");
+    ensure!(ONCE, peer.core.has_ready(), "a snapshot arrived, and has_ready() is false");
     let mut handed = Vec::new();
     for _ in 0..4 {
         if !peer.core.has_ready() {
@@ -152,22 +153,22 @@ pub fn snapshot_is_handed_out_once() -> Check {
     ensure!(
         ONCE,
         handed == [at(10, 3)],
-        "a snapshot at 10@3 came; the Readys brought {}",
+        "a snapshot at 10@3 arrived; the Readys brought {}",
         describe_log(&handed)
     );
     peer.core.advance_apply(10);
-    ensure!(ONCE, !peer.core.has_ready(), "everything is handed out, and has_ready() is true");
+    ensure!(ONCE, !peer.core.has_ready(), "everything is returned, and has_ready() is true");
     Ok(())
 }
 
 const TOGETHER: Promise = Promise::new(
     "handout",
-    "entries that come behind a snapshot, before it is installed, are kept; so is a snapshot that comes while older entries \
-     are being written",
+    "entries that follow a snapshot and arrive before it is installed are kept; so is a snapshot that \
+     arrives while older entries are being persisted",
     "the log would have a gap, or entries from before the snapshot",
 );
 
-/// An append follows before the host looks; and a snapshot comes between `ready()` and `advance()`.
+/// Delivers a snapshot and an append before one `ready()`, and a snapshot between `ready()` and `advance()`.
 pub fn snapshot_and_entries_come_together() -> Check {
     let mut peer = follower(&[1], 0)?;
     peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
@@ -185,7 +186,7 @@ pub fn snapshot_and_entries_come_together() -> Check {
     ensure!(
         TOGETHER,
         peer.applied == msg::entries(11, &[4]),
-        "11 is committed; applied behind the snapshot: {given}"
+        "index 11 is committed; applied after the snapshot: {given}"
     );
     let mut peer = follower(&[], 0)?;
     peer.answer = peer.core.step(msg::append(2, 1, 4, at(0, 0), &[1, 1, 1], 0));
@@ -207,15 +208,15 @@ pub fn snapshot_and_entries_come_together() -> Check {
 
 const NEWER: Promise = Promise::new(
     "handout",
-    "a newer snapshot that comes while an older one is being installed is handed out next",
+    "a newer snapshot that comes while an older one is being installed is returned next",
     "its entries are gone from the log, and its state never reaches the state machine: acknowledged writes are lost",
 );
 
-/// Two snapshots, the second between `ready()` and `advance()` of the first.
+/// Delivers a second snapshot between `ready()` and `advance()` of the first.
 pub fn newer_snapshot_is_not_lost() -> Check {
     let mut peer = follower(&[1], 0)?;
     peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]));
-    ensure!(NEWER, peer.core.has_ready(), "a snapshot came, and has_ready() is false");
+    ensure!(NEWER, peer.core.has_ready(), "a snapshot arrived, and has_ready() is false");
     let first = peer.core.ready();
     peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(20, 4), &[1, 2, 3]));
     peer.writes(&first);
@@ -229,7 +230,7 @@ pub fn newer_snapshot_is_not_lost() -> Check {
     ensure!(
         NEWER,
         base == at(20, 4) && last == at(20, 4),
-        "snapshots at 10@3 and 20@4 came; on disk a snapshot at {}, last {last:?}",
+        "snapshots at 10@3 and 20@4 arrived; on disk a snapshot at {}, last {last:?}",
         base.index
     );
     Ok(())
@@ -239,10 +240,11 @@ const RESTARTS: Promise = Promise::new(
     "§7, §5.4.1",
     "after a snapshot, and after a restart from it, the snapshot's last entry counts as the log's last: in elections and in \
      the commit index",
-    "a peer with nothing but a snapshot could elect a leader that lacks committed entries, or be elected by nobody",
+    "a peer with only a snapshot could elect a leader that lacks committed entries, or could never be \
+     elected itself",
 );
 
-/// Votes, before and after a restart.
+/// Checks the votes and vote requests of a peer with only a snapshot, before and after a restart.
 pub fn snapshot_counts_as_log() -> Check {
     let mut peer = follower(&[1], 0)?;
     peer.hears(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]))?;
@@ -263,7 +265,7 @@ pub fn snapshot_counts_as_log() -> Check {
         ensure!(
             RESTARTS,
             granted == [false, true],
-            "candidates with logs up to 9@3 and 10@3 asked; answers: {}",
+            "candidates with logs up to 9@3 and 10@3 asked; responses: {}",
             msg::describe_votes(&granted)
         );
         peer.campaigns()?;
@@ -281,11 +283,11 @@ pub fn snapshot_counts_as_log() -> Check {
 
 const LEADERS_WORD: Promise = Promise::new(
     "§5.2, §7",
-    "a snapshot is the word of a leader: whoever gets one of its own or a higher term follows the sender",
+    "only leaders send snapshots: a peer that receives one with its own or a higher term follows the sender",
     "a candidate would go on campaigning against the leader of its term",
 );
 
-/// A candidate, and a leader of an older term.
+/// Delivers a snapshot to a candidate, and to a leader of an older term.
 pub fn snapshot_makes_a_follower() -> Check {
     for (leads, term) in [(false, 1), (false, 3), (true, 2)] {
         let mut peer = Setup::raw(1, 3).start()?;

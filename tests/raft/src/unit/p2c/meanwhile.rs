@@ -1,4 +1,4 @@
-//! What goes on while a snapshot is on its way, and who may get one.
+//! Tests of a leader's behavior while a snapshot is in flight, and of which peers may install a snapshot.
 
 use proto::eraftpb::MessageType::{MsgAppend, MsgAppendResponse, MsgHeartbeat, MsgSnapshot};
 use proto::eraftpb::{ConfState, Message};
@@ -12,11 +12,11 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const STILL_LED: Promise = Promise::new(
     "§5.2, handout",
-    "a follower whose snapshot is on its way still gets heartbeats, and the others get entries",
-    "a follower that hears nothing for the time that a snapshot takes campaigns against its leader",
+    "a follower whose snapshot is in flight still gets heartbeats, and the others get entries",
+    "a follower that receives nothing during a snapshot transfer would campaign against its leader",
 );
 
-/// Heartbeats pass, and a proposal, while the snapshot to 2 is on its way; then 3 needs one as well.
+/// Runs heartbeats and a proposal while a snapshot to peer 2 is in flight. Peer 3 then needs a snapshot too.
 pub fn snapshot_on_its_way_silences_nobody() -> Check {
     let mut peer = leader()?;
     until_snapshot(STILL_LED, &mut peer)?;
@@ -28,7 +28,7 @@ pub fn snapshot_on_its_way_silences_nobody() -> Check {
     ensure!(
         STILL_LED,
         last == 10,
-        "a snapshot is on its way to 2; then came a proposal, and 3 holds {last} of 10 entries"
+        "a snapshot is in flight to 2; then came a proposal, and 3 holds {last} of 10 entries"
     );
     for interval in 1..=3 {
         peer.tick(HEARTBEAT)?;
@@ -38,7 +38,7 @@ pub fn snapshot_on_its_way_silences_nobody() -> Check {
         ensure!(
             STILL_LED,
             led,
-            "a snapshot is on its way to 2; in heartbeat interval {interval} were sent {all}"
+            "a snapshot is in flight to 2; in heartbeat interval {interval} the leader sent {all}"
         );
     }
     let mut peer = leader()?;
@@ -49,22 +49,22 @@ pub fn snapshot_on_its_way_silences_nobody() -> Check {
     ensure!(
         STILL_LED,
         last == 9,
-        "a snapshot is on its way to 2; 3 needs one too, and holds {last} of 9 entries"
+        "a snapshot is in flight to 2; 3 needs one too, and holds {last} of 9 entries"
     );
     Ok(())
 }
 
 const ALIVE: Promise = Promise::new(
     "thesis §6.2, handout",
-    "with check-quorum, a follower that answers heartbeats while its snapshot is on its way counts as alive",
-    "a leader would step down while it helps the only follower that it has",
+    "with check-quorum, a follower that answers heartbeats while its snapshot is in flight counts as alive",
+    "a leader would step down while its only reachable follower is catching up",
 );
 
-/// Only the follower that waits for its snapshot answers.
+/// Lets only the follower that waits for a snapshot respond to heartbeats.
 pub fn follower_that_waits_for_a_snapshot_is_alive() -> Check {
     let setup = Setup::raw(1, 3).mode(Mode::CheckQuorum).compacted(at(5, 1)).log(&[1, 1, 1]);
     let mut peer = setup.start()?;
-    // It takes it that it has heard a leader just before it started.
+    // A peer that has just started assumes that it recently heard from a leader, so let that lease expire.
     peer.tick(ELECTION)?;
     peer.wins()?;
     until_snapshot(ALIVE, &mut peer)?;
@@ -83,11 +83,12 @@ pub fn follower_that_waits_for_a_snapshot_is_alive() -> Check {
 
 const NO_SECOND: Promise = Promise::new(
     "handout",
-    "nothing more is sent to a follower until its snapshot has arrived or failed, whatever late answers to earlier appends come in",
-    "each late answer would cost a snapshot, the biggest message there is",
+    "no more entries or snapshots are sent to a follower until its snapshot has arrived or failed, even if \
+     delayed append responses arrive",
+    "each late response would cost a snapshot, the biggest message there is",
 );
 
-/// Answers from before the log was compacted come late, good and bad.
+/// Delivers delayed acknowledgements and rejections from before the log was compacted.
 pub fn late_answers_bring_no_second_snapshot() -> Check {
     let mut peer = leader()?;
     until_snapshot(NO_SECOND, &mut peer)?;
@@ -105,18 +106,19 @@ pub fn late_answers_bring_no_second_snapshot() -> Check {
         let sent = beats(&mut peer, 1)?;
         let more = sent.iter().any(|message| msg::is(message, MsgSnapshot) || msg::is(message, MsgAppend));
         let all = msg::describe_all(&sent);
-        ensure!(NO_SECOND, !more, "a snapshot at 5 is on its way to 2; late came {heard}; 2 was sent {all}");
+        ensure!(NO_SECOND, !more, "a snapshot at 5 is in flight to 2; the leader received the delayed {heard}, and sent {all} to 2");
     }
     Ok(())
 }
 
 const LATE_REPORT: Promise = Promise::new(
     "handout",
-    "a report on a snapshot that comes after the follower's own answer changes nothing",
-    "the follower would be taken for lost, just when it has caught up, and wait for each entry until the next heartbeat",
+    "a snapshot status report that arrives after the follower's own response changes nothing",
+    "a follower that has just caught up would be treated as lagging, and wait until the next heartbeat for \
+     each entry",
 );
 
-/// The follower has answered, and holds the whole log, when the host reports.
+/// Reports a snapshot's status after the follower has already acknowledged the whole log.
 pub fn late_report_changes_nothing() -> Check {
     for status in [SnapshotStatus::Finish, SnapshotStatus::Failure] {
         let mut peer = leader()?;
@@ -134,7 +136,8 @@ pub fn late_report_changes_nothing() -> Check {
         ensure!(
             LATE_REPORT,
             last == 10,
-            "2 held 9 entries, then came {status:?}, then a proposal; without any tick 2 holds {last}"
+            "follower 2 had 9 entries, then the host reported {status:?} and proposed an entry; without any \
+             tick, 2 has {last}"
         );
     }
     Ok(())
@@ -142,12 +145,14 @@ pub fn late_report_changes_nothing() -> Check {
 
 const MEMBERS: Promise = Promise::new(
     "§7, thesis §4.2.1",
-    "a snapshot is for the members that it names, voters and learners: a learner is sent one, and installs it; a peer that is none \
-     of them keeps what it has",
-    "learners would never get ready to be voters, or a removed peer wake up as a member of a group that it left",
+    "a snapshot is for the voters and learners that it lists: a learner is sent one and installs it, and a \
+     peer that is not listed keeps its state",
+    "learners would never catch up enough to become voters, or a removed peer would revive as a member of \
+     its former group",
 );
 
-/// A learner at either end, and a snapshot of a group that the peer does not belong to.
+/// Checks sending a snapshot to a learner, installing one on a learner, and a snapshot whose membership omits
+/// its receiver.
 pub fn snapshots_are_for_members() -> Check {
     let mut peer = Setup::raw(1, 3).learners(&[4]).compacted(at(5, 1)).log(&[1, 1, 1]).start()?;
     peer.wins()?;
@@ -177,7 +182,7 @@ pub fn snapshots_are_for_members() -> Check {
         ensure!(
             MEMBERS,
             right,
-            "a snapshot at 10@3 came, in which 4 is a {name}; log {log}, members {known:?}, {}",
+            "a snapshot at 10@3 arrived, in which 4 is a {name}; log {log}, members {known:?}, {}",
             peer.describe()
         );
         let sent = peer.sends_kind(MsgAppendResponse);
@@ -185,7 +190,7 @@ pub fn snapshots_are_for_members() -> Check {
         ensure!(
             MEMBERS,
             told,
-            "a snapshot at 10@3 came, in which 4 is a {name}; it sent {}",
+            "a snapshot at 10@3 arrived, in which 4 is a {name}; it sent {}",
             msg::describe_all(&sent)
         );
     }

@@ -1,4 +1,4 @@
-//! Exact tests of the raft half of part 2c: snapshots.
+//! Unit tests of the Raft half of part 2c: snapshots.
 
 pub mod behind;
 pub mod installing;

@@ -1,4 +1,4 @@
-//! When a leader sends a snapshot, and what it does until it has arrived.
+//! Tests of when a leader sends a snapshot, and of what it does until the snapshot has arrived.
 
 use proto::eraftpb::Message;
 use proto::eraftpb::MessageType::{MsgHeartbeat, MsgSnapshot};
@@ -9,14 +9,16 @@ use crate::unit::mate::Mate;
 use crate::unit::msg::{at, describe_log};
 use crate::unit::{Check, Promise, ensure, msg};
 
-/// The leader of term 2 in a group of three: a snapshot at 5@1, entries 6@1 to 8@1, its empty entry at 9@2.
+/// Returns the leader of term 2 in a group of three. It has a snapshot at 5@1, entries 6@1 to 8@1, and its
+/// empty entry at 9@2.
 pub(super) fn leader() -> Check<Peer> {
     let mut peer = Setup::raw(1, 3).compacted(at(5, 1)).log(&[1, 1, 1]).start()?;
     peer.wins()?;
     Ok(peer)
 }
 
-/// Lets heartbeats pass, and answers each of them for peer 2; everything else to 2 is collected.
+/// Runs `intervals` heartbeat intervals and responds to each heartbeat as peer 2. Returns the other messages
+/// to peer 2.
 pub(super) fn beats(peer: &mut Peer, intervals: u32) -> Check<Vec<Message>> {
     let mut others = Vec::new();
     for _ in 0..intervals * HEARTBEAT {
@@ -37,7 +39,8 @@ pub(super) fn beats(peer: &mut Peer, intervals: u32) -> Check<Vec<Message>> {
     Ok(others)
 }
 
-/// Follower 2, which has nothing, refuses everything; returns what it was sent, the snapshot last.
+/// Acts as follower 2 with an empty log, and rejects appends until the leader sends a snapshot. Returns the
+/// snapshot message.
 pub(super) fn until_snapshot(promise: Promise, peer: &mut Peer) -> Check<Message> {
     let term = peer.term();
     for _ in 0..60 {
@@ -57,11 +60,11 @@ pub(super) fn until_snapshot(promise: Promise, peer: &mut Peer) -> Check<Message
 
 const SENDS: Promise = Promise::new(
     "§7",
-    "a follower whose next entry is compacted gets a snapshot: the one that the storage hands out, whole",
+    "a follower whose next entry is compacted is sent the complete snapshot that the storage returns",
     "a peer that was away too long would never catch up",
 );
 
-/// A follower with nothing at all.
+/// Checks that a follower with an empty log is sent a snapshot.
 pub fn follower_behind_the_log_gets_a_snapshot() -> Check {
     let mut peer = leader()?;
     let message = until_snapshot(SENDS, &mut peer)?;
@@ -98,10 +101,10 @@ pub fn follower_behind_the_log_gets_a_snapshot() -> Check {
 const PREFERS_LOG: Promise = Promise::new(
     "§7",
     "a follower whose next entry is still in the log gets entries, and no snapshot",
-    "snapshots are a thousand times dearer than entries",
+    "snapshots are a thousand times more expensive than entries",
 );
 
-/// Followers at and behind the compacted index.
+/// Checks followers whose logs end at and after the leader's compacted index.
 pub fn follower_within_the_log_gets_entries() -> Check {
     for held in 5..=8 {
         let mut peer = leader()?;
@@ -126,10 +129,10 @@ pub fn follower_within_the_log_gets_entries() -> Check {
 const BUSY: Promise = Promise::new(
     "handout",
     "while the storage has no snapshot ready (temporarily unavailable), none is sent, and the leader asks again later",
-    "the peer would crash, or the follower wait for ever, because making a snapshot takes a while",
+    "the peer would crash, or the follower wait forever, because making a snapshot takes a while",
 );
 
-/// The storage is busy for some time, in which something is proposed.
+/// Makes the snapshot temporarily unavailable, and proposes an entry meanwhile.
 pub fn busy_storage_is_asked_again() -> Check {
     let mut peer = leader()?;
     peer.core.storage_mut().snapshot_busy = true;
@@ -152,11 +155,11 @@ pub fn busy_storage_is_asked_again() -> Check {
 
 const ONE_AT_A_TIME: Promise = Promise::new(
     "handout",
-    "while a snapshot is on its way to a follower it gets no second one, whatever heartbeats pass",
+    "while a snapshot is in flight to a follower, heartbeats do not trigger a second one",
     "snapshots are big: the network, and the follower's disk, would be full of them",
 );
 
-/// A snapshot that takes its time; the follower is alive.
+/// Keeps a snapshot in flight while the follower responds to heartbeats.
 pub fn one_snapshot_at_a_time() -> Check {
     let mut peer = leader()?;
     until_snapshot(ONE_AT_A_TIME, &mut peer)?;
@@ -166,7 +169,7 @@ pub fn one_snapshot_at_a_time() -> Check {
     ensure!(
         ONE_AT_A_TIME,
         !second,
-        "a snapshot is on its way; 8 heartbeats later: {}",
+        "a snapshot is in flight; 8 heartbeats later: {}",
         msg::describe_all(&more)
     );
     Ok(())
@@ -175,10 +178,10 @@ pub fn one_snapshot_at_a_time() -> Check {
 const FAILED: Promise = Promise::new(
     "handout",
     "when the host reports that a snapshot failed, the leader sends another once it hears from the follower",
-    "the follower would never catch up: one lost snapshot is enough",
+    "after one lost snapshot, the follower would never catch up",
 );
 
-/// The host reports a failure.
+/// Reports a snapshot as failed, and expects another.
 pub fn failed_snapshot_is_sent_again() -> Check {
     let mut peer = leader()?;
     until_snapshot(FAILED, &mut peer)?;
@@ -190,11 +193,12 @@ pub fn failed_snapshot_is_sent_again() -> Check {
 
 const GOES_ON: Promise = Promise::new(
     "§7",
-    "once a snapshot has arrived the leader goes on with the entries behind it",
+    "once a snapshot has arrived, the leader continues with the entries after it",
     "the follower would get snapshot after snapshot, and never the end of the log",
 );
 
-/// The follower acknowledges; or its answer is lost, and the host reports success.
+/// Checks two ways to finish a snapshot: the follower acknowledges it, or its response is lost and the host
+/// reports success.
 pub fn entries_follow_the_snapshot() -> Check {
     for acknowledged in [true, false] {
         let mut peer = leader()?;

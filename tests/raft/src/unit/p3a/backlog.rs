@@ -1,4 +1,4 @@
-//! A membership change that waits to be applied, among other entries.
+//! Tests of a committed but unapplied membership change among other entries.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -11,13 +11,13 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const ANYWHERE: Promise = Promise::new(
     "thesis §4.1, handout",
-    "a peer does not campaign while there is a membership change behind its applied index, up to its commit index, wherever it \
-     stands among other entries; and those keep it from nothing",
-    "it would count the votes of a group that does not exist any more; or the group be without a leader because a state machine \
-     is slow",
+    "a peer does not campaign while any entry after its applied index and up to its commit index is a \
+     membership change; other unapplied entries do not prevent a campaign",
+    "the peer would count votes in an outdated membership, or a slow state machine would leave the group \
+     without a leader",
 );
 
-/// A follower of term 1 that was sent these entries, the change among them, and has applied some of those that are committed.
+/// Returns a follower in term 1 that has received `entries`, with the given commit and applied indexes.
 fn follower(entries: &[Entry], commit: Index, applied: Index, max_message_bytes: u64) -> Check<Peer> {
     let mut setup = Setup::raw(1, 3);
     setup.config.max_message_bytes = max_message_bytes;
@@ -55,7 +55,8 @@ fn ensure_right(mut peer: Peer, change: Index, commit: Index, applied: Index) ->
     Ok(())
 }
 
-/// Four entries, with the change at each place, and every commit and applied index; then a backlog of megabytes.
+/// Checks four entries with the change at each position and every commit and applied index, then a backlog of
+/// several megabytes.
 pub fn change_anywhere_in_the_backlog_counts() -> Check {
     for change in 1..=4 {
         let entries: Vec<Entry> =
@@ -76,14 +77,15 @@ pub fn change_anywhere_in_the_backlog_counts() -> Check {
     unreadable_backlog_is_told()
 }
 
-/// A snapshot is installed, and the host has not said yet that so much is applied: the log does not reach back to the applied index.
+/// Lets a peer campaign after a snapshot is persisted but not yet reported as applied, so that its log starts
+/// after the applied index.
 fn snapshot_is_no_backlog() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.core.step(msg::snapshot(2, 1, 1, at(10, 1), &[1, 2, 3]));
     let ready = peer.core.ready();
     peer.writes(&ready);
     peer.core.advance(ready);
-    // To wait for the host is right, too.
+    // The peer may also wait for the host instead of campaigning.
     let answer = peer.core.campaign();
     ensure!(
         ANYWHERE,
@@ -95,12 +97,13 @@ fn snapshot_is_no_backlog() -> Check {
 
 const TOLD: Promise = Promise::new(
     "handout",
-    "a peer that cannot read whether a membership change waits to be applied does not keep that to itself: campaign() returns \
-     what the storage reports",
-    "its host would wait for a leader, and nobody look after the disk",
+    "if a peer cannot read its log to check for an unapplied membership change, campaign() returns the \
+     storage error",
+    "the host would wait for a leader, and the disk failure would go unnoticed",
 );
 
-/// There is no change in it. Who knows that without reading may campaign.
+/// Lets a peer campaign with an unreadable backlog that contains no change. A peer that knows this without
+/// reading may campaign.
 fn unreadable_backlog_is_told() -> Check {
     let command = entry(1, false, Bytes::from_static(b"data"));
     let mut peer = follower(&[command], 1, 0, 1 << 20)?;

@@ -1,4 +1,4 @@
-//! Everything that may happen during a hand-over: what ends it, and what does not.
+//! Tests of which events end a leader transfer and which do not.
 
 use proto::eraftpb::ConfChange;
 use proto::eraftpb::MessageType::{MsgSnapshot, MsgTimeoutNow};
@@ -9,11 +9,11 @@ use crate::unit::mate::Mate;
 use crate::unit::msg::at;
 use crate::unit::{Check, Promise, ensure, msg};
 
-/// What happens, in words; what it does to the leader.
+/// A description of an event, and the function that applies it to the leader.
 type Event = (&'static str, fn(&mut Peer) -> Check);
 
-/// Peer 1 leads the voters 1 to 4 and the learner 5, and hands over to 3, which lacks an entry: a command, or a change that
-/// nobody has acknowledged yet.
+/// Returns peer 1 as the leader of voters 1 to 4 and learner 5, transferring leadership to peer 3. Peer 3
+/// lacks one entry, which no follower has acknowledged yet: `change` if given, and otherwise a command.
 fn handing_over(promise: Promise, change: Option<&ConfChange>) -> Check<Peer> {
     let mut peer = Setup::raw(1, 4).learners(&[5]).leader()?;
     for follower in 2..=5 {
@@ -25,17 +25,17 @@ fn handing_over(promise: Promise, change: Option<&ConfChange>) -> Check<Peer> {
     }
     wants(&mut peer, 3)?;
     let transferee = peer.status().transferee;
-    ensure!(promise, transferee == 3, "3 lacks an entry, and is to lead; transferee {transferee}");
+    ensure!(promise, transferee == 3, "3 lacks an entry, and is the transfer target; transferee {transferee}");
     Ok(peer)
 }
 
-/// The host wants another leader.
+/// Requests a leader transfer to `target`, as the host would.
 fn wants(peer: &mut Peer, target: PeerId) -> Check {
     peer.core.transfer_leader(target);
     peer.round()
 }
 
-/// All but 3 acknowledge the entry, so that it is committed and applied.
+/// Lets all followers except peer 3 acknowledge the entry, so that it is committed and applied.
 fn applies(peer: &mut Peer) -> Check {
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
     peer.hears(msg::append_ok(4, 1, 1, 2))
@@ -43,18 +43,18 @@ fn applies(peer: &mut Peer) -> Check {
 
 const ENDS: Promise = Promise::new(
     "thesis §3.10, handout",
-    "a hand-over ends with a higher term, with its time, with the removal of the chosen peer, with a wish for another peer, and \
-     with one for the leader itself",
-    "the leader would refuse writes for the sake of a hand-over that nobody wants any more",
+    "a leader transfer ends on a higher term, on its timeout, on the target's removal, on a request for \
+     another target, and on a request to transfer to the leader itself",
+    "the leader would reject writes because of a transfer that is no longer wanted",
 );
 
-/// Each event that ends a hand-over, and whom leadership is handed to afterwards.
+/// Applies each event that ends a leader transfer, and checks the transfer target afterwards.
 pub fn hand_over_ends_with_each_of_its_events() -> Check {
     let events: [(Event, PeerId); 6] = [
         (("the host wants 1 itself to lead", |peer| wants(peer, 1)), NONE),
-        (("a follower passes on the wish that 1 leads", |peer| peer.hears(msg::transfer(1, 1, 1))), NONE),
+        (("a follower forwards a request to transfer to 1", |peer| peer.hears(msg::transfer(1, 1, 1))), NONE),
         (("the host wants 2 to lead", |peer| wants(peer, 2)), 2),
-        (("a follower passes on the wish that 2 leads", |peer| peer.hears(msg::transfer(2, 1, 1))), 2),
+        (("a follower forwards a request to transfer to 2", |peer| peer.hears(msg::transfer(2, 1, 1))), 2),
         (("two election timeouts pass", |peer| peer.tick(2 * ELECTION)), NONE),
         (("2 leads the next term", |peer| peer.hears(msg::heartbeat(2, 1, 2, 1))), NONE),
     ];
@@ -70,7 +70,7 @@ pub fn hand_over_ends_with_each_of_its_events() -> Check {
 
 fn ensure_handed_to(promise: Promise, peer: &mut Peer, what: &str, expected: PeerId) -> Check {
     let status = peer.status();
-    let name = format!("3 was to lead, then {what}");
+    let name = format!("3 was the transfer target, then {what}");
     ensure!(promise, status.transferee == expected, "{name}; transferee {}", status.transferee);
     peer.proposes("b")?;
     let accepts = expected == NONE && status.role == raft::Role::Leader;
@@ -85,24 +85,24 @@ fn ensure_handed_to(promise: Promise, peer: &mut Peer, what: &str, expected: Pee
 
 const GOES_ON: Promise = Promise::new(
     "thesis §3.10, handout",
-    "nothing else ends a hand-over: no other answer, no change of other members, no refused proposal, and no wish that cannot be \
-     fulfilled",
-    "hand-overs would fail in a busy group, and a scheduler never get a leader to where it wants it",
+    "a leader transfer is not ended by other responses, changes to other members, rejected proposals or \
+     invalid transfer requests",
+    "transfers would fail in a busy group, and the scheduler could not move leaders",
 );
 
-/// Events that have nothing to do with the hand-over under way.
+/// Applies events that are unrelated to the transfer in progress.
 pub fn nothing_else_ends_a_hand_over() -> Check {
     let events: [Event; 11] = [
-        ("the host wants it again", |peer| wants(peer, 3)),
+        ("the host repeats the request", |peer| wants(peer, 3)),
         ("the host wants the learner 5 to lead", |peer| wants(peer, 5)),
-        ("the host wants the stranger 9 to lead", |peer| wants(peer, 9)),
-        ("a follower passes on a wish for the learner 5", |peer| peer.hears(msg::transfer(5, 1, 1))),
+        ("the host wants the non-member 9 to lead", |peer| wants(peer, 9)),
+        ("a follower forwards a request to transfer to the learner 5", |peer| peer.hears(msg::transfer(5, 1, 1))),
         ("the others acknowledge the entry", applies),
-        ("3 answers to an earlier append", |peer| peer.hears(msg::append_ok(3, 1, 1, 1))),
-        ("3 refuses an append", |peer| peer.hears(msg::append_reject(3, 1, 1, 1, at(0, 0)))),
+        ("3 acknowledges an earlier append", |peer| peer.hears(msg::append_ok(3, 1, 1, 1))),
+        ("3 rejects an append", |peer| peer.hears(msg::append_reject(3, 1, 1, 1, at(0, 0)))),
         ("3 answers to a heartbeat", |peer| peer.hears(msg::heartbeat_ok(3, 1, 1))),
         ("a late vote comes in", |peer| peer.hears(msg::grant(2, 1, 1))),
-        ("a proposal is refused", |peer| peer.proposes("b")),
+        ("a proposal is rejected", |peer| peer.proposes("b")),
         ("half an election timeout passes", |peer| peer.tick(ELECTION / 2)),
     ];
     for (what, happens) in events {
@@ -123,11 +123,13 @@ pub fn nothing_else_ends_a_hand_over() -> Check {
 
 const FROM_A_SNAPSHOT: Promise = Promise::new(
     "thesis §3.10, §7",
-    "a chosen peer that needs a snapshot gets it, then the entries behind it, and is then told to campaign",
-    "leadership could not be handed to a peer that has just joined",
+    "a transfer target that needs a snapshot is sent the snapshot, then the entries after it, and then \
+     MsgTimeoutNow",
+    "leadership could not be transferred to a peer that has just joined",
 );
 
-/// The snapshot is on its way when the hand-over begins: one behind which entries follow, or one that covers the whole log.
+/// Starts a transfer while a snapshot to the target is in flight. The snapshot either covers the whole log or
+/// is followed by entries.
 pub fn target_on_a_snapshot_is_told_in_the_end() -> Check {
     [false, true].into_iter().try_for_each(hands_over_by_snapshot)
 }
@@ -168,7 +170,7 @@ fn hands_over_by_snapshot(whole: bool) -> Check {
     ensure!(
         FROM_A_SNAPSHOT,
         told,
-        "3 got its snapshot, is to lead, and holds {last} of 9 entries; it was not told to campaign"
+        "3 got its snapshot, is the transfer target, and holds {last} of 9 entries; it was not told to campaign"
     );
     Ok(())
 }

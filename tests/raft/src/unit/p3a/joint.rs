@@ -1,4 +1,4 @@
-//! Whole groups that change; learners.
+//! Tests of membership changes in a whole group, and of learners.
 
 use proto::eraftpb::{ConfChange, ConfChangeType, MessageType};
 use raft::PeerId;
@@ -15,14 +15,14 @@ const GROWS: Promise = Promise::new(
     "moving data to another machine would stop the group, or split it",
 );
 
-/// The leader carries out one change; messages are delivered, heartbeats too.
+/// Proposes one membership change on `leader`, then delivers messages and heartbeats.
 fn change(net: &mut Net, leader: PeerId, change: &proto::eraftpb::ConfChange) -> Check {
     net.peer(leader).proposes_change(change)?;
     let answer = net.peer(leader).answer.clone();
     ensure!(
         GROWS,
         answer.is_ok(),
-        "{leader} leads, and refused {:?} {}: {answer:?}",
+        "{leader} leads, and rejected {:?} {}: {answer:?}",
         change.change_type(),
         change.node_id
     );
@@ -34,7 +34,8 @@ fn members(net: &mut Net, id: PeerId) -> Vec<PeerId> {
     net.peer(id).core.conf_state().voters
 }
 
-/// Peer 4 joins by the log or, after compaction, by a snapshot; then peer 1, the leader, hands over and leaves.
+/// Adds peer 4, which catches up from the log or, after compaction, from a snapshot. Leader 1 then transfers
+/// leadership and is removed.
 pub fn group_changes_peer_by_peer() -> Check {
     for compacted in [false, true] {
         let joining = if compacted { Setup::raw(4, 3).voters(&[]) } else { Setup::raw(4, 3) };
@@ -52,24 +53,25 @@ pub fn group_changes_peer_by_peer() -> Check {
         change(&mut net, 1, &msg::add(4))?;
         for id in 1..=4 {
             let known = members(&mut net, id);
-            ensure!(GROWS, known == [1, 2, 3, 4], "4 joined; to {id} the members are {known:?}");
+            ensure!(GROWS, known == [1, 2, 3, 4], "4 joined; the members according to {id} are {known:?}");
         }
         net.propose(1, "c")?;
         net.peer(1).core.transfer_leader(4);
         net.peer(1).round()?;
         net.settle()?;
-        ensure!(GROWS, net.leaders() == [4], "4 joined, and was to lead; {}", net.describe());
+        ensure!(GROWS, net.leaders() == [4], "4 joined, and was the transfer target; {}", net.describe());
         change(&mut net, 4, &msg::remove(1))?;
         net.propose(4, "d")?;
         net.beats(4, 2)?;
         for id in 2..=4 {
             let known = members(&mut net, id);
-            ensure!(GROWS, known == [2, 3, 4], "1 left; to {id} the members are {known:?}");
+            ensure!(GROWS, known == [2, 3, 4], "1 left; the members according to {id} are {known:?}");
             let digest = net.peer(id).core.storage().durable().digest;
             let same = digest == net.peer(4).core.storage().durable().digest;
             ensure!(GROWS, same, "a, b, c and d were proposed; {id} applied something else than 4 did");
         }
-        // The removed peer may not know yet that it is, and campaign: that is known, and not this test's matter.
+        // The removed peer may not know of its removal yet and may campaign. That known problem is outside
+        // this test.
         net.isolate(1);
         for _ in 0..40 {
             net.tick()?;
@@ -83,10 +85,10 @@ pub fn group_changes_peer_by_peer() -> Check {
 const PERSISTS: Promise = Promise::new(
     "thesis §4.1",
     "a peer that restarts belongs to the group of its last applied change",
-    "it would count with majorities of the past",
+    "the peer would compute majorities over an outdated membership",
 );
 
-/// A group of three becomes one of two; then everybody restarts.
+/// Shrinks a group from three peers to two, then restarts its members.
 pub fn membership_survives_a_restart() -> Check {
     let mut net = Net::raw(3)?;
     net.elect(1)?;
@@ -107,12 +109,12 @@ pub fn membership_survives_a_restart() -> Check {
 
 const LEARNS: Promise = Promise::new(
     "thesis §4.2.1",
-    "a learner gets the log, and counts for nothing else: not in a majority, and not as a target of a hand-over; added \
-     as a voter it counts",
-    "a peer without data would hold up every commit, which is what learners are for avoiding",
+    "a learner receives the log, but does not count towards a majority and cannot be a transfer target; \
+     once promoted to voter, it counts",
+    "a new peer without data would delay commits, which learners exist to avoid",
 );
 
-/// Peer 4 joins a group of three, as a learner first.
+/// Adds peer 4 to a group of three as a learner, then promotes it.
 pub fn learner_gets_the_log_and_does_not_count() -> Check {
     let mut peer = leader(3)?;
     let learner = ConfChange { change_type: ConfChangeType::AddLearnerNode as i32, ..msg::add(4) };
@@ -133,14 +135,14 @@ pub fn learner_gets_the_log_and_does_not_count() -> Check {
     ensure!(
         LEARNS,
         mates[0].entries() == peer.disk_entries(),
-        "4 learns for 3 heartbeat intervals, and holds {seen}"
+        "4 has been a learner for 3 heartbeat intervals, and has {seen}"
     );
     peer.core.transfer_leader(4);
     peer.round()?;
     let told = peer.sends_kind(MessageType::MsgTimeoutNow);
-    ensure!(LEARNS, told.is_empty(), "the learner 4 is to lead; sent: {}", msg::describe_all(&told));
+    ensure!(LEARNS, told.is_empty(), "the learner 4 is the transfer target; sent: {}", msg::describe_all(&told));
     peer.proposes("a")?;
-    ensure!(LEARNS, peer.answer.is_ok(), "the learner 4 was to lead; then a proposal: {:?}", peer.answer);
+    ensure!(LEARNS, peer.answer.is_ok(), "the learner 4 was the transfer target; then a proposal: {:?}", peer.answer);
     peer.hears(msg::append_ok(4, 1, 1, 3))?;
     ensure!(
         LEARNS,

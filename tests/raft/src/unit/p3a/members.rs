@@ -1,4 +1,4 @@
-//! What a membership change changes, and when.
+//! Tests of the effects of a membership change, and of when they take place.
 
 use prost::Message as _;
 use proto::eraftpb::{ConfChange, EntryType, MessageType::MsgRequestVote};
@@ -9,7 +9,7 @@ use crate::unit::fixture::{ELECTION, Peer, Setup};
 use crate::unit::mate::Mate;
 use crate::unit::{Check, Promise, ensure, msg};
 
-/// Whether `peer` sends anything to `other` within two heartbeat intervals.
+/// Returns whether `peer` sends any message to `other` within two heartbeat intervals.
 fn talks_to(peer: &mut Peer, other: PeerId) -> Check<bool> {
     peer.sends();
     peer.tick(6)?;
@@ -18,17 +18,17 @@ fn talks_to(peer: &mut Peer, other: PeerId) -> Check<bool> {
 
 const AN_ENTRY: Promise = Promise::new(
     "thesis §4.1",
-    "a membership change is an entry of its own type: it is replicated, committed and handed out like any other, with its \
+    "a membership change is an entry of its own type: it is replicated, committed and returned like any other, with its \
      content",
     "the change would never be applied, or be given to the state machine as a command",
 );
 
-/// Proposed, stored, committed, handed out.
+/// Follows a membership change as it is proposed, persisted, committed and returned for applying.
 pub fn change_travels_as_an_entry_of_its_type() -> Check {
     let mut peer = leader(3)?;
     let change = ConfChange { context: "address of 4".into(), ..msg::add(4) };
     peer.proposes_change(&change)?;
-    ensure!(AN_ENTRY, peer.answer.is_ok(), "the leader refused the change: {:?}", peer.answer);
+    ensure!(AN_ENTRY, peer.answer.is_ok(), "the leader rejected the change: {:?}", peer.answer);
     let entry = peer.disk_entries().pop().unwrap_or_default();
     let decoded = ConfChange::decode(entry.data.clone()).unwrap_or_default();
     let right = entry.entry_type() == EntryType::EntryConfChange && decoded == change && entry.index == 2;
@@ -39,7 +39,8 @@ pub fn change_travels_as_an_entry_of_its_type() -> Check {
         entry.index,
         entry.entry_type()
     );
-    // A leader that waits for the answer to an earlier append sends on when it hears from the follower.
+    // A leader that waits for the response to an earlier append resumes sending when it hears from the
+    // follower.
     for follower in [2, 3] {
         peer.hears(msg::heartbeat_ok(follower, 1, 1))?;
     }
@@ -50,7 +51,7 @@ pub fn change_travels_as_an_entry_of_its_type() -> Check {
     }
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
     let given = peer.applied.last() == Some(&entry);
-    ensure!(AN_ENTRY, given, "the entry is committed; handed out: {}", msg::describe_entries(&peer.applied));
+    ensure!(AN_ENTRY, given, "the entry is committed; returned: {}", msg::describe_entries(&peer.applied));
     Ok(())
 }
 
@@ -60,7 +61,7 @@ const WHEN_APPLIED: Promise = Promise::new(
     "two peers would count different majorities at the same point of the log",
 );
 
-/// Adding and removing, before and after the entry is applied.
+/// Checks the membership before and after an addition and a removal are applied.
 pub fn change_takes_effect_when_applied() -> Check {
     let mut peer = leader(3)?;
     peer.proposes_change(&msg::add(4))?;
@@ -69,7 +70,8 @@ pub fn change_takes_effect_when_applied() -> Check {
     ensure!(
         WHEN_APPLIED,
         !early,
-        "AddNode 4 is not committed; members {members:?}, and 4 may have been sent to"
+        "AddNode 4 is not committed, but the members have changed or 4 was sent a message; members \
+         {members:?}"
     );
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
     ensure!(WHEN_APPLIED, peer.commit() == 2, "two of 1, 2, 3 hold AddNode 4 at 2; {}", peer.describe());
@@ -111,7 +113,7 @@ const JOINS: Promise = Promise::new(
     "it would stay empty, or entries be committed without the majority that the new group demands",
 );
 
-/// Peer 4 joins a group of three.
+/// Adds peer 4 to a group of three.
 pub fn new_member_gets_the_log_and_counts() -> Check {
     let mut peer = leader(3)?;
     peer.proposes_change(&msg::add(4))?;
@@ -143,11 +145,11 @@ pub fn new_member_gets_the_log_and_counts() -> Check {
 
 const AGAIN: Promise = Promise::new(
     "handout",
-    "adding a member that is there already changes nothing: what is known of its log stays known",
+    "adding an existing member changes nothing: the leader keeps that member's progress",
     "match would fall to 0, and commits stall",
 );
 
-/// Added twice; and a voter is added as a learner.
+/// Adds an existing voter again, as a voter and as a learner.
 pub fn adding_a_member_again_changes_nothing() -> Check {
     let mut peer = leader(3)?;
     let before = peer.progress(2);
@@ -178,11 +180,11 @@ pub fn adding_a_member_again_changes_nothing() -> Check {
 
 const LEAVES: Promise = Promise::new(
     "thesis §4.1, §4.2",
-    "a removed member is sent nothing more, and counts for nothing: neither its log nor its votes",
+    "a removed member is sent no more messages, and neither its acknowledgements nor its votes count",
     "removed peers could commit entries, and elect leaders",
 );
 
-/// Peer 3 leaves; its late answers are of no use.
+/// Removes peer 3, then delivers its delayed responses.
 pub fn removed_member_counts_for_nothing() -> Check {
     let mut peer = leader(3)?;
     peer.proposes_change(&msg::remove(3))?;
@@ -193,7 +195,7 @@ pub fn removed_member_counts_for_nothing() -> Check {
         members == [1, 2] && peer.progress(3).is_none(),
         "RemoveNode 3 was applied; members {members:?}"
     );
-    ensure!(LEAVES, !talks_to(&mut peer, 3)?, "3 left, and is still sent to");
+    ensure!(LEAVES, !talks_to(&mut peer, 3)?, "3 was removed, but the leader still sends it messages");
     peer.proposes("a")?;
     peer.hears(msg::append_ok(3, 1, 1, 3))?;
     ensure!(LEAVES, peer.commit() == 2, "1 and the removed 3 hold entry 3; {}", peer.describe());
@@ -227,7 +229,7 @@ const SMALLER: Promise = Promise::new(
     "they would hang until the next write",
 );
 
-/// Groups of two and of four shrink.
+/// Removes a peer from groups of two and of four.
 pub fn removal_commits_what_the_smaller_group_holds() -> Check {
     let mut peer = leader(2)?;
     peer.proposes_change(&msg::remove(2))?;
@@ -254,7 +256,7 @@ const SELF: Promise = Promise::new(
     "a peer outside of the group would disturb it, or lead it",
 );
 
-/// The leader leaves, from a group of one and from a group of three.
+/// Lets the leader remove itself from a group of one and from a group of three.
 pub fn leader_can_remove_itself() -> Check {
     for voters in [1, 3] {
         let mut peer = leader(voters)?;
@@ -279,10 +281,11 @@ pub fn leader_can_remove_itself() -> Check {
 const TOLD: Promise = Promise::new(
     "thesis §4.2.2, handout",
     "a leader that has removed itself tells the others what is committed, and steps down",
-    "the others would wait in a group that is no more, and may never elect a leader",
+    "the others would keep the old membership, and might never elect a leader",
 );
 
-/// Nobody else would tell them: what was said when the entry was committed got lost, and the next message would be a heartbeat.
+/// Drops the messages that first announce the commit of the leader's removal. No heartbeat will follow, so
+/// the leader must announce it again before it steps down.
 pub fn removed_leader_tells_the_others() -> Check {
     let mut setup = Setup::raw(1, 3).hard(4, 0, 0);
     setup.config.lazy_commit = true;
@@ -295,7 +298,7 @@ pub fn removed_leader_tells_the_others() -> Check {
     peer.sends();
     peer.answer = peer.core.step(msg::append_ok(2, 1, term, 2));
     let committed = loses(&mut peer);
-    // Whoever sends one append at a time may send again.
+    // The heartbeat response unblocks a leader that sends one append at a time.
     peer.answer = peer.core.step(msg::heartbeat_ok(2, 1, term));
     loses(&mut peer);
     let applied = peer.applies(&committed);
@@ -314,7 +317,7 @@ pub fn removed_leader_tells_the_others() -> Check {
     Ok(())
 }
 
-/// A turn of the host, but what the peer sends gets lost, and nothing is applied yet.
+/// Runs the host once, but drops the peer's messages and applies nothing.
 fn loses(peer: &mut Peer) -> Ready {
     let ready = peer.core.ready();
     peer.writes(&ready);
@@ -324,11 +327,11 @@ fn loses(peer: &mut Peer) -> Ready {
 
 const PROMOTED: Promise = Promise::new(
     "thesis §4.2.1, handout",
-    "a learner that becomes a voter counts at once, with all that it is known to hold",
-    "entries that a majority of the new group holds would wait until somebody writes again",
+    "a learner that becomes a voter counts towards the quorum immediately, with its existing match index",
+    "entries that a majority of the new group has would stay uncommitted until the next write",
 );
 
-/// A leader, a voter that has fallen silent, and a learner that holds everything.
+/// Promotes an up-to-date learner while the only other voter does not respond.
 pub fn promoted_learner_counts_at_once() -> Check {
     let mut peer = Setup::raw(1, 2).learners(&[3]).leader()?;
     for follower in [2, 3] {

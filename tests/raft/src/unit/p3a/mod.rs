@@ -1,4 +1,4 @@
-//! Exact tests of part 3a: leader transfer and membership change.
+//! Unit tests of part 3a: leader transfer and membership change.
 
 pub mod backlog;
 pub mod events;
@@ -12,7 +12,7 @@ use super::Check;
 use super::fixture::{Peer, Setup};
 use super::msg;
 
-/// The leader of term 1 in the group `1..=voters`. Everybody holds its empty entry, which is committed.
+/// Returns the leader of term 1 in the group `1..=voters`. Its empty entry is on all peers and committed.
 fn leader(voters: u64) -> Check<Peer> {
     let mut peer = Setup::raw(1, voters).leader()?;
     for follower in 2..=voters {

@@ -1,4 +1,4 @@
-//! One change at a time.
+//! Tests that at most one membership change is pending at a time.
 
 use prost::Message as _;
 use proto::eraftpb::MessageType::{MsgPropose, MsgRequestVote};
@@ -13,18 +13,18 @@ use crate::unit::{Check, Promise, ensure, msg};
 const ONE_AT_A_TIME: Promise = Promise::new(
     "thesis §4.1",
     "a change is accepted only when all changes before it in the log are applied",
-    "two changes on their way at once can make two majorities that share no peer: two leaders",
+    "two concurrent changes can create two disjoint majorities, and therefore two leaders",
 );
 
-/// Indexes of the changes in a log behind `applied`.
+/// Returns the indexes of the membership changes in the log after `applied`.
 fn unapplied_changes(peer: &Peer, applied: Index) -> Vec<Index> {
     let is_change =
         |entry: &&Entry| entry.entry_type() == EntryType::EntryConfChange && entry.index > applied;
     peer.disk_entries().iter().filter(is_change).map(|entry| entry.index).collect()
 }
 
-/// Asks for another change while one is pending. It may be refused with an error, or be turned into an entry without
-/// effect.
+/// Proposes another change while one is pending. The leader may return an error or turn it into an entry
+/// without effect.
 fn ensure_refused(peer: &mut Peer, applied: Index, when: &str) -> Check {
     let before = unapplied_changes(peer, applied).len();
     peer.answer = peer.core.propose_conf_change(&msg::add(7));
@@ -45,28 +45,28 @@ fn ensure_refused(peer: &mut Peer, applied: Index, when: &str) -> Check {
 
 const NAMED: Promise = Promise::new(
     "handout",
-    "a change that is refused because another one is pending is told where that one stands",
-    "a host that waits for that index would wait for the wrong entry, or for ever",
+    "the error that rejects a change because another is pending contains the pending change's index",
+    "a host that waits for that index would wait for the wrong entry, or forever",
 );
 
-/// If the last answer names the change that is pending, it is the one at `index`.
+/// Checks that if the last error names a pending change, it names the one at `index`.
 fn ensure_named(peer: &Peer, index: Index) -> Check {
     let right = match peer.answer {
         Err(Error::ConfChangePending(named)) => named == index,
         _ => true,
     };
-    ensure!(NAMED, right, "the change at {index} is pending, among others; the answer: {:?}", peer.answer);
+    ensure!(NAMED, right, "the change at {index} is pending, among others; the result: {:?}", peer.answer);
     Ok(())
 }
 
-/// Not committed yet; committed but not applied; applied.
+/// Proposes a second change while the first is uncommitted, committed but unapplied, and applied.
 pub fn one_change_at_a_time() -> Check {
     let mut peer = leader(3)?;
     peer.proposes_change(&msg::add(4))?;
     ensure!(
         ONE_AT_A_TIME,
         peer.answer.is_ok(),
-        "nothing was pending, and AddNode 4 was refused: {:?}",
+        "nothing was pending, and AddNode 4 was rejected: {:?}",
         peer.answer
     );
     peer.proposes("a")?;
@@ -75,7 +75,7 @@ pub fn one_change_at_a_time() -> Check {
     peer.answer = peer.core.step(msg::append_ok(2, 1, 1, 2));
     let ready = peer.core.ready();
     let handed: Vec<Index> = ready.committed_entries.iter().map(|entry| entry.index).collect();
-    ensure!(ONE_AT_A_TIME, handed.contains(&2), "AddNode 4 at 2 is committed; handed out: {handed:?}");
+    ensure!(ONE_AT_A_TIME, handed.contains(&2), "AddNode 4 at 2 is committed; returned: {handed:?}");
     peer.writes(&ready);
     peer.core.advance(ready);
     ensure_refused(&mut peer, 1, "AddNode 4 is committed, and not applied")?;
@@ -97,17 +97,17 @@ pub fn one_change_at_a_time() -> Check {
 const INHERITED: Promise = Promise::new(
     "thesis §4.1",
     "a new leader accepts no change before those in the log that it inherited are applied",
-    "two changes on their way at once can make two majorities that share no peer: two leaders",
+    "two concurrent changes can create two disjoint majorities, and therefore two leaders",
 );
 
-/// An append of the leader 2 of term 1 that holds AddNode 4 at index 1.
+/// Builds an append from leader 2 of term 1 with AddNode 4 at index 1.
 fn add_four(commit: Index) -> Message {
     let data = msg::add(4).encode_to_vec().into();
     let change = Entry { entry_type: EntryType::EntryConfChange as i32, term: 1, index: 1, data };
     Message { entries: vec![change], ..msg::append(2, 1, 1, at(0, 0), &[], commit) }
 }
 
-/// The old leader's change is in the log, not committed.
+/// Elects a leader whose log has its predecessor's uncommitted membership change.
 pub fn new_leader_waits_for_inherited_changes() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.hears(add_four(0))?;
@@ -132,12 +132,12 @@ pub fn new_leader_waits_for_inherited_changes() -> Check {
 
 const AMONG_OTHERS: Promise = Promise::new(
     "thesis §4.1, handout",
-    "a change is pending until it is applied also if it was proposed behind other entries; and of two that are proposed together \
-     at most one has an effect",
-    "two changes on their way at once can make two majorities that share no peer: two leaders",
+    "a change is pending until it is applied, even if it was proposed after other entries in one message; \
+     of two changes that are proposed together, at most one takes effect",
+    "two concurrent changes can create two disjoint majorities, and therefore two leaders",
 );
 
-/// Several entries in one MsgPropose.
+/// Proposes membership changes together with other entries in one `MsgPropose`.
 pub fn change_among_other_entries_is_pending() -> Check {
     let change = |node| Entry {
         entry_type: EntryType::EntryConfChange as i32,
@@ -177,11 +177,11 @@ pub fn change_among_other_entries_is_pending() -> Check {
 
 const REFUSED: Promise = Promise::new(
     "handout",
-    "only a leader takes membership changes; everybody else refuses them with an error, and appends nothing",
-    "the change would stand in one log only",
+    "only a leader accepts membership changes; other peers return an error and append nothing",
+    "the change would be in one log only",
 );
 
-/// A follower and a candidate are asked.
+/// Proposes a membership change to a follower and to a candidate.
 pub fn only_a_leader_takes_changes() -> Check {
     for candidate in [false, true] {
         let mut peer = Setup::raw(1, 3).log(&[1]).start()?;
@@ -206,16 +206,17 @@ pub fn only_a_leader_takes_changes() -> Check {
 const KNOWS_ITS_GROUP: Promise = Promise::new(
     "handout, thesis §4.1",
     "a peer does not campaign while it has a membership change that is committed and not applied",
-    "it would count the votes of a group that does not exist any more: two leaders",
+    "the peer would count votes in an outdated membership, which allows two leaders",
 );
 
-/// Told to by its host and by its leader, and by its clock, also if it cannot read its log; before and after the change is applied.
+/// Triggers a campaign through the host, `MsgTimeoutNow` and the election timer, before and after the change
+/// is applied. Also covers a peer that cannot read its log.
 pub fn no_campaign_before_a_change_is_applied() -> Check {
     type Act = fn(&mut Peer);
     let acts: [(&str, Act); 3] = [
         ("its host told it to campaign", |peer| peer.answer = peer.core.campaign()),
         ("its leader told it to campaign", |peer| peer.answer = peer.core.step(msg::timeout_now(2, 1, 1))),
-        ("it heard nothing for two election timeouts", |peer| {
+        ("it received nothing for two election timeouts", |peer| {
             (0..2 * ELECTION).for_each(|_| peer.core.tick())
         }),
     ];
@@ -229,7 +230,7 @@ pub fn no_campaign_before_a_change_is_applied() -> Check {
             given.extend(ready.committed_entries.iter().map(|entry| entry.index));
             peer.core.advance(ready);
         }
-        ensure!(KNOWS_ITS_GROUP, given == [1], "AddNode 4 at 1 is committed; handed out: {given:?}");
+        ensure!(KNOWS_ITS_GROUP, given == [1], "AddNode 4 at 1 is committed; returned: {given:?}");
         peer.core.storage_mut().unreadable = unreadable;
         act(&mut peer);
         peer.core.storage_mut().unreadable = false;
@@ -254,11 +255,11 @@ pub fn no_campaign_before_a_change_is_applied() -> Check {
 
 const NOBODY: Promise = Promise::new(
     "handout",
-    "a change that names no peer, node_id 0, changes nothing when it is applied: so a host drops a change that it does not want",
+    "a change with node_id 0 has no effect when it is applied, which is how a host cancels a change",
     "a peer that does not exist would count in every majority",
 );
 
-/// Changes of every kind, for a leader and for a follower.
+/// Applies each change type with node id 0, on a leader and on a follower.
 pub fn empty_change_changes_nothing() -> Check {
     for leads in [false, true] {
         for kind in [ConfChangeType::AddNode, ConfChangeType::RemoveNode, ConfChangeType::AddLearnerNode] {

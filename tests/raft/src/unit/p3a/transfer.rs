@@ -1,4 +1,4 @@
-//! Handing leadership over: who is told to campaign, and when.
+//! Tests of leader transfer: which peer is sent `MsgTimeoutNow`, and when.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use super::leader;
 use crate::unit::fixture::{ELECTION, Peer, Setup};
 use crate::unit::{Check, Promise, ensure, msg, story};
 
-/// The host asks for `target` as leader.
+/// Requests a leader transfer to `target`, as the host would.
 fn transfer(peer: &mut Peer, target: PeerId) -> Check {
     story::note(format!("peer {} is asked to make {target} leader", peer.id()));
     peer.core.transfer_leader(target);
@@ -20,10 +20,10 @@ fn transfer(peer: &mut Peer, target: PeerId) -> Check {
 const AT_ONCE: Promise = Promise::new(
     "thesis §3.10",
     "a target whose log is up to date is told to campaign at once",
-    "the hand-over would wait for nothing",
+    "the transfer would be delayed unnecessarily",
 );
 
-/// By the host's call, and by a message that another peer passed on.
+/// Requests a transfer through the host's call and through a forwarded message.
 pub fn caught_up_target_is_told_at_once() -> Check {
     for by_message in [false, true] {
         let mut peer = leader(3)?;
@@ -34,7 +34,7 @@ pub fn caught_up_target_is_told_at_once() -> Check {
         }
         let told = peer.sends_kind(MsgTimeoutNow);
         let right = !told.is_empty() && told.iter().all(|order| (order.to, order.term) == (3, 1));
-        ensure!(AT_ONCE, right, "3 holds the whole log, and is to lead; sent: {}", msg::describe_all(&told));
+        ensure!(AT_ONCE, right, "3 holds the whole log, and is the transfer target; sent: {}", msg::describe_all(&told));
         let waits = peer.role() == Role::Leader && peer.term() == 1;
         ensure!(AT_ONCE, waits, "3 has not answered yet; {}", peer.describe());
     }
@@ -47,13 +47,14 @@ const FIRST_THE_LOG: Promise = Promise::new(
     "the target would lose its election, and the group be without a leader meanwhile",
 );
 
-/// A target that missed one entry.
+/// Transfers leadership to a target that lacks one entry.
 pub fn lagging_target_catches_up_first() -> Check {
     let mut peer = leader(3)?;
     peer.proposes("a")?;
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
     peer.sends();
-    // A leader that allows itself one append on its way to 3 has to wait for the answer, or for a heartbeat's.
+    // A leader that allows one in-flight append to peer 3 must wait for its response or for a heartbeat
+    // response.
     let paused = peer.progress(3).is_some_and(|progress| progress.paused);
     transfer(&mut peer, 3)?;
     let sent = peer.sends();
@@ -75,11 +76,11 @@ pub fn lagging_target_catches_up_first() -> Check {
 
 const NO_PROPOSALS: Promise = Promise::new(
     "thesis §3.10",
-    "while it hands over, from the request until the new leader shows itself, a leader refuses proposals",
-    "new entries would make the target's log stale again: under load the hand-over never ends",
+    "a leader rejects proposals during a transfer, from the request until it learns of the new leader",
+    "new entries would make the target's log stale again: under load the transfer never ends",
 );
 
-/// A lagging target, then one that has been told to campaign.
+/// Proposes during a transfer to a lagging target, and to one that was already sent `MsgTimeoutNow`.
 pub fn no_proposals_during_a_transfer() -> Check {
     let mut peer = leader(3)?;
     peer.proposes("a")?;
@@ -116,7 +117,7 @@ const REPLACED: Promise = Promise::new(
     "a scheduler that made a mistake could not correct it",
 );
 
-/// First to a peer that does not answer, then to one that does.
+/// Requests a transfer to a lagging peer, then to one that is up to date.
 pub fn second_target_replaces_the_first() -> Check {
     let mut peer = leader(3)?;
     peer.proposes("a")?;
@@ -129,7 +130,7 @@ pub fn second_target_replaces_the_first() -> Check {
     ensure!(
         REPLACED,
         right,
-        "first 3, which lags, then 2, which does not; sent: {}",
+        "a transfer to the lagging 3 was requested, then one to the up-to-date 2; sent: {}",
         msg::describe_all(&told)
     );
     peer.hears(msg::append_ok(3, 1, 1, 2))?;
@@ -141,36 +142,37 @@ pub fn second_target_replaces_the_first() -> Check {
 
 const NOTHING_TO_DO: Promise = Promise::new(
     "handout",
-    "a transfer to the leader itself, or to a peer that is no member, does nothing: the leader goes on taking proposals",
-    "the group would refuse writes, waiting for a peer that never answers",
+    "a transfer to the leader itself, or to a peer that is not a member, does nothing: the leader goes on taking proposals",
+    "the group would reject writes, waiting for a peer that never responds",
 );
 
-/// To itself, and to strangers.
+/// Requests transfers to the leader itself and to peers outside the group.
 pub fn transfer_to_self_or_stranger_does_nothing() -> Check {
     for target in [1, 9, NONE] {
         let mut peer = leader(3)?;
         transfer(&mut peer, target)?;
         let told = peer.sends_kind(MsgTimeoutNow);
-        ensure!(NOTHING_TO_DO, told.is_empty(), "{target} is to lead; sent: {}", msg::describe_all(&told));
+        ensure!(NOTHING_TO_DO, told.is_empty(), "{target} is the transfer target; sent: {}", msg::describe_all(&told));
         peer.proposes("a")?;
         ensure!(
             NOTHING_TO_DO,
             peer.answer.is_ok(),
-            "{target} was to lead; then a proposal: {:?}",
+            "{target} was the transfer target; then a proposal: {:?}",
             peer.answer
         );
-        ensure!(NOTHING_TO_DO, peer.role() == Role::Leader, "{target} was to lead; {}", peer.describe());
+        ensure!(NOTHING_TO_DO, peer.role() == Role::Leader, "{target} was the transfer target; {}", peer.describe());
     }
     Ok(())
 }
 
 const FORWARDED: Promise = Promise::new(
     "handout",
-    "a follower passes the request on to its leader, with the wanted target in `from`",
+    "a follower forwards a transfer request to its leader, with the target in `from`",
     "the request would be lost, or the wrong peer become leader",
 );
 
-/// Asked for itself, and for a third peer; by its host, and by a message.
+/// Asks a follower for a transfer to itself and to a third peer, through the host's call and through a
+/// message.
 pub fn follower_passes_the_request_on() -> Check {
     for target in [1, 3] {
         for by_message in [false, true] {
@@ -188,13 +190,13 @@ pub fn follower_passes_the_request_on() -> Check {
             ensure!(
                 FORWARDED,
                 right,
-                "2 leads term 4, {target} is to lead; sent: {}",
+                "2 leads term 4, {target} is the transfer target; sent: {}",
                 msg::describe_all(&passed)
             );
             ensure!(
                 FORWARDED,
                 peer.role() == Role::Follower,
-                "it only passes the request on; {}",
+                "a follower must only forward the request; {}",
                 peer.describe()
             );
         }
@@ -210,7 +212,7 @@ pub fn follower_passes_the_request_on() -> Check {
     ensure!(
         FORWARDED,
         campaigns,
-        "its leader is silent for {silence} ticks, only wishes come; {}",
+        "it received only transfer requests for {silence} ticks, and nothing from its leader; {}",
         peer.describe()
     );
     let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
@@ -223,10 +225,10 @@ pub fn follower_passes_the_request_on() -> Check {
 const CAMPAIGNS: Promise = Promise::new(
     "thesis §3.10",
     "MsgTimeoutNow makes a follower campaign at once, though it has just heard from its leader",
-    "the hand-over would wait for an election timeout that never comes while the leader lives",
+    "the transfer would wait for an election timeout that never comes while the leader lives",
 );
 
-/// The order comes right behind a heartbeat.
+/// Delivers `MsgTimeoutNow` right after a heartbeat.
 pub fn timeout_now_starts_a_campaign() -> Check {
     let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
     peer.hears(msg::heartbeat(2, 1, 4, 0))?;
@@ -243,17 +245,17 @@ pub fn timeout_now_starts_a_campaign() -> Check {
 
 const NOT_ANY_MORE: Promise = Promise::new(
     "§5.1, thesis §3.10",
-    "MsgTimeoutNow of an older term, or for a peer that is no member (any more), starts no campaign",
+    "MsgTimeoutNow of an older term, or for a peer that is not a member (any more), starts no campaign",
     "a message that comes late would disturb a healthy group",
 );
 
-/// An old order; and one to a removed peer.
+/// Delivers `MsgTimeoutNow` with an older term, and to a removed peer.
 pub fn old_or_misdirected_order_is_ignored() -> Check {
     let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
     peer.hears(msg::heartbeat(2, 1, 4, 0))?;
     peer.hears(msg::timeout_now(3, 1, 3))?;
     let follows = peer.role() == Role::Follower && peer.term() == 4 && peer.status().leader_id == 2;
-    ensure!(NOT_ANY_MORE, follows, "in term 4 an order of term 3 came; {}", peer.describe());
+    ensure!(NOT_ANY_MORE, follows, "in term 4 it received a MsgTimeoutNow of term 3; {}", peer.describe());
     let mut peer = Setup::raw(1, 3).voters(&[2, 3, 4]).hard(4, NONE, 0).start()?;
     peer.hears(msg::heartbeat(2, 1, 4, 0))?;
     peer.sends();
@@ -263,7 +265,7 @@ pub fn old_or_misdirected_order_is_ignored() -> Check {
     ensure!(
         NOT_ANY_MORE,
         quiet,
-        "1 is no member of 2, 3, 4; {}; sent: {}",
+        "1 is not a member of 2, 3, 4; {}; sent: {}",
         peer.describe(),
         msg::describe_all(&asked)
     );

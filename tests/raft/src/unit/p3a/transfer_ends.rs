@@ -1,4 +1,4 @@
-//! How a hand-over ends: with a new leader, after a while, or because the target is gone.
+//! Tests of how a leader transfer ends: with a new leader, a timeout or the target's removal.
 
 use raft::{NONE, Role};
 
@@ -10,11 +10,12 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const GIVES_UP: Promise = Promise::new(
     "thesis §3.10",
-    "if the hand-over is not done after an election timeout, the leader gives it up, and takes proposals again",
-    "a dead target would block all writes for ever",
+    "if a transfer has not finished after an election timeout, the leader aborts it and accepts proposals \
+     again",
+    "a dead target would block all writes forever",
 );
 
-/// Targets that never answer: one that lags, one that was told to campaign.
+/// Transfers to two targets that never respond: one that lags, and one that was sent `MsgTimeoutNow`.
 pub fn transfer_is_given_up_after_a_while() -> Check {
     for caught_up in [false, true] {
         let mut peer = leader(3)?;
@@ -29,7 +30,7 @@ pub fn transfer_is_given_up_after_a_while() -> Check {
         ensure!(
             GIVES_UP,
             peer.role() == Role::Leader && peer.term() == 1,
-            "nobody campaigned; {}",
+            "no peer campaigned; {}",
             peer.describe()
         );
         let transferee = peer.status().transferee;
@@ -37,13 +38,14 @@ pub fn transfer_is_given_up_after_a_while() -> Check {
         ensure!(
             GIVES_UP,
             transferee == NONE,
-            "3 was to lead {ticks} ticks ago, and is silent; transferee {transferee}"
+            "a transfer to 3 was requested {ticks} ticks ago, and 3 does not respond; transferee \
+             {transferee}"
         );
         peer.proposes("b")?;
         ensure!(
             GIVES_UP,
             peer.answer.is_ok(),
-            "3 was to lead {ticks} ticks ago, and is silent; a proposal: {:?}",
+            "a transfer to 3 was requested {ticks} ticks ago, and 3 does not respond; a proposal: {:?}",
             peer.answer
         );
     }
@@ -52,11 +54,12 @@ pub fn transfer_is_given_up_after_a_while() -> Check {
 
 const FULL_TIME: Promise = Promise::new(
     "thesis §3.10",
-    "a hand-over has an election timeout from the moment it begins, whatever the leader's clock shows then",
-    "a hand-over that begins at the wrong moment would be given up before the target could answer",
+    "a transfer gets a full election timeout from its start, regardless of the leader's timer at that \
+     moment",
+    "a transfer that starts at the wrong moment would be aborted before the target could respond",
 );
 
-/// The hand-over begins at every possible state of the leader's clock.
+/// Starts a transfer at every possible value of the leader's timer.
 pub fn hand_over_has_its_full_time() -> Check {
     for late in 0..2 * ELECTION {
         let mut peer = leader(3)?;
@@ -67,7 +70,7 @@ pub fn hand_over_has_its_full_time() -> Check {
         peer.round()?;
         peer.tick(ELECTION / 2)?;
         let transferee = peer.status().transferee;
-        let name = format!("{late} ticks into its term 3 was to lead; {} ticks later", ELECTION / 2);
+        let name = format!("a transfer to 3 was requested {late} ticks into the term; {} ticks later", ELECTION / 2);
         ensure!(FULL_TIME, transferee == 3, "{name} transferee {transferee}");
         peer.proposes("b")?;
         ensure!(FULL_TIME, peer.answer.is_err(), "{name} a proposal: {:?}", peer.answer);
@@ -77,11 +80,12 @@ pub fn hand_over_has_its_full_time() -> Check {
 
 const NO_LONGER: Promise = Promise::new(
     "thesis §3.10",
-    "asking again for the same target changes nothing: the hand-over is given up at its time all the same",
-    "whoever asks again and again, because nothing happens, would keep the group from ever taking a write",
+    "a repeated request for the same target changes nothing: the transfer still times out at its original \
+     deadline",
+    "a caller that keeps retrying would prevent the group from ever accepting a write",
 );
 
-/// The same wish every few ticks, for a target that is silent.
+/// Repeats the transfer request every few ticks, for a target that does not respond.
 pub fn repeated_request_prolongs_nothing() -> Check {
     for interval in [1, 3] {
         let mut peer = leader(3)?;
@@ -97,26 +101,26 @@ pub fn repeated_request_prolongs_nothing() -> Check {
             given_up |= peer.status().transferee == NONE;
         }
         let ticks = 2 * ELECTION;
-        let name = format!("3 is silent, and for {ticks} ticks was to lead again every {interval} ticks");
-        ensure!(NO_LONGER, given_up, "{name}; the hand-over never ended");
+        let name = format!("3 does not respond, and a transfer to it was requested every {interval} ticks for {ticks} ticks");
+        ensure!(NO_LONGER, given_up, "{name}; the transfer never ended");
     }
     Ok(())
 }
 
 const TARGET_GONE: Promise = Promise::new(
     "thesis §3.10, §4.2",
-    "if the target is removed from the group the hand-over is given up",
-    "the leader would refuse writes for the sake of a peer that does not exist any more",
+    "a transfer is aborted if its target is removed from the group",
+    "the leader would reject writes for the sake of a peer that does not exist any more",
 );
 
-/// The removal was on its way when the hand-over began.
+/// Starts a transfer while the target's removal is pending.
 pub fn transfer_ends_when_the_target_is_removed() -> Check {
     let mut peer = leader(3)?;
     peer.proposes_change(&msg::remove(3))?;
     peer.core.transfer_leader(3);
     peer.round()?;
     let transferee = peer.status().transferee;
-    ensure!(TARGET_GONE, transferee == 3, "3 is still a member, and is to lead; transferee {transferee}");
+    ensure!(TARGET_GONE, transferee == 3, "3 is still a member, and is the transfer target; transferee {transferee}");
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
     let (transferee, members) = (peer.status().transferee, peer.core.conf_state().voters);
     ensure!(
@@ -131,11 +135,11 @@ pub fn transfer_ends_when_the_target_is_removed() -> Check {
 
 const FRESH_START: Promise = Promise::new(
     "thesis §3.10",
-    "a leader that is elected again knows nothing of a hand-over from before",
-    "it would refuse writes from its first moment on",
+    "a re-elected leader does not resume a transfer from an earlier term",
+    "it would reject writes from its first moment on",
 );
 
-/// Deposed during a hand-over, and elected again.
+/// Deposes a leader during a transfer, then elects it again.
 pub fn next_leadership_starts_without_a_transfer() -> Check {
     let mut peer = leader(3)?;
     peer.core.transfer_leader(3);
@@ -155,8 +159,8 @@ const WORKS: Promise = Promise::new(
     "moving a leader would cost an outage",
 );
 
-/// There and back again; then to a peer that missed entries. Nobody but the leader sees time pass, so that with check-quorum
-/// the others have just heard from it.
+/// Transfers leadership to a peer and back, then to a peer that missed entries. Only the leader ticks, so
+/// with check-quorum the others have always just heard from it.
 pub fn leadership_moves_to_the_target() -> Check {
     Mode::ALL.into_iter().try_for_each(leadership_moves_in)
 }
@@ -172,11 +176,11 @@ fn leadership_moves_in(mode: Mode) -> Check {
         net.peer(from).round()?;
         net.settle()?;
         let moved = net.leaders() == [to] && net.peer(to).term() == term + 1;
-        ensure!(WORKS, moved, "mode {mode:?}: {from} led term {term}, {to} was to lead; {}", net.describe());
+        ensure!(WORKS, moved, "mode {mode:?}: {from} led term {term}, {to} was the transfer target; {}", net.describe());
         net.propose(to, "b")?;
         net.beats(to, 1)?;
         let transferee = net.peer(to).status().transferee;
-        ensure!(WORKS, transferee == NONE, "{to} leads, and hands over to {transferee}");
+        ensure!(WORKS, transferee == NONE, "{to} is the leader, and is transferring leadership to {transferee}");
     }
     net.isolate(3);
     net.propose(2, "c")?;
@@ -201,18 +205,20 @@ fn leadership_moves_in(mode: Mode) -> Check {
 
 const NO_LEASE: Promise = Promise::new(
     "thesis §3.10, §6.4.1",
-    "a leader that has told another peer to campaign has no lease any more in its term, also when the hand-over is given up",
-    "the order may come late: then two leaders answer reads, and one of them is out of date",
+    "a leader that has sent MsgTimeoutNow has no lease for the rest of its term, even if the transfer is \
+     aborted",
+    "MsgTimeoutNow may be delayed: two leaders would then serve reads, and one of them would serve stale \
+     data",
 );
 
-/// The order to campaign is lost; everybody goes on answering heartbeats.
+/// Drops `MsgTimeoutNow` while all followers keep responding to heartbeats.
 pub fn order_to_campaign_ends_the_lease() -> Check {
     let mut peer = Setup::raw(1, 3).mode(Mode::Leases).start()?;
     peer.wins()?;
     let mut mates = [Mate::new(2, &[]), Mate::new(3, &[])];
     peer.serves_for(2, &mut mates)?;
     if peer.core.lease_age().is_none() {
-        return Ok(()); // Who grants no leases is always right.
+        return Ok(()); // An implementation without leases always passes.
     }
     peer.core.transfer_leader(3);
     peer.round()?;
@@ -225,7 +231,7 @@ pub fn order_to_campaign_ends_the_lease() -> Check {
     ensure!(
         NO_LEASE,
         given_up,
-        "3 was to lead {} ticks ago, and is silent; {}",
+        "a transfer to 3 was requested {} ticks ago, and 3 does not respond; {}",
         2 * ELECTION,
         peer.describe()
     );
