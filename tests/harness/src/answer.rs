@@ -1,18 +1,20 @@
-//! How answers are written down as [`evidence`](crate::evidence), and read again.
+//! Serialization of the return values of the code under test, for [`evidence`](crate::evidence).
 //!
-//! Not by serde: the types are those of the code under test, which knows nothing of being graded, and has no say in what is written.
+//! This does not use serde, because the types belong to the code under test. That code is unaware of grading
+//! and must not control what is recorded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// Something that code under test answers. `S` is a type of the package of suites that says how: with that, it may say so for the types of
-/// other crates, by [`answers!`](crate::answers).
+/// A serializable return value of the code under test. `S` is a marker type of the test package. It lets that
+/// package implement the trait for types of other crates, with [`answers!`](crate::answers).
 pub trait Answer<S>: Sized {
-    /// Adds it to `out`.
+    /// Appends the encoded value to `out`.
     fn write(&self, out: &mut Vec<u8>);
-    /// Takes it off the front of `from`; `None` if it does not stand there.
+    /// Decodes a value from the front of `from` and advances the slice. Returns `None` if the bytes are
+    /// invalid.
     fn read(from: &mut &[u8]) -> Option<Self>;
 }
 
@@ -86,7 +88,7 @@ impl<S> Answer<S> for &'static str {
     }
 
     fn read(from: &mut &[u8]) -> Option<&'static str> {
-        // For ever: a worker does one job.
+        // Leaking is harmless, because a worker process runs only one job.
         Some(String::leak(Answer::<S>::read(from)?))
     }
 }
@@ -123,7 +125,7 @@ impl<S, T: Answer<S>> Answer<S> for Vec<T> {
     }
 
     fn read(from: &mut &[u8]) -> Option<Vec<T>> {
-        // Not allocated beforehand: the number may be anything.
+        // Do not preallocate, because the length is untrusted.
         (0_u64..Answer::<S>::read(from)?).map(|_| T::read(from)).collect()
     }
 }
@@ -183,8 +185,8 @@ impl<S, K: Answer<S> + Ord, V: Answer<S>> Answer<S> for BTreeMap<K, V> {
     }
 }
 
-/// Makes types an [`Answer`] of a package of suites: protobuf `messages` by their names, `structs` by their fields, and `enums` by their
-/// variants, each with a number. A list that leaves out a field or a variant does not compile.
+/// Implements [`Answer`] for a test package's types: protobuf `messages` by name, `structs` by their fields,
+/// and `enums` by their numbered variants. A list that omits a field or a variant does not compile.
 #[macro_export]
 macro_rules! answers {
     ($suite:ty, messages: $($of:ident)*) => {$(

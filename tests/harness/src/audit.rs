@@ -1,14 +1,15 @@
-//! The same seed twice is the same run. If not, this tells where the two part.
+//! The determinism check. Two runs of one plan must be identical; this module reports where they diverge.
 
 use verdict::{Failure, FailureKind, Finding, Layers, Plan, Strength};
 
 use crate::record::Recorder;
 use crate::simulation::{Played, Simulation};
 
-/// How often two runs are compared before the difference is given up as one that hides.
+/// Maximum number of reruns in search of a divergence.
 const ATTEMPTS: usize = 6;
 
-/// Why two runs of `plan` differ: plays it again, twice and more, until two written-down runs part.
+/// Builds the failure for a nondeterministic `plan`. Reruns the plan with recording until two runs diverge,
+/// at most `ATTEMPTS` times.
 pub fn explain(simulation: &dyn Simulation, plan: &Plan, layers: Layers, first: &Played) -> Failure {
     let mut before = simulation.play(plan, layers, true);
     let mut lines = Vec::new();
@@ -21,7 +22,8 @@ pub fn explain(simulation: &dyn Simulation, plan: &Plan, layers: Layers, first: 
         before = again;
     }
     let seen = lines.first().cloned().unwrap_or_else(|| {
-        "two runs of the same plan ended in different states; when both were written down they were equal"
+        "two runs of the same plan ended in different states, but the difference did not recur when the \
+         runs were recorded"
             .to_owned()
     });
     let finding = Finding {
@@ -50,7 +52,8 @@ pub fn explain(simulation: &dyn Simulation, plan: &Plan, layers: Layers, first: 
     }
 }
 
-/// Where two written-down runs part: in words, then what led up to it, then both sides.
+/// Describes where two recorded runs diverge: a summary, the preceding events, and each run's differing
+/// event. Returns `None` if they do not diverge or were not recorded.
 fn parting(one: &Played, two: &Played) -> Option<Vec<String>> {
     let (one, two) = (one.recorder.as_deref()?, two.recorder.as_deref()?);
     let same = one.hashes.iter().zip(&two.hashes).take_while(|(a, b)| a.0 == b.0).count();
@@ -58,7 +61,8 @@ fn parting(one: &Played, two: &Played) -> Option<Vec<String>> {
         return None;
     }
     let before = same.checked_sub(1).map_or(0, |last| one.hashes[last].1);
-    // The events of the call whose hash differs: the first that reads differently, or the last if all read the same.
+    // Among the events of the call whose hash differs, pick the first whose text differs, or the last if all
+    // texts match.
     let end = |recorder: &Recorder| recorder.hashes.get(same).map_or(before + 1, |mark| mark.1);
     let longest = end(one).max(end(two)).max(before + 1);
     let differs = (before..longest + 1).find(|at| one.line(*at) != two.line(*at)).unwrap_or(longest - 1);

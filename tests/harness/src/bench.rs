@@ -1,4 +1,4 @@
-//! How fast the simulations are.
+//! A benchmark of simulation speed.
 
 use std::fs;
 use std::time::Instant;
@@ -9,11 +9,11 @@ use crate::plan::TICK_US;
 use crate::rng;
 use crate::simulation::Simulation;
 
-/// No check on.
+/// All checks disabled.
 const NO_CHECKS: Layers = Layers { relation: false, invariants: false, liveness: false, determinism: false };
 
-/// Prints how many virtual seconds a second on the CPU holds, for each simulation with three and with five `members`, with and
-/// without the checks; and a digest of all that happened, which a change that only makes runs faster leaves as it is.
+/// Prints the virtual seconds simulated per CPU second for each simulation, with three and five `members`,
+/// and with and without checks. Also prints a digest of all runs, which a pure optimization must not change.
 pub fn print<'a>(
     members: &str,
     simulations: impl Iterator<Item = [Box<dyn Simulation + 'a>; 2]>,
@@ -35,7 +35,8 @@ pub fn print<'a>(
     println!("digest of all runs     {digest:016x}");
 }
 
-/// Virtual seconds, and thousands of events, per second on the CPU. Folds the traces into `digest`.
+/// Returns the virtual seconds and the thousands of events simulated per CPU second. Folds the run hashes
+/// into `digest`.
 fn speed(simulation: &dyn Simulation, layers: Layers, seeds: u64, digest: &mut u64) -> (f64, f64) {
     let watch = Stopwatch::start();
     let (mut virtual_us, mut events) = (0, 0);
@@ -49,20 +50,20 @@ fn speed(simulation: &dyn Simulation, layers: Layers, seeds: u64, digest: &mut u
     (virtual_us as f64 / 1e6 / seconds, events as f64 / 1e3 / seconds)
 }
 
-/// Measures time on the CPU where the system tells it, so that a busy machine does not look like slow code; wall time
-/// elsewhere.
+/// A stopwatch that measures CPU time, so that a busy machine does not look like slow code. It falls back to
+/// wall-clock time if the system does not report CPU time.
 struct Stopwatch {
     on_cpu: Option<u64>,
     wall: Instant,
 }
 
 impl Stopwatch {
-    /// Starts now.
+    /// Starts measuring.
     fn start() -> Stopwatch {
         Stopwatch { on_cpu: on_cpu_ns(), wall: Instant::now() }
     }
 
-    /// Seconds since the start.
+    /// Returns the seconds elapsed since the start.
     fn seconds(&self) -> f64 {
         match (self.on_cpu, on_cpu_ns()) {
             (Some(before), Some(now)) => (now - before) as f64 / 1e9,

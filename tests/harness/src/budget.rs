@@ -1,36 +1,40 @@
-//! What a run may use up. A livelock or a storm becomes a clear verdict instead of a run without end.
+//! Resource limits of a run. They turn a livelock or a message storm into a clear failure instead of an
+//! endless run.
 
 use std::collections::BTreeMap;
 
-/// Messages per virtual second and peer. A storm feeds itself, and knows no end.
+/// Maximum number of messages per virtual second and peer. A message storm sustains itself, so it exceeds any
+/// limit.
 const MESSAGES_PER_SECOND: u64 = 100_000;
-/// Events of one run.
+/// Maximum number of events in one run.
 const EVENTS: u64 = 3_000_000;
-/// Kinds of messages that the report of a storm names.
+/// Number of message types that the report of a storm lists.
 const KINDS_TOLD: usize = 4;
 
-/// What is told of a run that goes on for ever, once it does. If nobody asks for `liveness`, it still has to end.
+/// Returns a failure text if a run has exceeded its event limit. Without `liveness` checks the limit is
+/// doubled, but the run must still end.
 pub fn over_events(events: u64, now_us: u64, liveness: bool) -> Option<String> {
     let most = if liveness { EVENTS } else { 2 * EVENTS };
     (events > most).then(|| format!("{events} events in {} virtual ms, and no end in sight", now_us / 1_000))
 }
 
-/// The messages of this virtual second.
+/// Counts of the messages sent in the current virtual second, for detecting message storms.
 #[derive(Default)]
 pub struct Messages {
     second: u64,
     count: u64,
-    /// By kind, sender and receiver.
+    /// Message counts by type, sender and receiver.
     kinds: BTreeMap<(&'static str, u64, u64), u64>,
-    /// By peer: the most that it has acknowledged, and the appends that it has refused since.
+    /// For each peer, its highest acknowledged index and the number of appends that it has rejected since.
     answers: BTreeMap<u64, (u64, u64)>,
 }
 
 impl Messages {
-    /// `peer` answers an append: it `holds` the log so far, or refuses.
+    /// Records an append response from `peer`. `holds` is the acknowledged index, or `None` for a rejection.
     ///
-    /// A leader that sends its log entry by entry, with hundreds of appends on their way, sends all of them again for each that is
-    /// overtaken. That is wasteful, and legal: once the peer has got further, neither those appends nor their refusals count.
+    /// A leader that sends one entry per append, with hundreds in flight, resends all of them whenever one is
+    /// reordered. That is wasteful but legal, so once the peer makes progress, the rejected appends and their
+    /// rejections no longer count.
     pub fn on_answer(&mut self, peer: u64, holds: Option<u64>) {
         let (most, refused) = self.answers.entry(peer).or_default();
         match holds {
@@ -43,7 +47,7 @@ impl Messages {
         }
     }
 
-    /// A message of `kind` is sent in a group of `peers`; what is told of the storm, if it is one.
+    /// Counts a sent message in a group of `peers`. Returns a failure text if the message limit is exceeded.
     pub fn spend(
         &mut self,
         now_us: u64,
@@ -58,7 +62,8 @@ impl Messages {
         if self.count <= most / 2 {
             return None;
         }
-        // Only what comes after half of the budget is told apart: that is where the cycle shows.
+        // Count by type only after half of the budget is used, so that the counts show the cycle that causes
+        // the storm.
         *self.kinds.entry((kind, from, to)).or_default() += 1;
         (self.count > most).then(|| self.told(most / 2))
     }
@@ -89,7 +94,8 @@ mod tests {
         assert_eq!(messages.spend(1_000_000, 1, ("Pong", 2, 1)), None);
     }
 
-    /// Seed 15717 of `2ac::ready_of_three` once accused the variant `one-entry-per-append`.
+    /// Regression test: seed 15717 of `2ac::ready_of_three` wrongly failed the legal variant
+    /// `one-entry-per-append`.
     #[test]
     fn refusals_are_a_storm_only_if_they_lead_nowhere() {
         for gets_further in [false, true] {

@@ -1,43 +1,47 @@
-//! What code under test has answered, so that a verdict need not be taken from the process that this code runs in.
+//! Recording and replay of the return values of the code under test, so that the grader need not trust the
+//! process that runs this code.
 //!
-//! Whoever can write to the memory of a process can have it say *passed*. So a run that counts is done twice: where the code is, every
-//! answer that it gives is written down; and then by a worker that has none of this code, and gets those answers instead
-//! ([`Job::Judge`](verdict::Job::Judge)). Checks and chance are the same in both, and so is the run. To pass there, answers must be
-//! right; and who can give right answers may have the points.
+//! Code that can write to its process's memory can make the process report a pass. A graded run is therefore
+//! executed twice. The first worker runs the code under test and records every value that it returns. The
+//! second worker does not contain that code, and replays the recorded values instead
+//! ([`Job::Judge`](verdict::Job::Judge)). Both use the same checks and random draws, so the runs are
+//! identical. Only correct return values pass the second run, and code that produces them deserves the
+//! points.
 //!
-//! A package of suites takes part if all that it asks of the code under test goes through [`answer`].
+//! A test package supports this if all of its calls to the code under test go through [`answer`].
 
 use std::cell::{Cell, RefCell};
 
-/// What happens to answers in this thread.
+/// The way in which the current thread handles return values of the code under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Nothing: they are used, and forgotten.
+    /// The code is called, and its return values are not recorded.
     Used,
-    /// They are written down as well.
+    /// The code is called, and its return values are recorded.
     Written,
-    /// They are read instead of asked for.
+    /// The code is not called. Recorded return values are replayed instead.
     Read,
 }
 
 thread_local! {
     static MODE: Cell<Mode> = const { Cell::new(Mode::Used) };
-    /// What is written, or left to read.
+    /// The return values recorded so far, or those to replay.
     static ANSWERS: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-    /// How much of it is read.
+    /// Number of bytes of `ANSWERS` that have been replayed.
     static AT: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Before each answer: whether there was one, or a panic.
+/// Tag before each recorded call, which says whether the call returned or panicked.
 const ANSWERED: u8 = 1;
 const PANICKED: u8 = 0;
 
-/// What happens to answers now.
+/// Returns the current thread's mode.
 pub fn mode() -> Mode {
     MODE.get()
 }
 
-/// How many bytes have been written, or read, so far. A search ends early by that: it asks for more than anybody wants to keep.
+/// Returns the number of bytes recorded or replayed so far. Searches use it to stop before their evidence
+/// becomes too large.
 pub fn length() -> usize {
     match MODE.get() {
         Mode::Used => 0,
@@ -46,30 +50,32 @@ pub fn length() -> usize {
     }
 }
 
-/// From now on, answers are written down.
+/// Starts recording return values on this thread.
 pub fn write() {
     ANSWERS.take();
     MODE.set(Mode::Written);
 }
 
-/// Returns what was written down since.
+/// Stops recording, and returns the recorded bytes.
 pub fn written() -> Vec<u8> {
     MODE.set(Mode::Used);
     ANSWERS.take()
 }
 
-/// From now on, nobody is asked: these are the answers.
+/// Starts replaying `answers` on this thread instead of calling the code under test.
 pub fn read(answers: Vec<u8>) {
     ANSWERS.set(answers);
     AT.set(0);
     MODE.set(Mode::Read);
 }
 
-/// What the code under test answers to `ask`: now, or when it was written down. `write` adds an answer to what is written, `read` takes one
-/// off the front, and gives `None` if it does not stand there.
+/// Returns the result of `ask`, a call to the code under test, or its recorded result in replay mode. `write`
+/// appends a result to the recording. `read` decodes one from the front, and returns `None` if the bytes are
+/// invalid.
 ///
 /// # Panics
-/// If the code under test panicked, now or then, and if there are no answers of this kind left to read.
+/// If the code under test panics or panicked during recording, or if no valid result of this type is left to
+/// replay.
 pub fn answer<T>(
     ask: impl FnOnce() -> T,
     write: fn(&T, &mut Vec<u8>),
@@ -100,7 +106,7 @@ pub fn answer<T>(
     }
 }
 
-/// Writes down, as it goes, that instead of an answer there was a panic.
+/// A guard that records a panic when it is dropped during unwinding.
 struct NotedPanic;
 
 impl Drop for NotedPanic {

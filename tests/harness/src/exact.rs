@@ -1,4 +1,4 @@
-//! Exact tests: one promise each, told as a short scene.
+//! Support for unit tests, each of which checks one requirement in a short scenario.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -8,56 +8,58 @@ use verdict::{Cost, Failure, FailureKind, Finding, Strength};
 
 use crate::story;
 
-/// Lines of a story that are shown: the last ones.
+/// Maximum number of event log lines that a failure shows. The last lines are kept.
 const STORY_LINES: usize = 40;
 
-/// Result of an exact test, and of each step of it.
+/// The result of a unit test, or of one of its steps.
 pub type Check<T = ()> = Result<T, Fail>;
 
-/// What the paper, the thesis or the handout promises, and why it matters.
+/// A requirement from the Raft paper, the thesis or the handout, and the reason for it.
 #[derive(Clone, Copy, Debug)]
 pub struct Promise {
-    /// Where it stands, as in `§5.2`.
+    /// The section that states the requirement, such as `§5.2`.
     pub section: &'static str,
-    /// The promise, in words.
+    /// The required behavior.
     pub text: &'static str,
-    /// What goes wrong if it is broken.
+    /// The consequence of violating the requirement.
     pub why: &'static str,
 }
 
-/// A broken promise: what a student reads.
+/// A violated requirement, as it is shown to the student.
 #[derive(Clone, Debug)]
 pub struct Fail {
-    /// What was promised.
+    /// The required behavior.
     pub promised: String,
-    /// What was seen instead.
+    /// The behavior that was observed instead.
     pub seen: String,
-    /// Where the promise stands.
+    /// The section that states the requirement.
     pub section: &'static str,
-    /// What goes wrong later.
+    /// The consequence of violating the requirement.
     pub why: String,
 }
 
 impl Promise {
-    /// A promise: where it stands, what it says, and what goes wrong if it is broken.
+    /// Creates a requirement from its section, its text and the consequence of violating it.
     pub const fn new(section: &'static str, text: &'static str, why: &'static str) -> Promise {
         Promise { section, text, why }
     }
 
-    /// It was broken: this was seen instead.
+    /// Returns a violation of this requirement. `seen` describes the observed behavior.
     pub fn broken(&self, seen: String) -> Fail {
         Fail { promised: self.text.to_owned(), seen, section: self.section, why: self.why.to_owned() }
     }
 }
 
 impl Fail {
-    /// Ends the test from where no [`Check`] can be returned. A panic there would pass for a bug of the checks.
+    /// Fails the test by unwinding, for code that cannot return a [`Check`]. An ordinary panic would be
+    /// reported as a harness bug.
     pub fn raise(self) -> ! {
         resume_unwind(Box::new(self))
     }
 }
 
-/// Ends the test with a broken promise unless the condition holds: `ensure!(promise, condition, "what was seen")`.
+/// Fails the test with a violation of `promise` unless the condition holds:
+/// `ensure!(promise, condition, "what was seen")`.
 #[macro_export]
 macro_rules! ensure {
     ($promise:expr, $condition:expr, $($seen:tt)+) => {
@@ -71,16 +73,16 @@ thread_local! {
     static MEASURED: RefCell<Cost> = RefCell::default();
 }
 
-/// Adds to what the test at hand has measured, for the scorecard.
+/// Adds `cost` to the current test's measurements, for the scorecard.
 pub fn measure(cost: Cost) {
     MEASURED.with_borrow_mut(|all| *all += &cost);
 }
 
-/// Runs an exact test, and returns what it has measured. A panic of the code under test passes through; the story so far can then still be taken from
-/// [`story::take_last`].
+/// Runs a unit test and returns its measurements. A panic of the code under test propagates to the caller,
+/// which can still get the event log from [`story::take_last`].
 ///
 /// # Errors
-/// The broken promise, ready to be shown.
+/// The failure report, if the test violates a requirement.
 pub fn run(full_name: &str, about: &str, body: fn() -> Check) -> Result<Cost, Box<Failure>> {
     MEASURED.set(Cost { runs: 1, ..Cost::default() });
     story::forget();

@@ -1,4 +1,4 @@
-//! Runs seeds of one simulation, or exact tests, at the desk, without a supervisor: for those who look for a fault, or for the seed
+//! Runs unit tests or the seeds of one simulation without a supervisor, to debug a failure or to find a seed
 //! that shows it.
 
 use verdict::{Failure, Layers};
@@ -9,11 +9,14 @@ use crate::record::told;
 use crate::suite::{Body, Suites, Test};
 use crate::{exact, story};
 
-/// Lines that are told of a panic.
+/// Number of event log lines printed for a panic.
 const PANIC_LINES: usize = 10;
 
-/// Runs `count` seeds of a test from `first` on, and prints what each failing one breaks; a single seed with its story, and with all events
-/// that have one of these `words`. Returns how many failed; `None` if there is no such simulation.
+/// Runs `count` seeds of a test, starting at `first`, and prints each failing seed's violation. For a single
+/// seed, also prints its event log. Prints all events that contain one of `words`.
+///
+/// If `test` names a unit test or a part, runs the matching unit tests instead. Returns the number of
+/// failures, or `None` if there is no such test.
 pub fn hunt(suites: &Suites, test: &str, first: u64, count: u64, words: &[String]) -> Option<u64> {
     let exact = suites.all().filter(|one| one.part == test || one.full_name() == test);
     let exact: Vec<&Test> = exact.filter(|one| matches!(one.body, Body::Exact(_) | Body::Real(_))).collect();
@@ -45,7 +48,7 @@ pub fn hunt(suites: &Suites, test: &str, first: u64, count: u64, words: &[String
     Some(failed)
 }
 
-/// Runs an exact test, and tells its story if it fails.
+/// Runs a unit test and returns whether it passed. Prints its event log if it fails.
 fn passes(test: &Test) -> bool {
     let (Body::Exact(body) | Body::Real(body)) = test.body else { return true };
     match panics::catch(|| exact::run(&test.full_name(), test.about, body)) {

@@ -1,4 +1,4 @@
-//! From a plan to a verdict.
+//! Runs a plan and turns its result into a verdict.
 
 use verdict::{Cost, Failure, FailureKind, Finding, Layers, Plan, Strength, Trace};
 
@@ -7,32 +7,32 @@ use crate::panics::Panic;
 use crate::record::STORY_LINES;
 use crate::simulation::{Place, Played, Simulation, Wrong};
 
-/// What became of a run.
+/// The verdict on a run.
 #[derive(Clone, Debug)]
 pub enum Verdict {
-    /// Every promise was kept.
+    /// No rule was violated.
     Passed,
-    /// One was broken.
+    /// A rule was violated, or the code panicked.
     Failed(Box<Failure>),
-    /// The run came to a body that is not written yet: the text of its `todo!`.
+    /// The run reached a function that is not implemented yet. Contains the text of its `todo!`.
     NotImplemented(String),
 }
 
-/// A run, judged.
+/// The verdict on a run, with its hash, cost and trace.
 #[derive(Clone, Debug)]
 pub struct Outcome {
     /// The verdict.
     pub verdict: Verdict,
     /// Digest of every event.
     pub hash: u64,
-    /// What was done.
+    /// The run's resource usage.
     pub cost: Cost,
-    /// The run for the picture, if it was asked for.
+    /// The run's trace for the viewer, if one was requested.
     pub trace: Option<Box<Trace>>,
 }
 
-/// Runs a plan and judges it. A failure is played again, to be told; so is a run that `trace` asks for. With `audit`, a run
-/// that passes is played again as well: the same plan must give the same run.
+/// Runs a plan and checks it. If the run fails or `trace` is set, runs the plan again with recording. With
+/// `audit`, a passing run is also repeated, to check that it is deterministic.
 pub fn run(simulation: &dyn Simulation, plan: &Plan, layers: Layers, audit: bool, trace: bool) -> Outcome {
     let played = simulation.play(plan, layers, false);
     if let Err(Wrong::Panicked(panic, _)) = &played.result
@@ -74,11 +74,11 @@ fn tell(simulation: &dyn Simulation, told: Played, findings: &[Finding]) -> Trac
     recorder.trace(simulation.name().to_owned(), String::new(), findings.to_vec())
 }
 
-/// Puts a failure into words.
+/// Builds the failure report for `wrong` from the recorded rerun `told`.
 fn explain(plan: &Plan, wrong: &Wrong, told: &Played) -> Failure {
     let (kind, finding) = match wrong {
         Wrong::Broken(violation) => (FailureKind::Broken, violation.to_finding()),
-        // The second run knows which message was being handled.
+        // Only the recorded rerun knows which message was being handled.
         Wrong::Panicked(panic, place) => match &told.result {
             Err(Wrong::Panicked(_, place)) => panicked(panic, place),
             _ => panicked(panic, place),
@@ -110,7 +110,7 @@ fn panicked(panic: &Panic, place: &Place) -> (FailureKind, Finding) {
         section: "reading-a-failure.md#your-code-panicked".to_owned(),
         promised: "No message, tick or restart makes a peer panic.".to_owned(),
         seen: format!("n{} panicked in {} at {}: {}", place.node, place.call, panic.place, panic.message),
-        why: "A peer that panics is down until somebody restarts it, and meets the same input again."
+        why: "A peer that panics is down until it is restarted, and then meets the same input again."
             .to_owned(),
         node: place.node,
     };

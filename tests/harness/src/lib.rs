@@ -1,18 +1,18 @@
-//! What every package of graded suites stands on, whatever its suites judge: chance, time, links, verdicts, and the worker
-//! process. Nothing here knows the Raft core or the store.
+//! The shared infrastructure of all graded test packages: randomness, virtual time, network links, verdicts
+//! and the worker process. Nothing here depends on the Raft core or the store.
 //!
 //! ```text
-//!   worker        takes a job from the supervisor, answers with records
-//!    └── suite    which tests there are, and their points; proof: that the list is sound
-//!         ├── exact, story       one scene, one promise, and what happened in it so far
-//!         └── simulation         what a package of suites says of its simulated world
-//!              ├── judge, audit, shrink, record    from a run to a verdict, and to a story that a person can follow
-//!              ├── plan, rng                       what decides a run
-//!              ├── queue, slab, links              virtual time, and messages on their way
-//!              └── patience, budget                nothing stands still for ever, and nothing goes on for ever
-//!   evidence      what code under test has answered, for a judge that has none of it;  answer: how that is written
-//!   rule          what is promised, in words;  panics: the code under test may
-//!   bench         how fast the simulations are
+//!   worker        receives a job from the supervisor and responds with records
+//!    └── suite    the list of tests and their points; proof: self-tests of that list
+//!         ├── exact, story       unit tests and their event log
+//!         └── simulation         the interface that a simulated world implements
+//!              ├── judge, audit, shrink, record    verdict, determinism check, shrinking, event log
+//!              ├── plan, rng                       plans and seeded randomness
+//!              ├── queue, slab, links              virtual time and in-flight messages
+//!              └── patience, budget                progress timeouts and resource limits
+//!   evidence      records return values of the code under test for replay; answer: their encoding
+//!   rule          the texts of rules; panics: catches panics of the code under test
+//!   bench         measures simulation speed
 //! ```
 
 pub mod answer;

@@ -4,28 +4,28 @@ use verdict::Knobs;
 
 use crate::rng::{Noise, Stream};
 
-/// Peers that a run can have at most: those of the start, and those that are added.
+/// Maximum number of peers in a run, including those that are added later.
 pub const MOST_PEERS: usize = 16;
-/// A message with a heavy tail takes up to this long.
+/// Maximum delay of a slow message, in microseconds.
 const SLOW_MOST_US: u64 = 400_000;
 
-/// How the network behaves at the moment.
+/// The network's current delays and fault rates.
 #[derive(Clone, Copy, Debug)]
 pub struct Weather {
-    /// Shortest delay.
+    /// Minimum delay of a message, in microseconds.
     pub delay_min_us: u64,
-    /// Longest usual delay.
+    /// Maximum delay of a message that is not slow, in microseconds.
     pub delay_max_us: u64,
-    /// Per million, see [`Knobs`].
+    /// Probability, per million, that a message is slow. See [`Knobs`].
     pub slow_ppm: u32,
-    /// Per million, see [`Knobs`].
+    /// Probability, per million, that a message is lost. See [`Knobs`].
     pub loss_ppm: u32,
-    /// Per million, see [`Knobs`].
+    /// Probability, per million, that a message is duplicated. See [`Knobs`].
     pub duplicate_ppm: u32,
 }
 
 impl Weather {
-    /// As the knobs say.
+    /// Returns the network conditions that `knobs` specify.
     pub fn of(knobs: &Knobs) -> Weather {
         Weather {
             delay_min_us: knobs.delay_min_us,
@@ -36,7 +36,7 @@ impl Weather {
         }
     }
 
-    /// The same network without faults, and no slower than is usual in it.
+    /// Returns these conditions without faults and without unusually long delays.
     pub fn calm(self) -> Weather {
         Weather {
             delay_min_us: self.delay_min_us.min(1_000),
@@ -48,21 +48,21 @@ impl Weather {
     }
 }
 
-/// What becomes of a message.
+/// The network's decision on one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It is lost.
+    /// The message is lost.
     Lost,
-    /// It arrives.
+    /// The message is delivered.
     Arrives {
-        /// So long after it was sent.
+        /// Delay of the delivery, in microseconds.
         after_us: u64,
-        /// And a copy of it as well.
+        /// Delay of a duplicate in microseconds, if the message is duplicated.
         copy_after_us: Option<u64>,
     },
 }
 
-/// What the transport tells a sender of how a message fared.
+/// The transport's report to a sender on the outcome of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Report {
     /// The receiver could not be reached.
@@ -76,22 +76,23 @@ pub enum Report {
 /// All links between the peers of a run.
 pub struct Links {
     noise: Noise,
-    /// As of now.
+    /// The current network conditions.
     pub weather: Weather,
-    /// Messages sent so far, by link: the counter of its draws.
+    /// Number of messages sent on each link. It serves as the counter for that link's random draws.
     sent: Vec<u64>,
-    /// How many faults cut the link at the moment.
+    /// Number of active faults that cut each link.
     cuts: Vec<u32>,
 }
 
 impl Links {
-    /// Links in the given weather.
+    /// Creates the links with the given network conditions.
     pub fn new(noise: Noise, weather: Weather) -> Links {
         let every = MOST_PEERS * MOST_PEERS;
         Links { noise, weather, sent: vec![0; every], cuts: vec![0; every] }
     }
 
-    /// Decides over the next message on a link. A cut is met at both ends: ask again when it arrives.
+    /// Decides the loss, delay and duplication of the next message on a link. A cut also affects messages in
+    /// flight, so the caller must check for one again on arrival.
     pub fn fate(&mut self, from: u64, to: u64) -> Fate {
         let link = link(from, to);
         self.sent[link] += 1;
@@ -106,18 +107,18 @@ impl Links {
         Fate::Arrives { after_us: self.delay(Stream::Delay, link, counter), copy_after_us }
     }
 
-    /// Whether nothing gets from one peer to the other.
+    /// Returns whether the link from `from` to `to` is cut.
     pub fn is_cut(&self, from: u64, to: u64) -> bool {
         self.cuts[link(from, to)] > 0
     }
 
-    /// Cuts the link, or takes one cut back.
+    /// Adds a cut to the link if `cut` is true, and otherwise removes one.
     pub fn cut(&mut self, from: u64, to: u64, cut: bool) {
         let cuts = &mut self.cuts[link(from, to)];
         *cuts = if cut { *cuts + 1 } else { cuts.saturating_sub(1) };
     }
 
-    /// Mends every link, and calms the weather.
+    /// Restores every link, and makes the network fault-free.
     pub fn heal(&mut self) {
         self.cuts.fill(0);
         self.weather = self.weather.calm();

@@ -1,4 +1,4 @@
-//! Catches panics of the code under test, with the place where they happened.
+//! Catches panics of the code under test, together with their source location.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -6,28 +6,28 @@ use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind};
 use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// What a body that is not written yet panics with, before the text that names it.
+/// The prefix of a `todo!` panic message, before the text that names the unimplemented function.
 const UNWRITTEN: &str = "not yet implemented: ";
 
-/// So much of a panic's message is kept.
+/// Maximum number of bytes kept of a panic message.
 const MESSAGE_BYTES_MAX: usize = 4 << 10;
 
-/// A panic, caught.
+/// A caught panic.
 #[derive(Clone, Debug)]
 pub struct Panic {
-    /// Its message.
+    /// The panic message.
     pub message: String,
     /// Source file and line, as in `raft/src/log.rs:88`; empty if not known.
     pub place: String,
 }
 
 impl Panic {
-    /// Text of the `todo!` that this panic comes from, if it comes from one.
+    /// Returns the text of the `todo!` that caused this panic, if one did.
     pub fn not_implemented(&self) -> Option<&str> {
         self.message.strip_prefix(UNWRITTEN)
     }
 
-    /// Whether it happened in the harness and not in the code under test.
+    /// Returns whether the panic happened in the harness rather than in the code under test.
     pub fn is_ours(&self) -> bool {
         ["tests/harness/", "tests/raft/", "tests/cluster/", "tests/verdict/"]
             .iter()
@@ -37,14 +37,14 @@ impl Panic {
 
 thread_local! {
     static LAST: RefCell<Option<Panic>> = const { RefCell::new(None) };
-    /// Whether somebody on this thread waits for a panic. Others are printed as ever.
+    /// Whether this thread is inside `catch`. Panics outside it are printed as usual.
     static CATCHING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Panics on threads where nobody waits for them.
+/// Number of panics that happened outside `catch`, on any thread.
 static ELSEWHERE: AtomicUsize = AtomicUsize::new(0);
 
-/// How many panics there were on threads where nobody waits for them, since something was first caught.
+/// Returns the number of panics outside `catch`, on any thread, since `catch` was first called.
 pub fn elsewhere() -> usize {
     ELSEWHERE.load(Ordering::SeqCst)
 }
@@ -82,7 +82,7 @@ pub fn catch<T>(body: impl FnOnce() -> T) -> Result<T, Panic> {
 fn note(info: &PanicHookInfo<'_>) {
     let place = info.location().map_or(String::new(), |at| format!("{}:{}", at.file(), at.line()));
     let panic = Panic { message: text(info.payload()), place };
-    // The first panic is the cause; what happens while it unwinds is not.
+    // Keep the first panic, which is the cause, and ignore those during unwinding.
     let _ = LAST.try_with(|last| last.borrow_mut().get_or_insert(panic).message.len());
 }
 

@@ -1,49 +1,55 @@
-//! How long nothing may move in a world that has healed, and the times of the play that all worlds have in common.
+//! The progress timeout of fault-free phases, and the phase timings that all simulations share.
 //!
-//! The play has three acts: chaos; heal and converge; crash the leader just as clients go idle, and serve again. From the
-//! healing on everything works, so the group must too. What is demanded is *progress*: only a group in which nothing moves for
-//! `ELECTIONS` election timeouts has failed. Any bound on the time to converge would sooner or later accuse a correct
-//! implementation whose candidates tied a few times in a row.
+//! A run has three phases:
+//!
+//! 1. Faults are injected.
+//! 2. The faults end, and the group must converge.
+//! 3. The leader crashes just as the clients go idle, and the group must serve again.
+//!
+//! Once the faults have ended, the group must make *progress*. It fails only if nothing advances for
+//! `ELECTIONS` election timeouts. A fixed deadline for convergence would sooner or later fail a correct
+//! implementation that has several split votes in a row.
 
-/// Nothing may stand still for so many election timeouts once all is well. With five peers and ticks in step, the shortest of the
-/// random timeouts ties less than once in four, and a tie costs at most two timeouts: 4⁻²⁵ for a correct core.
+/// Number of election timeouts without progress after which a fault-free run fails. With five peers that tick
+/// in lockstep, the shortest random timeout ties with a probability below 1/4, and a tie costs at most two
+/// timeouts. A correct implementation therefore fails with a probability of at most 4⁻²⁵.
 const ELECTIONS: u64 = 50;
-/// After the healing, a leader that all seem to follow may still be one that some have not heard of for a while, and whose
-/// messages are still under way: nothing is called settled before.
+/// Minimum time after the faults end before a group counts as converged, in microseconds. Until then, some
+/// peers may not have heard from the apparent leader for a while, and its messages may still be in flight.
 pub const GRACE_US: u64 = 500_000;
-/// How often the acts look at the group.
+/// Interval at which the phase driver inspects the group, in virtual microseconds.
 pub const WATCH_US: u64 = 10_000;
-/// How long the leader stays down in the last act.
+/// Downtime of the leader in the last phase, in virtual milliseconds.
 pub const DOWN_MS: u64 = 250;
 
-/// How far everything is; any growth counts.
+/// A set of progress counters. An increase of any counter counts as progress.
 pub trait Progress: Copy {
-    /// Whether anything is further than it has been so far.
+    /// Returns whether any counter is higher than in `before`.
     fn grew_since(&self, before: &Self) -> bool;
-    /// The furthest that anything has been so far.
+    /// Returns the highest values seen so far, given the previous highest values `before`.
     fn best(&self, before: &Self) -> Self;
 }
 
-/// Waits for progress.
+/// A timeout that restarts whenever there is progress.
 pub struct Patience<P> {
-    /// When something last moved.
+    /// Virtual time of the last progress, in microseconds.
     pub since: u64,
     best: P,
     most_us: u64,
 }
 
 impl<P: Progress> Patience<P> {
-    /// Patience with a group whose elections take so long, at the start of time.
+    /// Creates the timeout at virtual time 0, for a group whose election timeout is `election_us`.
     pub fn new(election_us: u64, now: P) -> Patience<P> {
         Patience { since: 0, best: now, most_us: ELECTIONS * election_us }
     }
 
-    /// Another stage begins: from here on something else is waited for.
+    /// Restarts the timeout for a new phase, with `now` as the baseline for progress.
     pub fn renew(&mut self, now_us: u64, now: P) {
         (self.since, self.best) = (now_us, now);
     }
 
-    /// Whether nothing has moved for too long.
+    /// Records the current progress `now`, and returns whether the timeout has expired.
     pub fn is_over(&mut self, now_us: u64, now: P) -> bool {
         if now.grew_since(&self.best) {
             self.since = now_us;
@@ -52,7 +58,7 @@ impl<P: Progress> Patience<P> {
         now_us - self.since >= self.most_us
     }
 
-    /// How long nothing may move, in virtual milliseconds.
+    /// Returns the maximum time without progress, in virtual milliseconds.
     pub fn most_ms(&self) -> u64 {
         self.most_us / 1_000
     }

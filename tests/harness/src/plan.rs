@@ -1,4 +1,4 @@
-//! What the plans of all simulated worlds have in common.
+//! Plan helpers that all simulations share.
 
 use verdict::{Fault, Knobs, StoreKnobs};
 
@@ -7,20 +7,20 @@ use crate::simulation::Calmer;
 
 pub use verdict::PLAN_VERSION;
 
-/// Nominal length of a tick.
+/// Nominal length of a tick, in microseconds.
 pub const TICK_US: u64 = 10_000;
 
-/// When the clock of one member of a group ticks.
+/// The tick schedule of one member of a group.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    /// Length of its ticks.
+    /// Length of a tick, in microseconds.
     pub tick_us: u64,
-    /// The first, after it has been switched on.
+    /// Time from the member's start to its first tick, in microseconds.
     pub first_us: u64,
 }
 
 impl Clock {
-    /// The clock of member `id`, the first of whom is 1.
+    /// Returns the clock of member `id`. Ids start at 1.
     pub fn of(id: u64, knobs: &Knobs, noise: Noise) -> Clock {
         let percent = knobs.tick_percent.get(id as usize - 1).copied().unwrap_or(100);
         let tick_us = TICK_US * percent.clamp(10, 1_000) / 100;
@@ -29,7 +29,7 @@ impl Clock {
     }
 }
 
-/// Parameters of a calm group of `nodes` peers: no fault in the background, everything at its default.
+/// Returns the knobs of a fault-free group of `nodes` peers, with everything at its default.
 pub fn calm_knobs(nodes: u64) -> Knobs {
     Knobs {
         nodes,
@@ -59,7 +59,7 @@ pub fn calm_knobs(nodes: u64) -> Knobs {
     }
 }
 
-/// What can be calmed down in any world.
+/// The knob simplifications that the shrinker can try in any simulation.
 pub const CALMER: &[Calmer] = &[
     |knobs, calm| knobs.loss_ppm = calm.loss_ppm,
     |knobs, calm| knobs.duplicate_ppm = calm.duplicate_ppm,
@@ -78,12 +78,12 @@ pub const CALMER: &[Calmer] = &[
     },
 ];
 
-/// A fault, as it begins.
+/// Describes the start of a fault, for the event log.
 pub fn fault_in_words(fault: &Fault) -> String {
     match *fault {
-        Fault::Crash { node, down_ms } => format!("n{node} dies for {down_ms} ms"),
-        Fault::CrashAtSeam { node, calls, .. } => format!("n{node} will die after {calls} more seam calls"),
-        Fault::CrashLeader { down_ms } => format!("the leader dies for {down_ms} ms"),
+        Fault::Crash { node, down_ms } => format!("n{node} crashes for {down_ms} ms"),
+        Fault::CrashAtSeam { node, calls, .. } => format!("n{node} will crash after {calls} more I/O calls"),
+        Fault::CrashLeader { down_ms } => format!("the leader crashes for {down_ms} ms"),
         Fault::Pause { node, for_ms } => format!("n{node} is paused for {for_ms} ms"),
         Fault::Partition { side, for_ms } => {
             let side: Vec<String> =
@@ -91,10 +91,10 @@ pub fn fault_in_words(fault: &Fault) -> String {
             format!("{} cut off from the others for {for_ms} ms", side.join(", "))
         }
         Fault::CutOneWay { from, to, for_ms } => {
-            format!("nothing gets from n{from} to n{to} for {for_ms} ms")
+            format!("messages from n{from} to n{to} are dropped for {for_ms} ms")
         }
         Fault::IsolateLeader { for_ms } => format!("the leader is cut off for {for_ms} ms"),
-        Fault::Campaign { node } => format!("the election timer of n{node} runs out"),
+        Fault::Campaign { node } => format!("the election timer of n{node} expires"),
         Fault::Store(_) => "a fault that only stores have".to_owned(),
     }
 }

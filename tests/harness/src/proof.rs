@@ -1,5 +1,5 @@
-//! What every package of graded suites proves of itself: its list of tests is sound, the reference passes, and the same plan gives
-//! the same run. Each function panics where that is not so: a package calls them from its own tests.
+//! Self-tests for a package of graded suites: its test list is consistent, the reference solution passes, and
+//! runs are deterministic. A package calls these functions from its own tests, and each panics on failure.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::simulation::Simulation;
 use crate::suite::{Body, SOAK, Suites, Test};
 use crate::{evidence, exact, panics};
 
-/// The list of tests is sound.
+/// Checks that the tests' names, points, descriptions, handout links and order are consistent.
 pub fn of_the_list(suites: &Suites) {
     let names: BTreeSet<String> = suites.all().map(Test::full_name).collect();
     assert_eq!(names.len(), suites.all().count(), "two tests have the same name");
@@ -51,7 +51,8 @@ pub fn of_the_list(suites: &Suites) {
     assert!(suites.all().all(|test| suites.find(test.name).is_none()), "a full name has two parts");
 }
 
-/// The code at hand passes every exact test. A judge says the same by the evidence alone, and needs all of that.
+/// Checks that the current code passes every unit test, and that replaying the evidence also passes and
+/// consumes all of it.
 pub fn of_exact_tests(suites: &Suites) {
     for test in suites.all() {
         let (Body::Exact(body) | Body::Real(body)) = test.body else { continue };
@@ -75,7 +76,8 @@ pub fn of_exact_tests(suites: &Suites) {
     }
 }
 
-/// The code at hand passes this seed of every simulation, and the same plan gives the same run, written down or not.
+/// Checks that the current code passes `seed` of every simulation, and that the run is the same with and
+/// without recording.
 pub fn of_runs(suites: &Suites, seed: u64) {
     for test in suites.all() {
         if let Body::Simulation(simulation, _) = test.body {
@@ -95,7 +97,8 @@ fn of_a_run(simulation: &dyn Simulation, seed: u64) {
     assert!(trace.events.len() > 50, "{name} seed {seed}: a trace of {} events", trace.events.len());
 }
 
-/// A judge comes to the same run of every graded simulation by its evidence alone; and that evidence passes no other run.
+/// Checks that replaying the evidence reproduces the run of every graded simulation, and that the evidence
+/// passes no other run.
 pub fn of_evidence(suites: &Suites, seed: u64) {
     for test in suites.all().filter(|test| test.points > 0) {
         let Body::Simulation(simulation, _) = test.body else { continue };
@@ -116,7 +119,7 @@ pub fn of_evidence(suites: &Suites, seed: u64) {
     }
 }
 
-/// The code at hand passes this seed of a simulation, which has once shown a bug.
+/// Checks that the current code passes `seed` of a simulation. Used for seeds that once exposed a bug.
 pub fn of_a_seed(suites: &Suites, test: &str, seed: u64) {
     let Some(Body::Simulation(simulation, _)) = suites.find(test).map(|test| &test.body) else {
         panic!("there is no simulation {test}");
@@ -125,7 +128,7 @@ pub fn of_a_seed(suites: &Suites, test: &str, seed: u64) {
     assert!(matches!(verdict, Verdict::Passed), "{test} seed {seed}: {verdict:#?}");
 }
 
-/// The plan of a seed, which makes sense.
+/// Returns the plan for `seed`, after checking that it is well-formed.
 pub fn of_a_plan(simulation: &dyn Simulation, seed: u64) -> Plan {
     let plan = simulation.draw_plan(seed);
     assert_eq!(plan, simulation.draw_plan(seed));

@@ -1,9 +1,9 @@
-//! The event queue: what happens next in virtual time.
+//! The queue of future events, ordered by virtual time.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// Events by time; at equal times, in the order in which they were made.
+/// A queue of events in time order. Events with equal times keep their insertion order.
 pub struct Queue<E> {
     heap: BinaryHeap<Reverse<(u64, u64)>>,
     events: Vec<E>,
@@ -11,7 +11,8 @@ pub struct Queue<E> {
     made: u64,
 }
 
-/// Low bits of a key that name the slot of its event: no run has more events in waiting.
+/// Number of low bits in a key that hold the event's slot. No run has more pending events than they can
+/// number.
 const SLOT_BITS: u32 = 24;
 
 impl<E> Default for Queue<E> {

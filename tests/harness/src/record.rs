@@ -1,58 +1,59 @@
-//! A run written down: the last events that matter, and the whole of it for the picture.
+//! The recording of a run, from which the report's event log and the viewer's trace are built.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use verdict::{Event, EventKind, Finding, Step, Trace};
 
-/// Lines that tell what goes on at the end of a run that is stuck.
+/// Number of final events that the event log shows for a run that makes no progress.
 const TAIL_LINES: usize = 9;
-/// Lines of a story.
+/// Maximum number of events in a report's event log.
 pub const STORY_LINES: usize = 25;
 
-/// Writes a run down.
+/// A recorder of a run's events and of their causal order.
 #[derive(Default)]
 pub struct Recorder {
     events: Vec<Event>,
-    /// For each event: the one before it at the same peer, and the sending of the message that it receives.
+    /// The direct causes of each event: the previous event at the same peer and, for a received message, its
+    /// sending.
     causes: Vec<[Option<usize>; 2]>,
-    /// Events worth telling: they changed something.
+    /// For each event, whether it changed something and therefore belongs in the event log.
     weighty: Vec<bool>,
     last_at: BTreeMap<u64, usize>,
     sent: BTreeMap<u64, usize>,
-    /// Trace hash after each event, with the events written down by then.
+    /// The run hash after each simulation event, with the number of events recorded by then.
     pub hashes: Vec<(u64, usize)>,
     /// The run as a schedule.
     pub steps: Vec<Step>,
-    /// Where in `steps` the step stands that is being taken.
+    /// Position in `steps` of the step in progress.
     begun: usize,
-    /// For each event, the step that made it.
+    /// For each event, the position of the step that produced it.
     made_by: Vec<usize>,
 }
 
 impl Recorder {
-    /// Notes the trace hash.
+    /// Records the current run hash.
     pub fn mark(&mut self, hash: u64) {
         self.hashes.push((hash, self.events.len()));
     }
 
-    /// Notes the step that begins now.
+    /// Records the step that starts now.
     pub fn took(&mut self, step: Step) {
         self.begun = self.steps.len();
         self.steps.push(step);
     }
 
-    /// Notes what must be known before the step that has begun.
+    /// Inserts a step before the one in progress, as a precondition that a replay needs.
     pub fn took_before(&mut self, step: Step) {
         self.steps.insert(self.begun.min(self.steps.len()), step);
         self.begun += 1;
     }
 
-    /// Text of the event at a position, with its time.
+    /// Formats the event at position `at`, with its time.
     pub fn line(&self, at: usize) -> String {
         self.events.get(at).map_or_else(|| "the run ends".to_owned(), told)
     }
 
-    /// Writes an event down; a weighty one is worth telling.
+    /// Records an event. `weighty` says whether it belongs in the event log.
     pub fn push(&mut self, event: Event, weighty: bool) {
         let at = self.events.len();
         let cause = match event.kind {
@@ -69,16 +70,18 @@ impl Recorder {
         self.events.push(event);
     }
 
-    /// The event written down last is worth telling, whatever it looked like.
+    /// Marks the last recorded event as belonging in the event log.
     pub fn last_matters(&mut self) {
         if let Some(weighty) = self.weighty.last_mut() {
             *weighty = true;
         }
     }
 
-    /// The causal past of the last event at `node` (of all peers if 0), as far as it changed something.
+    /// Returns the significant events in the causal past of the last event at `node`, or of all peers if
+    /// `node` is 0.
     fn past(&self, node: u64) -> Vec<usize> {
-        // A message is told where it arrives; one that does not arrive in this past does not matter.
+        // Show messages only where they arrive. A message that does not arrive in this causal past is
+        // irrelevant.
         let matters = |at: &usize| self.weighty[*at] && !is_sending(&self.events[*at]);
         self.whole_past(node).into_iter().filter(matters).collect()
     }
@@ -97,13 +100,13 @@ impl Recorder {
         past
     }
 
-    /// The steps in the causal past of the last event at `node`. With `bare`, ticks are left out, and one that made a peer
-    /// campaign is told as just that.
+    /// Returns the steps in the causal past of the last event at `node`. With `bare`, a tick that started a
+    /// campaign becomes a `Campaign` step, and other ticks are omitted.
     pub fn steps_that_matter(&self, node: u64, bare: bool) -> Vec<Step> {
         let mut matters = vec![false; self.steps.len() + 1];
         let mut weighs = vec![false; self.steps.len() + 1];
         for at in self.whole_past(node) {
-            // What was noted before a step has pushed it one place on since.
+            // `took_before` may have shifted the step by one position since the event was recorded.
             for step in [self.made_by[at], self.made_by[at] + 1] {
                 matters[step.min(self.steps.len())] = true;
                 weighs[step.min(self.steps.len())] |= self.weighty[at];
@@ -116,12 +119,13 @@ impl Recorder {
         self.steps.iter().enumerate().filter(|(at, _)| matters[*at]).filter_map(told).collect()
     }
 
-    /// How many events the explanation takes.
+    /// Returns the number of significant events in the causal past of the last event at `node`.
     pub fn weight(&self, node: u64) -> u64 {
         self.past(node).len() as u64
     }
 
-    /// The last events that matter, oldest first. Of a run that is `stuck` also what goes on at the end, to no effect.
+    /// Returns the event log: the last significant events that led to `node`'s last event, oldest first. If
+    /// the run is `stuck`, also includes its final events, which had no effect.
     pub fn story(&self, node: u64, most: usize, stuck: bool) -> Vec<String> {
         let past = self.past(node);
         let tail = if stuck { self.tail(past.last().copied()) } else { Vec::new() };
@@ -135,7 +139,7 @@ impl Recorder {
         lines
     }
 
-    /// The last events of all, if they come after `after`.
+    /// Formats the final events of the run that come after position `after`, except for ticks and syncs.
     fn tail(&self, after: Option<usize>) -> Vec<String> {
         let idle = |event: &Event| matches!(event.kind, EventKind::Tick | EventKind::Sync);
         let last = (0..self.events.len()).rev().filter(|at| !idle(&self.events[*at]));
@@ -147,7 +151,7 @@ impl Recorder {
         if last.is_empty() { Vec::new() } else { lines }
     }
 
-    /// The whole run, for the picture.
+    /// Converts the recording into a trace for the viewer.
     pub fn trace(self, title: String, replay: String, findings: Vec<Finding>) -> Trace {
         let nodes: BTreeSet<u64> =
             self.events.iter().map(|event| event.node).filter(|node| *node != 0).collect();
@@ -169,7 +173,7 @@ impl Recorder {
     }
 }
 
-/// An event as a line of a story.
+/// Formats an event as a line of the event log.
 pub fn told(event: &Event) -> String {
     let who = if event.node == 0 { "--".to_owned() } else { format!("n{}", event.node) };
     format!("{:>9.3} ms  {who}  {}", event.at_us as f64 / 1_000.0, event.text)

@@ -1,10 +1,10 @@
-//! Keyed draws: what a seed decides is a pure function of *what the draw is for*.
+//! Keyed randomness: each random value is a pure function of the seed and of the draw's purpose.
 //!
-//! A shared generator would couple everything: one fault less in the plan, and every later delay, loss and timeout of
-//! the run is another. Here each draw is `hash(noise, stream, entity, counter)`, so that a shrunk plan replays the
-//! rest of its run as undisturbed as the code under test allows.
+//! With one shared generator, removing a fault from a plan would change every later delay, loss and timeout.
+//! Here each draw is `hash(noise, stream, entity, counter)`, so a shrunk plan changes the rest of its run as
+//! little as the code under test allows.
 
-/// What a draw is for. The number is part of the key: never reuse one.
+/// The purpose of a draw. Its number is part of the key, so a number must never be reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u64)]
 pub enum Stream {
@@ -12,15 +12,15 @@ pub enum Stream {
     Plan = 1,
     /// Drawing the noise seed of a plan.
     Noise = 2,
-    /// How long a message travels.
+    /// The delay of a message.
     Delay = 3,
     /// Whether a message is lost, duplicated or slow.
     Fate = 4,
-    /// How long the copy of a message travels.
+    /// The delay of a duplicated message.
     Copy = 5,
-    /// Whether and how long a sync or an apply takes.
+    /// Whether a sync is slow, and how long it takes.
     Disk = 6,
-    /// As `Disk`, for applying.
+    /// Whether applying is slow, and how long it takes.
     Apply = 7,
     /// How many unsynced writes survive a crash.
     Keep = 8,
@@ -28,40 +28,40 @@ pub enum Stream {
     Timeout = 10,
     /// When a peer's ticks start.
     Phase = 11,
-    /// Which leader a client believes in, how long it waits.
+    /// The peer that a client believes to be the leader, and the client's retry delay.
     Client = 12,
-    /// What the sender learns of a lost message.
+    /// Whether and when the sender is notified of a lost message.
     Report = 13,
     /// Whether the storage has no snapshot ready.
     Busy = 14,
-    /// Where the final crash strikes.
+    /// The I/O call at which the leader crashes in the last phase.
     Fuse = 16,
-    /// Which message of the past comes again, and when.
+    /// The old message that is redelivered, and its delay.
     Stray = 17,
-    /// Whether and how long a round stays between its halves.
+    /// Whether a poller round pauses between collecting and writing its writes, and for how long.
     Split = 18,
-    /// How long a word to the scheduler, or from it, travels, and whether it arrives.
+    /// The delay or loss of a message to or from the scheduler.
     Scheduler = 19,
 }
 
-/// Source of all chance in one run.
+/// The seed of all keyed random draws in one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Noise(pub u64);
 
 impl Noise {
-    /// 64 bits for the given purpose, the same at every call.
+    /// Returns 64 random bits. The same arguments always give the same result.
     pub fn draw(self, stream: Stream, entity: u64, counter: u64) -> u64 {
         let key = mix(self.0 ^ (stream as u64).wrapping_mul(0xD6E8_FEB8_6659_FD93));
         let key = mix(key ^ entity.wrapping_mul(0xA24B_AED4_963E_E407));
         mix(key ^ counter.wrapping_mul(0x9FB2_1C65_1E98_DF25))
     }
 
-    /// A number below `limit`, or 0 if `limit` is 0.
+    /// Returns a random number below `limit`, or 0 if `limit` is 0.
     pub fn below(self, stream: Stream, entity: u64, counter: u64, limit: u64) -> u64 {
         scale(self.draw(stream, entity, counter), limit)
     }
 
-    /// True with the given chance per million.
+    /// Returns `true` with a probability of `ppm` per million.
     pub fn chance(self, stream: Stream, entity: u64, counter: u64, ppm: u32) -> bool {
         ppm > 0 && self.below(stream, entity, counter, 1_000_000) < u64::from(ppm)
     }
@@ -96,12 +96,13 @@ pub fn fold_bytes(digest: u64, bytes: &[u8]) -> u64 {
     fold(digest, u64::from_le_bytes(tail))
 }
 
-/// Digest of a name, for keys.
+/// Hashes a name, for use as the `entity` of a draw.
 pub fn name(text: &str) -> u64 {
     mix(fold_bytes(0x51, text.as_bytes()))
 }
 
-/// A sequence of draws for making one plan: the plan is written out, so its draws need no keys of their own.
+/// A sequential RNG for generating one plan. The plan is stored explicitly, so its draws need no keys of
+/// their own.
 pub struct Dice {
     noise: Noise,
     entity: u64,
@@ -109,28 +110,28 @@ pub struct Dice {
 }
 
 impl Dice {
-    /// Dice of `seed`, for the thing called `entity`.
+    /// Creates an RNG from `seed` and `entity`. Different entities get independent sequences.
     pub fn new(seed: u64, entity: u64) -> Dice {
         Dice { noise: Noise(seed), entity, next: 0 }
     }
 
-    /// A number below `limit`.
+    /// Returns a random number below `limit`.
     pub fn below(&mut self, limit: u64) -> u64 {
         self.next += 1;
         self.noise.below(Stream::Plan, self.entity, self.next, limit)
     }
 
-    /// A number of `low..=high`.
+    /// Returns a random number in `low..=high`.
     pub fn range(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high - low + 1)
     }
 
-    /// True once in `n`.
+    /// Returns `true` with a probability of 1 in `n`.
     pub fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }
 
-    /// One of the given values.
+    /// Returns a random element of `values`.
     pub fn pick<T: Copy>(&mut self, values: &[T]) -> T {
         values[self.below(values.len() as u64) as usize]
     }

@@ -1,42 +1,43 @@
-//! Rules: what every correct implementation keeps to, in words that a student can learn from.
+//! The types that describe rules and their violations. A rule is a requirement on every correct
+//! implementation, with an explanation for students.
 
 use verdict::Finding;
 
 pub use verdict::Strength;
 
-/// Something that every correct peer, store, or group of them keeps to.
+/// A requirement that every correct peer, store or cluster satisfies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// Name, as in `R13`.
+    /// The rule's id, such as `R13`.
     pub id: &'static str,
-    /// In a few words.
+    /// A short summary of the rule.
     pub title: &'static str,
-    /// How hard it is.
+    /// The rule's severity.
     pub strength: Strength,
-    /// Which kind of check found it: `relation` (one transition), `invariant` (the whole group, over time), `history` (what
-    /// clients saw), `liveness` or `budget` (the simulated world).
+    /// The kind of check that enforces the rule: `relation` (one transition), `invariant` (the whole group,
+    /// over time), `history` (what clients observed), `liveness` or `budget` (the simulation itself).
     pub layer: &'static str,
     /// Section of the Raft paper, the thesis or the handout.
     pub section: &'static str,
-    /// What is promised.
+    /// The behavior that the rule requires.
     pub promised: &'static str,
-    /// What goes wrong without it.
+    /// The consequence of violating the rule.
     pub why: &'static str,
 }
 
-/// A broken rule.
+/// A violation of a rule.
 #[derive(Clone, Debug)]
 pub struct Violation {
-    /// Which.
+    /// The violated rule.
     pub rule: &'static Rule,
-    /// Peer or store at fault; 0 if none alone.
+    /// Id of the peer or store at fault, or 0 if no single one is.
     pub node: u64,
-    /// What was seen, in words.
+    /// A description of the observed behavior.
     pub seen: String,
 }
 
 impl Violation {
-    /// For the report.
+    /// Converts the violation into a finding for the report.
     pub fn to_finding(&self) -> Finding {
         let Rule { id, title, strength, layer, section, promised, why } = *self.rule;
         Finding {
@@ -53,7 +54,8 @@ impl Violation {
     }
 }
 
-/// Declares rules, and `RULES`, the list of them. The book reads the same lines.
+/// Declares one constant for each rule, and `RULES`, which lists them. The book builder parses the same
+/// declarations.
 #[macro_export]
 macro_rules! rules {
     ($($name:ident $id:literal $strength:ident $layer:literal $section:literal $title:literal

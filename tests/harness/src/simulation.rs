@@ -1,4 +1,4 @@
-//! What a package of suites says of its simulated world: how a seed becomes a plan, and a plan a run.
+//! The interface between the harness and a simulated world: how a seed becomes a plan, and how a plan is run.
 
 use verdict::{Cost, Finding, Knobs, Layers, Operation, Plan};
 
@@ -6,83 +6,83 @@ use crate::panics::{self, Panic};
 use crate::record::Recorder;
 use crate::rule::Violation;
 
-/// A test that plays plans in a simulated world, whatever lives in it.
+/// A test that runs plans in a simulated world of any kind.
 pub trait Simulation: Sync {
-    /// Full name of the test: part, `::`, name.
+    /// Returns the test's full name, such as `2aa::elections_of_three`.
     fn name(&self) -> &'static str;
-    /// The plan of a seed.
+    /// Generates the plan for `seed`.
     fn draw_plan(&self, seed: u64) -> Plan;
-    /// Plays a plan once; writes all down that happens if told to, which changes nothing.
+    /// Runs a plan once. With `record`, also records all events, which does not affect the run.
     fn play(&self, plan: &Plan, layers: Layers, record: bool) -> Played;
-    /// Knobs that make no trouble.
+    /// Returns fault-free knobs for a group of `nodes` members.
     fn calm_knobs(&self, nodes: u64) -> Knobs;
-    /// Takes over calm values, some at a time, the loud ones first.
+    /// Returns the knob simplifications that the shrinker tries, starting with the most disruptive knobs.
     fn calmer(&self) -> &'static [Calmer];
-    /// Whether a run can be told as a schedule.
+    /// Returns whether a run can be converted into an explicit schedule.
     fn has_schedules(&self) -> bool;
-    /// A simpler operation in the place of another.
+    /// Returns a simpler replacement for `operation`, if there is one.
     fn simpler(&self, operation: &Operation) -> Option<Operation>;
 }
 
-/// Sets some knobs to those of the calm ones.
+/// A function that resets some knobs (first argument) to their fault-free values (second argument).
 pub type Calmer = fn(&mut Knobs, &Knobs);
 
-/// One run, not yet put into words.
+/// The raw result of one run, before it is formatted as a report.
 pub struct Played {
-    /// How it ended.
+    /// The run's failure, if any.
     pub result: Result<(), Wrong>,
     /// Digest of every event.
     pub hash: u64,
-    /// What was done.
+    /// The run's resource usage.
     pub cost: Cost,
-    /// When it ended.
+    /// Virtual time at the end of the run, in microseconds.
     pub now: u64,
-    /// `Should` rules that were broken on the way.
+    /// Violations of `Should` rules during the run.
     pub should: Vec<Finding>,
-    /// All that happened, if it was written down.
+    /// The recording of the run, if one was requested.
     pub recorder: Option<Box<Recorder>>,
 }
 
-/// How a run went wrong.
+/// The cause of a run's failure.
 #[derive(Clone, Debug)]
 pub enum Wrong {
-    /// A check said so.
+    /// A check found a rule violation.
     Broken(Violation),
-    /// It panicked.
+    /// Code panicked during the given call.
     Panicked(Panic, Place),
 }
 
-/// What was being done when it went wrong.
+/// The call that was in progress when a run failed.
 #[derive(Clone, Debug, Default)]
 pub struct Place {
-    /// Whose code ran; 0 if nobody's.
+    /// Id of the peer whose code was running, or 0 if none was.
     pub node: u64,
     /// The call, as in `step(MsgHeartbeat(term 3, commit 7) from n2)`.
     pub call: String,
 }
 
-/// A simulated world in which one plan is played.
+/// A simulated world that runs one plan.
 pub trait World {
-    /// Plays the plan to its end.
+    /// Runs the plan to its end.
     ///
     /// # Errors
-    /// What went wrong.
+    /// The cause of the run's failure.
     fn run(&mut self) -> Result<(), Wrong>;
-    /// What is being done right now.
+    /// Returns the call that is in progress.
     fn place(&self) -> Place;
-    /// Writes down what was being done when it went wrong.
+    /// Records the call that was in progress when the run failed.
     fn tell_last(&mut self);
-    /// The run, which ended so, with all that was written down.
+    /// Ends the run with `result`, and returns that together with the run's hash, cost and recording.
     fn close(&mut self, result: Result<(), Wrong>) -> Played;
 }
 
-/// Plays the plan of a world. Code under test may panic at any time: in the run, when it is looked at afterwards, and when it is
-/// taken down.
+/// Runs a world's plan. Catches panics of the code under test during the run, during its inspection
+/// afterwards, and when it is dropped.
 pub fn play(mut world: impl World) -> Played {
     let caught = panics::catch(|| world.run());
     let result = caught.unwrap_or_else(|panic| Err(Wrong::Panicked(panic, world.place())));
     if result.is_err() {
-        // What is shown after a broken promise may be anything, even another panic.
+        // After a violation the code under test may be in any state, so inspecting it may panic again.
         let _ = panics::catch(|| world.tell_last());
     }
     let mut played = world.close(result);
@@ -96,7 +96,7 @@ pub fn play(mut world: impl World) -> Played {
 }
 
 impl Wrong {
-    /// Name of the broken rule; a panic breaks the rule of its place.
+    /// Returns the id of the violated rule. A panic is identified by its source location.
     pub fn rule(&self) -> String {
         match self {
             Wrong::Broken(violation) => violation.rule.id.to_owned(),
@@ -104,7 +104,7 @@ impl Wrong {
         }
     }
 
-    /// Peer at fault; 0 if none alone.
+    /// Returns the id of the peer at fault, or 0 if no single peer is.
     pub fn node(&self) -> u64 {
         match self {
             Wrong::Broken(violation) => violation.node,

@@ -1,6 +1,7 @@
-//! Things in numbered slots, such as messages on their way: an event names a slot, and stays small.
+//! A slab allocator for values such as in-flight messages. Events store only a slot number, which keeps them
+//! small.
 
-/// Things in slots. A slot that was emptied is used again, the last one first.
+/// Values in numbered slots. Freed slots are reused, the most recently freed first.
 pub struct Slab<T> {
     slots: Vec<Option<T>>,
     free: Vec<usize>,
@@ -13,7 +14,7 @@ impl<T> Default for Slab<T> {
 }
 
 impl<T> Slab<T> {
-    /// Keeps a thing; returns its slot.
+    /// Stores a value and returns its slot.
     pub fn hold(&mut self, thing: T) -> usize {
         match self.free.pop() {
             Some(slot) => {
@@ -27,26 +28,26 @@ impl<T> Slab<T> {
         }
     }
 
-    /// What is in a slot.
+    /// Returns a reference to the value in `slot`.
     ///
     /// # Panics
-    /// If the slot is empty: each thing is taken once.
+    /// If the slot is empty.
     pub fn get(&self, slot: usize) -> &T {
         self.slots[slot].as_ref().expect("each thing is taken once")
     }
 
-    /// What is in a slot, to be changed.
+    /// Returns a mutable reference to the value in `slot`.
     ///
     /// # Panics
-    /// If the slot is empty: each thing is taken once.
+    /// If the slot is empty.
     pub fn get_mut(&mut self, slot: usize) -> &mut T {
         self.slots[slot].as_mut().expect("each thing is taken once")
     }
 
-    /// Takes a thing out of its slot.
+    /// Removes and returns the value in `slot`.
     ///
     /// # Panics
-    /// If the slot is empty: each thing is taken once.
+    /// If the slot is empty, because each value can be taken only once.
     pub fn take(&mut self, slot: usize) -> T {
         self.free.push(slot);
         self.slots[slot].take().expect("each thing is taken once")

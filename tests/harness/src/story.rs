@@ -1,23 +1,24 @@
-//! What happened so far in this test, one line an event.
+//! The event log of the current unit test, with one line per event.
 //!
-//! Kept beside the test, not in its peers: when student code panics the peers are gone, and the story is what is left.
+//! The log is thread-local rather than part of the peers, so that it survives when a panic in student code
+//! drops them.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-/// Lines kept; a test that is longer loses its beginning.
+/// Maximum number of lines kept. The oldest lines are dropped first.
 const LONGEST: usize = 400;
-/// The last lines are told even if they changed nothing: they may show just that.
+/// Number of final lines that are shown even if their events changed nothing, since that may be the bug.
 const TAIL: usize = 3;
 
-/// Something that happened.
+/// One line of the event log.
 struct Line {
     text: String,
-    /// Where; 0 if at no peer.
+    /// The peer at which the event happened, or 0 if it concerns no single peer.
     peer: u64,
-    /// Whose message it was; 0 if it was none.
+    /// The sender of the received message, or 0 if the event is not a message.
     from: u64,
-    /// It changed nothing.
+    /// Whether the event changed nothing.
     idle: bool,
 }
 
@@ -25,12 +26,12 @@ thread_local! {
     static LINES: RefCell<Vec<Line>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Adds a line.
+/// Adds a line that concerns no single peer.
 pub fn note(text: String) {
     note_at(0, 0, text);
 }
 
-/// Adds a line about a peer, which may have heard `from` another.
+/// Adds a line about `peer`. `from` is the sender of the message that it received, or 0.
 pub fn note_at(peer: u64, from: u64, text: String) {
     LINES.with_borrow_mut(|lines| {
         if lines.len() == LONGEST {
@@ -40,7 +41,8 @@ pub fn note_at(peer: u64, from: u64, text: String) {
     });
 }
 
-/// A peer starts on a fresh disk. If there has been one of its name, a new scene begins, and what was before does not matter.
+/// Adds a line for the first start of `peer`. If the log already mentions that peer, a new scenario has
+/// begun, and the log is cleared first.
 pub fn note_start(peer: u64, text: String) {
     LINES.with_borrow_mut(|lines| {
         if lines.iter().any(|line| line.peer == peer) {
@@ -50,18 +52,21 @@ pub fn note_start(peer: u64, text: String) {
     note_at(peer, 0, text);
 }
 
-/// What was noted last has changed nothing.
+/// Marks the last event as having changed nothing.
 pub fn was_idle() {
     LINES.with_borrow_mut(|lines| lines.iter_mut().last().into_iter().for_each(|line| line.idle = true));
 }
 
-/// Starts a new story.
+/// Clears the event log.
 pub fn forget() {
     LINES.take();
 }
 
-/// Hands out the last `most` lines that matter for what was `seen`, oldest first, and says how many lines there were; starts
-/// a new story. Of several peers, those matter that are named in it, and whoever they have heard from.
+/// Clears the event log, and returns its last `most` relevant lines, oldest first, and its total number of
+/// lines.
+///
+/// The relevant peers are those that the failure text `seen` names as `peer N`, and transitively the senders
+/// of their messages. If `seen` names no peer, all are relevant.
 pub fn take_last(most: usize, seen: &str) -> (Vec<String>, u64) {
     let lines = LINES.take();
     let mut matter: BTreeSet<u64> = seen.split("peer ").skip(1).filter_map(leading_number).collect();

@@ -1,7 +1,8 @@
-//! Graded tests: which part they belong to, what each is worth, and what runs it.
+//! The registry of graded tests, with each test's part, points and body.
 //!
-//! A student meets the tests of a part in this order: exact tests, which are read and understood at the desk; simulation,
-//! which cannot be fooled; search. Points are all or nothing for each test, and add up to the points of the part.
+//! The tests of a part run in this order: unit tests, which are easy to read and debug; simulations, which
+//! special cases cannot pass; and exhaustive search. Each test gives all of its points or none, and the
+//! tests' points add up to those of the part.
 
 use verdict::{Cost, Layers, TestInfo, TestKind};
 
@@ -9,21 +10,22 @@ use crate::exact::Check;
 use crate::judge::Verdict;
 use crate::simulation::Simulation;
 
-/// Backstop for exact tests; they take milliseconds.
+/// Wall-clock timeout of a unit test. Unit tests normally take milliseconds.
 const EXACT_LIMIT_MS: u64 = 3_000;
 
-/// The tests of this part are never graded: what the reference does beyond the course, for soaking.
+/// The name of the ungraded part, which holds soak tests of features beyond the course.
 pub const SOAK: &str = "soak";
 
 /// The graded tests of one package.
 pub struct Suites {
-    /// Name of the worker's program, for its own errors.
+    /// Name of the worker executable, used in its error messages.
     pub program: &'static str,
     /// The parts in the order of the course, with their points.
     pub parts: &'static [(&'static str, u32)],
     /// Every test of every part, in order.
     pub tests: &'static [&'static [Test]],
-    /// Wall-clock backstop of one process that runs a search, or a shard of a simulation's seeds, in milliseconds.
+    /// Wall-clock timeout, in milliseconds, of a worker that runs a search, a shard of a simulation's seeds,
+    /// or a test with real threads and disks.
     pub limit_ms: u64,
 }
 
@@ -33,39 +35,39 @@ pub struct Test {
     pub part: &'static str,
     /// Name within the part, as in `one_vote_per_term`.
     pub name: &'static str,
-    /// What it is worth.
+    /// The points for passing the test.
     pub points: u32,
-    /// What it shows, in one line.
+    /// A one-line description of what the test checks.
     pub about: &'static str,
     /// Section of the handout, as in `2a-election.md#votes`.
     pub handout: &'static str,
-    /// What runs it.
+    /// The test's implementation.
     pub body: Body,
 }
 
-/// What runs a test.
+/// The implementation of a test.
 pub enum Body {
-    /// One exact scene. A panic of the code under test passes through.
+    /// A unit test with one fixed scenario. A panic of the code under test propagates to the caller.
     Exact(fn() -> Check),
-    /// The same with the real thing: threads and disks, so it may take its time.
+    /// A unit test that uses real threads and disks, and therefore gets a longer timeout.
     Real(fn() -> Check),
-    /// Runs that plans decide, drawn from so many seeds by default.
+    /// A simulation, with its default number of seeds.
     Simulation(&'static dyn Simulation, u64),
-    /// Walks, or a search over all orders of a few events, as a whole.
+    /// Random walks and exhaustive search, run as one unit without sharding.
     Search(&'static dyn Search),
 }
 
-/// Walks, or a search.
+/// A test that consists of random walks and exhaustive search.
 pub trait Search: Sync {
-    /// Full name of the test: part, `::`, name.
+    /// Returns the test's full name, such as `2aa::election_walks`.
     fn name(&self) -> &'static str;
-    /// The simulation that replays the plans of its failures.
+    /// Returns the simulation that replays the plans of this test's failures.
     fn told(&self) -> &dyn Simulation;
-    /// Runs all of it: how it went, and what was done.
+    /// Runs the whole test, and returns its verdict and resource usage.
     fn run(&self, base_seed: u64, layers: Layers) -> (Verdict, Cost);
 }
 
-/// An exact test.
+/// Declares a unit test.
 pub const fn exact(
     part: &'static str,
     name: &'static str,
@@ -77,7 +79,7 @@ pub const fn exact(
     Test { part, name, points, about, handout, body: Body::Exact(body) }
 }
 
-/// An exact test that runs the real thing, on threads and disks.
+/// Declares a unit test that uses real threads and disks.
 pub const fn real(
     part: &'static str,
     name: &'static str,
@@ -89,7 +91,8 @@ pub const fn real(
     Test { part, name, points, about, handout, body: Body::Real(body) }
 }
 
-/// A simulation, over so many seeds by default. Its own name is the full one.
+/// Declares a simulation that runs `seeds` seeds by default. The simulation's own name must be the test's
+/// full name.
 pub const fn simulated(
     part: &'static str,
     name: &'static str,
@@ -102,7 +105,7 @@ pub const fn simulated(
     Test { part, name, points, about, handout, body: Body::Simulation(simulation, seeds) }
 }
 
-/// Walks, or a search. Its own name is the full one.
+/// Declares a search test. The search's own name must be the test's full name.
 pub const fn searched(
     part: &'static str,
     name: &'static str,
@@ -115,23 +118,23 @@ pub const fn searched(
 }
 
 impl Suites {
-    /// Every test of every part, in order.
+    /// Returns every test of every part, in order.
     pub fn all(&self) -> impl Iterator<Item = &'static Test> {
         self.tests.iter().copied().flatten()
     }
 
-    /// The tests of one part, in order; none if there is no such part.
+    /// Returns the tests of `part` in order, or none if there is no such part.
     pub fn of_part(&self, part: &str) -> impl Iterator<Item = &'static Test> {
         self.all().filter(move |test| test.part == part)
     }
 
-    /// The test with this full name, as in `2aa::one_vote_per_term`.
+    /// Returns the test with the given full name, such as `2aa::one_vote_per_term`.
     pub fn find(&self, full_name: &str) -> Option<&'static Test> {
         let (part, name) = full_name.split_once("::")?;
         self.all().find(|test| test.part == part && test.name == name)
     }
 
-    /// What the supervisor needs to know of a test.
+    /// Returns the description of `test` for the supervisor.
     pub fn info(&self, test: &Test) -> TestInfo {
         let (kind, seeds, limit_ms) = match test.body {
             Body::Exact(_) => (TestKind::Unit, 0, EXACT_LIMIT_MS),
@@ -152,7 +155,7 @@ impl Suites {
 }
 
 impl Test {
-    /// Part, `::`, name.
+    /// Returns the test's full name, such as `2aa::one_vote_per_term`.
     pub fn full_name(&self) -> String {
         format!("{}::{}", self.part, self.name)
     }

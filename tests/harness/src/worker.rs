@@ -1,10 +1,12 @@
-//! The worker process: takes one job from the supervisor, runs it, and reports in records. Every package of graded suites has
-//! one; they differ in their [`Suites`] only.
+//! The worker process. It receives one job from the supervisor, runs it, and reports the results as records.
+//! Each package of graded suites has a worker, and workers differ only in their [`Suites`].
 //!
-//! The supervisor's end of the channel comes in as standard input. It is taken away before any code under test runs, and
-//! every record is authenticated ([`verdict::channel`]): what code under test prints or writes is never a verdict. How a
-//! process ends is not one either; endless loops, aborts, overflowing stacks and exhausted memory are the supervisor's to notice,
-//! which knows the seed in flight from [`Record::Seed`].
+//! The channel to the supervisor arrives as standard input. The worker moves it away before any code under
+//! test runs, and authenticates every record ([`verdict::channel`]). Neither the output of the code under
+//! test nor the exit status can therefore forge a verdict.
+//!
+//! The supervisor detects endless loops, aborts, stack overflows and memory exhaustion. It knows the current
+//! seed from [`Record::Seed`].
 
 use std::fs::File;
 use std::os::fd::AsFd as _;
@@ -25,19 +27,22 @@ use crate::simulation::Simulation;
 use crate::story;
 use crate::suite::{Body, Search, Suites, Test};
 
-/// Seeds of each simulation that are measured, if the command does not say.
+/// Default number of seeds per simulation for `--bench`.
 const BENCH_SEEDS: u64 = 100;
-/// Stack of the thread that runs the code under test.
+/// Stack size of the thread that runs the code under test.
 const STACK_BYTES: usize = 16 << 20;
-/// One passing seed in so many is run twice and compared.
+/// One in this many passing seeds is run twice to check determinism.
 const AUDIT_ONE_IN: u64 = 16;
 /// Seeds between two reports of progress.
 const PROGRESS_EVERY: u64 = 8;
-/// Events that the report of a panic tells.
+/// Maximum number of events in the report of a panic.
 const STORY_LINES: usize = 25;
 
-/// Takes the channel and runs the job; with `--bench [seeds]`, measures how fast the simulations are instead, and with `--hunt test
-/// [first [count [word...]]]`, runs seeds of a simulation, or an exact test, or those of a part, and fails if one of them does.
+/// Runs the worker. Without arguments, it takes over the channel and runs the supervisor's job.
+///
+/// - `--bench [seeds]` measures the speed of the simulations instead.
+/// - `--hunt test [first [count [word...]]]` runs seeds of a simulation, a unit test, or all unit tests of a
+///   part, and fails if any of them does.
 pub fn main(suites: &'static Suites, bench: fn(u64)) -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     if arguments.first().is_some_and(|argument| argument == "--bench") {
@@ -82,7 +87,8 @@ fn serve(suites: &'static Suites) -> Result<(), Box<dyn std::error::Error>> {
     let worker = Worker { channel, suites };
     let thread = std::thread::Builder::new().name("test".to_owned()).stack_size(STACK_BYTES);
     let thread = thread.spawn(move || worker.run(job))?;
-    // A panic that gets here is one of the harness; without a last record, the supervisor reports it as a death.
+    // A panic that reaches this point is a harness bug. The final record is then missing, so the supervisor
+    // reports a crash.
     thread.join().map_err(|_| "the worker panicked")?;
     Ok(())
 }
@@ -102,7 +108,7 @@ impl Worker {
             Job::Run(run) if run.evidence => {
                 evidence::write();
                 self.run_test(&run);
-                // The same values are in it again and again, and a record is only so long.
+                // Compress the evidence, because it is very repetitive and the size of a record is limited.
                 self.send(&Record::Evidence(Evidence(compress_prepend_size(&evidence::written()))));
             }
             Job::Run(run) => self.run_test(&run),
@@ -117,7 +123,7 @@ impl Worker {
         self.send(&Record::End);
     }
 
-    /// Without a supervisor there is nobody left to work for.
+    /// Sends a record. If the supervisor has closed the channel, the worker exits.
     fn send(&mut self, record: &Record) {
         if self.channel.send(record).is_err() {
             std::process::exit(2);
@@ -165,7 +171,7 @@ impl Worker {
         self.send(&record);
     }
 
-    /// One given run.
+    /// Runs one given plan.
     fn run_plan(&mut self, simulation: &dyn Simulation, plan: &Plan, run: &Run) {
         self.send(&Record::Seed(0));
         let mut total = Cost::default();
@@ -190,7 +196,7 @@ impl Worker {
         self.send(&Record::Passed { cost: total });
     }
 
-    /// Runs and reports one run; says whether it passed.
+    /// Runs one plan and reports its result. Returns whether it passed.
     fn run_one(
         &mut self,
         simulation: &dyn Simulation,
@@ -200,7 +206,7 @@ impl Worker {
         total: &mut Cost,
     ) -> bool {
         let is_due = run.audit || seed.is_none_or(|seed| seed.is_multiple_of(AUDIT_ONE_IN));
-        // A run that leaves evidence is a second one already.
+        // A run that records evidence is already a repetition, so it needs no determinism check.
         let audit = is_due && !run.evidence;
         let name = simulation.name();
         let outcome = match panics::catch(|| judge::run(simulation, plan, run.layers, audit, run.trace)) {
@@ -255,12 +261,12 @@ impl Worker {
     }
 }
 
-/// Seed of the `nth` run: with the default base seed 1, just that number.
+/// Returns the seed of run number `nth`. With the default base seed 1, that is `nth` itself.
 fn seed_of(base_seed: u64, nth: u64) -> u64 {
     nth.wrapping_add(base_seed.wrapping_sub(1) << 32)
 }
 
-/// The command that runs this again.
+/// Returns the command that replays a run.
 fn replay(test: &str, seed: Option<u64>) -> String {
     let (part, name) = test.split_once("::").unwrap_or(("", test));
     match seed {
@@ -288,7 +294,7 @@ fn bare(kind: FailureKind, test: &str, title: &str, panic: &Panic) -> Failure {
         section: String::new(),
         promised: "No call makes the code panic.".to_owned(),
         seen: format!("panicked at {}: {}", panic.place, panic.message),
-        why: "What panics is down until somebody restarts it, and meets the same input again.".to_owned(),
+        why: "Code that panics is down until it is restarted, and then meets the same input again.".to_owned(),
         node: 0,
     };
     Failure::new(kind, finding)

@@ -1,4 +1,5 @@
-//! What plans say of clusters beyond the course. In a student's run most of it is at its default: only pollers and limits are drawn.
+//! Plan settings for cluster features that go beyond the course. A student's run draws only the pollers and
+//! limits, and leaves the rest at their defaults.
 
 use std::collections::BTreeMap;
 
@@ -7,66 +8,69 @@ use serde::{Deserialize, Serialize};
 use crate::regions::RegionKnobs;
 use crate::timed::Timed;
 
-/// Parameters of a run beyond the course. At its default, nothing is different from a run without them.
+/// Parameters for features beyond the course. The default value has no effect on a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BeyondKnobs {
-    /// Percent of the normal length of a second on each store's clock, in turn: below 100, it runs fast. Empty: as the store's
-    /// ticks.
+    /// Length of a second on each store's clock, in percent of the nominal length. A clock below 100 runs
+    /// fast. If the list is empty, each clock follows its store's tick length.
     pub clock_percent: Vec<u64>,
-    /// Per million: as a message is sent, one of the past comes again, from whoever, to whoever, of whatever term.
+    /// Probability, per million sent messages, that an old message with any sender, receiver and term is
+    /// delivered again.
     pub stray_ppm: u32,
-    /// Messages are kept for that, or for faults that bring them again.
+    /// Whether old messages are kept, for `stray_ppm` or for faults that redeliver them.
     pub strays: bool,
-    /// Pollers of each kind in a store; 0 counts as one.
+    /// Number of pollers of each kind in a store. 0 is treated as 1.
     pub pollers: u64,
-    /// Per million: a round of a poller stays between its halves, with its writes collected and nothing written, while the rest of
-    /// the store goes on.
+    /// Probability, per million poller rounds, that a round pauses after it has collected its writes and
+    /// before it writes them, while the rest of the store keeps running.
     pub split_ppm: u32,
-    /// Longest stay between the halves, in microseconds.
+    /// Maximum length of a pause caused by `split_ppm`, in microseconds.
     pub split_us: u64,
-    /// Limits of `RaftStoreConfig`, by name. Those that are not here are at their default.
+    /// Overrides of `RaftStoreConfig` limits, by option name. Other options keep their defaults.
     pub limits: BTreeMap<String, u64>,
-    /// A piece of a snapshot takes up to so many microseconds; 0: the usual time.
+    /// Maximum transfer time of a snapshot chunk, in microseconds. 0 selects the usual delay.
     pub piece_us: u64,
-    /// A client gives up on an answer after so many virtual milliseconds while the faults go on; 0: as after them.
+    /// Client request timeout during the fault phase, in virtual milliseconds. 0 selects the timeout of the
+    /// fault-free phase.
     pub impatient_ms: u64,
-    /// What a store may hold in memory and on disk beyond its data, in bytes; 0 if nobody asks.
+    /// Maximum number of bytes that a store may hold in memory and on disk besides its data. 0 disables the
+    /// check.
     pub held_bytes_max: u64,
-    /// What is demanded while the faults go on.
+    /// Requirements that the cluster must meet during the fault phase.
     pub demands: Vec<Timed<Demand>>,
-    /// Regions that split and move.
+    /// Parameters for splitting and moving regions.
     pub regions: RegionKnobs,
-    /// Clients that have transactions.
+    /// Number of clients that run transactions.
     pub tellers: u64,
 }
 
-/// What a cluster must have done by a certain time, faults or not.
+/// A requirement that a cluster must meet by a given time, even during faults.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Demand {
-    /// A store has come close to the leader, and was not sent one snapshot after the other.
+    /// A store has nearly caught up with the leader, without being sent too many snapshots.
     CaughtUp {
-        /// Who.
+        /// The store's id.
         node: u64,
-        /// Since when snapshots count, in virtual milliseconds.
+        /// Time from which snapshots are counted, in virtual milliseconds.
         since_ms: u64,
-        /// It lacks at most so many of the entries that the leader has committed.
+        /// Maximum number of the leader's committed entries that the store may lack.
         lag_entries: u64,
-        /// It was sent at most so many snapshots.
+        /// Maximum number of snapshots that the store may have been sent.
         snapshots_max: u64,
     },
-    /// Clients were served: between two good answers there was never more time than this.
+    /// The cluster stayed available: successful responses were never more than `gap_ms` apart.
     Served {
-        /// Since when, in virtual milliseconds.
+        /// Start of the observed period, in virtual milliseconds.
         since_ms: u64,
-        /// Longest time without an answer, in virtual milliseconds.
+        /// Maximum time without a successful response, in virtual milliseconds.
         gap_ms: u64,
-        /// Reads alone are counted; otherwise writes alone.
+        /// Whether only reads count. Otherwise only writes count.
         reads: bool,
     },
-    /// No store has stopped by itself since then.
+    /// No store has stopped by itself since `since_ms`.
     Running {
-        /// Since when, in virtual milliseconds.
+        /// Start of the observed period, in virtual milliseconds.
         since_ms: u64,
     },
 }

@@ -1,9 +1,12 @@
 //! The channel between supervisor and worker: authenticated frames over a socketpair.
 //!
-//! A frame is its length (4 bytes, big-endian), a keyed BLAKE3 digest (32 bytes) of its direction, number and body, and
-//! the body (JSON): a frame that is changed, repeated, left out or sent back to where it came from is noticed. The key is drawn for each worker and sent in the first frame, before any student code runs, so that code
-//! which finds the descriptor still cannot speak for the worker; a socket, unlike a pipe, cannot be opened again
-//! through `/proc/self/fd` either.
+//! A frame consists of its length (4 bytes, big-endian), a keyed BLAKE3 digest (32 bytes) of its direction,
+//! sequence number and body, and the body (JSON). The receiver therefore detects a frame that was modified,
+//! replayed, dropped or reflected back to its sender.
+//!
+//! Each worker gets a new random key in the first frame, before any student code runs, so code that finds the
+//! file descriptor still cannot impersonate the worker. Unlike a pipe, a socket cannot be reopened through
+//! `/proc/self/fd` either.
 
 use std::io::{self, Read, Write};
 
@@ -12,38 +15,38 @@ use serde::de::DeserializeOwned;
 
 /// Length of a frame's digest, in bytes.
 const DIGEST: usize = 32;
-/// No honest frame is longer: a trace of a long run is about 20 MB.
+/// Maximum length of a frame, in bytes. The trace of a long run is about 20 MB.
 const LONGEST: usize = 64 << 20;
 
-/// Secret of one worker.
+/// The secret key that authenticates the frames of one worker.
 #[derive(Clone, Copy)]
 pub struct Key([u8; 32]);
 
 impl Key {
-    /// A key from 32 random bytes.
+    /// Creates a key from 32 random bytes.
     pub fn new(bytes: [u8; 32]) -> Key {
         Key(bytes)
     }
 }
 
-/// Why a frame could not be read.
+/// An error in sending or receiving a frame.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The other side is gone.
+    /// The other end has closed the channel.
     #[error("the channel is closed")]
     Closed,
-    /// The frame is not from the worker: somebody else wrote to its descriptor.
+    /// The frame failed authentication: other code wrote to the worker's descriptor.
     #[error("forged or damaged record")]
     Forged,
     /// Reading or writing failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The body is not what was expected.
+    /// The body is not valid JSON for the expected type.
     #[error("unreadable record: {0}")]
     Body(#[from] serde_json::Error),
 }
 
-/// Which end of the channel a frame comes from: part of its digest.
+/// The end of the channel that sent a frame. It is included in the frame's digest.
 #[derive(Clone, Copy)]
 enum Side {
     Supervisor,
@@ -119,7 +122,7 @@ impl<S: Read + Write> Channel<S> {
         Ok(serde_json::from_slice(body)?)
     }
 
-    /// The stream below, for setting time-outs.
+    /// Returns the underlying stream, so that the caller can set timeouts.
     pub fn stream(&self) -> &S {
         &self.stream
     }
@@ -169,7 +172,7 @@ mod tests {
         assert!(matches!(supervisor.receive::<String>(), Err(Error::Forged)));
     }
 
-    /// A stream that keeps what is written, and is read from what is put in.
+    /// A test stream that records writes and serves reads from a prepared buffer.
     #[derive(Default)]
     struct Tape {
         input: VecDeque<u8>,

@@ -1,4 +1,4 @@
-//! Why a test failed, told so that a student can learn from it.
+//! The description of a test failure, as students see it in reports.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,28 +7,29 @@ use crate::plan::Plan;
 /// A failed test.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Failure {
-    /// What kind of failure this is.
+    /// The kind of failure.
     pub kind: FailureKind,
-    /// What was broken, the cause first.
+    /// The violated rules, with the root cause first.
     pub findings: Vec<Finding>,
-    /// The last events that matter, oldest first, one line each.
+    /// The event log: the last relevant events, oldest first, one line each.
     pub story: Vec<String>,
     /// Seed of the run; `None` for tests without seeds.
     pub seed: Option<u64>,
     /// The run, ready to be replayed; `None` for tests without one.
     pub plan: Option<Plan>,
-    /// How many events the run had up to the failure.
+    /// Number of events in the run up to the failure.
     pub events: u64,
-    /// How many seeds passed before this one failed.
+    /// Number of seeds that passed before this one failed.
     pub passed_before: u64,
 }
 
-/// Lines of a story that are kept, and of each text so many bytes: some times more than any that the checks tell.
+/// Maximum number of event log lines that are kept. This limit and the byte limit for each text are several
+/// times larger than anything the checks produce.
 const LINES_MAX: usize = 200;
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
 impl Failure {
-    /// A failure of this kind: one broken promise, without a run or a story.
+    /// Creates a failure with one finding, and without a plan or an event log.
     pub fn new(kind: FailureKind, finding: Finding) -> Failure {
         Failure {
             kind,
@@ -41,7 +42,8 @@ impl Failure {
         }
     }
 
-    /// The same, without what could fool a reader or fill a disk: whoever has written it may hold code that wants to.
+    /// Sanitizes and truncates the failure's texts. They come from a process that runs untrusted code, which
+    /// could try to mislead a reader or fill a disk.
     pub fn tamed(mut self) -> Failure {
         self.findings.truncate(LINES_MAX);
         self.story.truncate(LINES_MAX);
@@ -54,59 +56,61 @@ impl Failure {
     }
 }
 
-/// Takes out control characters, but for ends of lines, and what is behind the beginning of a long text.
+/// Removes control characters other than newlines from `text`, and truncates it if it is too long.
 pub fn tame(text: &mut String) {
     text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
     text.retain(|c| c == '\n' || !c.is_control());
 }
 
-/// How a test ended badly.
+/// The way in which a test failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FailureKind {
-    /// Student code broke a promise.
+    /// Student code violated a rule.
     Broken,
     /// Student code panicked.
     Panicked,
     /// Two runs of the same seed differed.
     NotDeterministic,
-    /// The checks ran into their own bug. Not the student's fault; please report it.
+    /// The test harness itself has a bug. This is not the student's fault and should be reported.
     Harness,
 }
 
-/// One broken promise.
+/// One violation of a rule.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Finding {
-    /// Rule, as in `R13`, or the name of the test for exact tests.
+    /// The rule's id, such as `R13`. For a unit test, the test's name.
     pub rule: String,
     /// Short name of the rule, as in `leader counts only entries of its own term`.
     pub title: String,
-    /// How hard the rule is.
+    /// The rule's severity.
     pub strength: Strength,
-    /// Which layer found it: `relation`, `invariant`, `liveness`, `budget`, `determinism`, `exact`, `panic`.
+    /// The kind of check that found the violation: `relation`, `invariant`, `liveness`, `budget`,
+    /// `determinism`, `exact` (a unit test) or `panic`.
     pub layer: String,
     /// Section of the Raft paper, the thesis or the handout: `§5.4.2`.
     pub section: String,
-    /// What was promised, in words.
+    /// The behavior that the rule requires.
     pub promised: String,
-    /// What was seen instead, in words.
+    /// The behavior that was observed instead.
     pub seen: String,
-    /// Why it matters: what goes wrong later.
+    /// The consequence of violating the rule.
     pub why: String,
-    /// Peer at fault; 0 if none alone.
+    /// Id of the peer at fault, or 0 if no single peer is.
     pub node: u64,
 }
 
-/// How hard a rule is.
+/// The severity of a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Strength {
-    /// Data can be lost or two leaders elected: fails the run.
+    /// A violation can lose data or elect two leaders. It fails the run.
     Safety,
-    /// The API's contract is broken: fails the run.
+    /// A violation breaks the API's contract. It fails the run.
     Contract,
-    /// Progress that must happen did not: fails the run.
+    /// A violation means that required progress did not happen. It fails the run.
     Liveness,
-    /// Good practice; never fails a run by itself, named as the probable cause when something else does.
+    /// A recommendation. A violation never fails a run, but is reported as the probable cause of another
+    /// failure.
     Should,
 }

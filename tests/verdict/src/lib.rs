@@ -1,12 +1,16 @@
-//! What the grading supervisor and its workers say to each other.
+//! The protocol between the grading supervisor and its workers.
 //!
-//! The supervisor (`lab grade`) starts one worker process for each test, or for each shard of a test's seeds, because
-//! only a process survives what student code may do: loop for ever, overflow its stack, abort, exit. The two talk over
-//! a socketpair that the worker receives as its standard input ([`channel`]): the supervisor sends one [`Job`], the
-//! worker answers with [`Record`]s, the last of which is a [`Record::End`]. A worker that stops without one has failed,
-//! whatever its exit status. Nothing that student code prints is ever read as a verdict.
+//! The supervisor (`lab grade`) starts one worker process for each test, or for each shard of a test's seeds.
+//! Only a separate process isolates it from student code that loops forever, overflows its stack, aborts or
+//! exits.
+//!
+//! The two communicate over a socketpair that the worker receives as its standard input ([`channel`]). The
+//! supervisor sends one [`Job`], and the worker responds with [`Record`]s, ending with [`Record::End`]. A
+//! worker that stops without that record has failed, whatever its exit status. Output of student code is
+//! never parsed as a result.
 
-/// Where this tree is. Only read, so that cargo tells two trees apart that share a target folder: see `.cargo/config.toml`.
+/// The path of this source tree. It is read only so that cargo distinguishes two trees that share a target
+/// directory; see `.cargo/config.toml`.
 const _: Option<&str> = option_env!("TINYKV_TREE");
 
 mod beyond;
@@ -37,39 +41,42 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
 
-/// What a worker is asked to do. The first and only message of the supervisor.
+/// A worker's task. This is the only message that the supervisor sends.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Job {
-    /// Name the tests of one part, in order, with their points; answered by [`Record::Tests`].
+    /// List the tests of one part in order, with their points. The response is [`Record::Tests`].
     List {
         /// Part, as in `2aa`.
         part: String,
     },
     /// Run one test, or some of its seeds.
     Run(Run),
-    /// Find a smaller plan that breaks the same rule as the given one does; answered by [`Record::Failed`] with it.
+    /// Find a smaller plan that violates the same rule as the given plan. The response is a
+    /// [`Record::Failed`] with the smaller plan.
     Shrink {
         /// Test that failed.
         test: String,
         /// The failing run.
         plan: Plan,
-        /// Rule that it broke ([`Finding::rule`]).
+        /// The rule that the run violated ([`Finding::rule`]).
         rule: String,
-        /// Stop looking when so many events have been played.
+        /// Maximum number of events to simulate while shrinking.
         events_max: u64,
-        /// Which checks are on.
+        /// The checks that are enabled.
         layers: Layers,
     },
-    /// Run one test, or some of its seeds, without the code under test: by what it has answered in such a run.
+    /// Verify a run without the code under test, by replaying the return values that the code produced in
+    /// that run.
     Judge {
-        /// The run.
+        /// The run to verify.
         run: Run,
-        /// The answers.
+        /// The recorded return values.
         evidence: Evidence,
     },
 }
 
-/// What the code under test has answered in a run, so that a worker without it can judge the same run.
+/// The recorded return values of the code under test in one run. A worker without that code can verify the
+/// run from them.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Evidence(pub Vec<u8>);
@@ -81,9 +88,9 @@ pub struct Run {
     pub test: String,
     /// All seeds of the run derive from this one.
     pub base_seed: u64,
-    /// Seeds `first..first + count` of the test; ignored by tests without seeds.
+    /// The first seed to run, of the range `first..first + count`. Ignored by tests without seeds.
     pub first: u64,
-    /// How many.
+    /// Number of seeds to run.
     pub count: u64,
     /// Replay exactly this run instead of drawing plans from seeds.
     pub plan: Option<Plan>,
@@ -91,9 +98,9 @@ pub struct Run {
     pub trace: bool,
     /// Run every passing seed twice, not only a sample, and compare.
     pub audit: bool,
-    /// Which checks are on.
+    /// The checks that are enabled.
     pub layers: Layers,
-    /// Send what the code under test answers, as [`Record::Evidence`].
+    /// Record the return values of the code under test, and send them as [`Record::Evidence`].
     #[serde(default)]
     pub evidence: bool,
 }
@@ -118,32 +125,33 @@ impl fmt::Debug for Evidence {
     }
 }
 
-/// Which kinds of checks judge a run. All in grading; one at a time for the kill matrix.
+/// The kinds of checks that are enabled in a run. Grading enables all. The kill matrix, which shows the
+/// checks that catch each planted bug, enables one at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layers {
-    /// The executable specification, transition by transition.
+    /// Check each state transition against the executable specification.
     pub relation: bool,
-    /// The invariants with ghost state.
+    /// Check the group-wide invariants, which use ghost state (history that only the checker keeps).
     pub invariants: bool,
-    /// Liveness, budgets and the final acts.
+    /// Check liveness and resource budgets, and run the final phases that follow the faults.
     pub liveness: bool,
-    /// The same seed twice gives the same run.
+    /// Check that running a seed twice gives the same run.
     pub determinism: bool,
 }
 
 impl Layers {
-    /// Every check on.
+    /// All checks enabled.
     pub const ALL: Layers = Layers { relation: true, invariants: true, liveness: true, determinism: true };
 }
 
-/// What a worker reports.
+/// A message from a worker to the supervisor.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Record {
-    /// Answer to [`Job::List`].
+    /// The response to [`Job::List`].
     Tests(Vec<TestInfo>),
-    /// About to run this seed: whatever ends the process now is this seed's doing.
+    /// The worker is about to run this seed. If the process dies now, the failure is attributed to the seed.
     Seed(u64),
-    /// So many seeds of this shard are done, all passed.
+    /// The number of this shard's seeds that have passed so far.
     Progress(u64),
     /// A seed passed. Sent for the first seed of the test only.
     TraceHash {
@@ -154,20 +162,21 @@ pub enum Record {
     },
     /// The test, or this shard of it, passed.
     Passed {
-        /// What was done, for the scorecard.
+        /// The test's resource usage, for the scorecard.
         cost: Cost,
     },
     /// The test failed.
     Failed(Box<Failure>),
-    /// The test ran into a body that the student has not written: the text of its `todo!`, as in `2aa: raft::Raft::tick`.
+    /// The test reached a function that the student has not implemented. Contains the text of its `todo!`,
+    /// such as `2aa: raft::Raft::tick`.
     NotImplemented(String),
-    /// [`Job::Shrink`] has spent its events before nothing more could be taken away. Comes before the verdict.
+    /// [`Job::Shrink`] used up its event budget before the plan was minimal. Sent before the verdict.
     CutShort,
     /// The trace that the job asked for. Comes before the verdict.
     Trace(Box<Trace>),
-    /// What the code under test has answered. Comes after the verdict.
+    /// The recorded return values of the code under test. Sent after the verdict.
     Evidence(Evidence),
-    /// Nothing follows. A worker that stops without this record has crashed, exited or been killed.
+    /// The last record. A worker that stops without it has crashed, exited or been killed.
     End,
 }
 
@@ -178,22 +187,22 @@ pub struct TestInfo {
     pub name: String,
     /// Points, all or nothing.
     pub points: u32,
-    /// What it shows, in one line.
+    /// A one-line description of what the test checks.
     pub about: String,
     /// Section of the handout, as in `2a.md#votes`.
     pub handout: String,
-    /// How it tests.
+    /// The testing technique.
     pub kind: TestKind,
     /// Seeds run by default; 0 for tests without seeds.
     pub seeds: u64,
-    /// Wall-clock backstop for one process, in milliseconds.
+    /// Wall-clock timeout for one worker process, in milliseconds.
     pub limit_ms: u64,
 }
 
-/// How a test tests.
+/// The technique that a test uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TestKind {
-    /// One exact scenario through the public API.
+    /// A unit test: one fixed scenario through the public API.
     Unit,
     /// A simulated cluster under faults, over many seeds.
     Simulation,
@@ -201,10 +210,10 @@ pub enum TestKind {
     Search,
 }
 
-/// What a passing test did: deterministic counts, never times.
+/// The resource usage of a passing test. It contains only deterministic counts, never measured times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cost {
-    /// Runs (seeds, or walks).
+    /// Number of runs: seeds of a simulation, or random walks.
     pub runs: u64,
     /// Events handled.
     pub events: u64,
@@ -215,34 +224,34 @@ pub struct Cost {
     /// Entries in appends that leaders sent, each copy counted.
     #[serde(default)]
     pub copies: u64,
-    /// Entries committed; in groups without a store, those that somebody proposed.
+    /// Number of committed entries. In Raft groups without a store, only proposed entries count.
     pub committed: u64,
-    /// Batches written by all stores together; 0 where there are none.
+    /// Number of write batches of all stores together, or 0 in a test without stores.
     #[serde(default)]
     pub writes: u64,
-    /// Syncs of their databases.
+    /// Number of database fsyncs of all stores together.
     #[serde(default)]
     pub syncs: u64,
-    /// Histories of clients of which the checker for linearizability could not tell within its budget whether they are. The
-    /// order of the log has judged them; but this is not the same as being found linearizable.
+    /// Number of client histories that the linearizability checker could not decide within its budget. They
+    /// were still checked against the order of the log, but are not proven linearizable.
     pub undecided: u64,
-    /// Messages of a group that has nothing to do, and the ticks of 10 ms for which each of its followers was watched.
+    /// Messages sent by an idle group, per 10 ms tick for which each of its followers was observed.
     #[serde(default, skip_serializing_if = "Rate::is_unknown")]
     pub calm: Rate,
-    /// Snapshots sent over a network that loses nothing, and the followers that needed one.
+    /// Snapshots sent over a lossless network, per follower that needed one.
     #[serde(default, skip_serializing_if = "Rate::is_unknown")]
     pub snapshots: Rate,
-    /// Pairs read from the engine, and the pairs that scans have brought.
+    /// Key-value pairs read from the engine, per pair that scans returned.
     #[serde(default, skip_serializing_if = "Rate::is_unknown")]
     pub scanned: Rate,
 }
 
-/// So much was spent for so many of something.
+/// A cost per unit, stored as numerator and denominator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rate {
-    /// What was spent.
+    /// The total cost.
     pub spent: u64,
-    /// For how many; 0 if nobody has measured.
+    /// The number of units, or 0 if nothing was measured.
     pub units: u64,
 }
 

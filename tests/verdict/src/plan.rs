@@ -1,4 +1,5 @@
-//! A run, written down: everything that decides it, so that it can be replayed, edited and shrunk.
+//! The serializable plan of a run. It determines the run completely, so that the run can be replayed, edited
+//! and shrunk.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,14 +21,15 @@ pub struct Plan {
     /// Seed of delays, losses, duplicates and timeouts. Each draw is keyed by what it is for, so that removing a fault
     /// from the plan leaves the rest of the run as undisturbed as the code under test allows.
     pub noise: u64,
-    /// The group and its surroundings.
+    /// Parameters of the group and its environment.
     pub knobs: Knobs,
     /// Faults, by time.
     pub faults: Vec<Timed<Fault>>,
-    /// What clients ask for, by time.
+    /// Client operations, by time.
     pub operations: Vec<Timed<Operation>>,
-    /// If not empty, nothing happens but these steps, in this order: faults, operations, ticks and arrivals by time are
-    /// left out. Found by shrinking; what no step delivers is lost.
+    /// An explicit schedule, produced by shrinking. If it is not empty, the run consists of exactly these
+    /// steps in this order, without timed faults, operations, ticks or deliveries. A message that no step
+    /// delivers is lost.
     #[serde(default)]
     pub schedule: Vec<Step>,
 }
@@ -35,19 +37,20 @@ pub struct Plan {
 /// One step of an explicit schedule. A step that cannot be taken (the peer is down, no such message) is skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
-    /// So many ticks at one peer.
+    /// A peer ticks `times` times.
     Tick {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
-        /// How many.
+        /// Number of ticks.
         times: u32,
     },
-    /// The election timer of a peer runs out.
+    /// A peer's election timer expires.
     Campaign {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
     },
-    /// A message arrives: the one like this, or another copy of it; or else the most similar one that is still on its way.
+    /// Delivers the message that matches these fields, or a duplicate of it. If there is none, delivers the
+    /// most similar message that is still in flight.
     Deliver {
         /// Sender.
         from: u64,
@@ -55,118 +58,119 @@ pub enum Step {
         to: u64,
         /// `MessageType`, as its number.
         kind: i32,
-        /// Its term.
+        /// The message's term.
         term: u64,
-        /// Its index.
+        /// The message's index.
         index: u64,
-        /// How many entries it carries.
+        /// Number of entries in the message.
         entries: u64,
-        /// Whether it is a refusal.
+        /// Whether the message is a rejection.
         reject: bool,
-        /// Its commit index, the hint of a refusal, or the index of a snapshot.
+        /// The message's commit index, rejection hint or snapshot index, depending on its type.
         detail: u64,
     },
     /// Commands are proposed to a peer.
     Propose {
-        /// To whom.
+        /// The peer that receives the proposals.
         node: u64,
-        /// How many.
+        /// Number of commands.
         count: u64,
     },
-    /// A peer is asked to hand leadership over.
+    /// A peer is asked to transfer leadership.
     Transfer {
-        /// Who is asked.
+        /// The peer that receives the request.
         node: u64,
-        /// To whom.
+        /// The transfer target.
         to: u64,
     },
     /// A membership change is proposed to a peer.
     Change {
-        /// To whom it is proposed.
+        /// The peer that receives the proposal.
         node: u64,
-        /// Who is added or removed.
+        /// The peer to add or remove.
         peer: u64,
-        /// Added, not removed.
+        /// Whether the peer is added. Otherwise it is removed.
         add: bool,
-        /// Added as a learner.
+        /// Whether the peer is added as a learner.
         #[serde(default)]
         learner: bool,
     },
-    /// What a peer writes stays unsynced until `Synced`: its `Ready`s wait in between.
+    /// A peer's disk stalls: its writes stay unsynced, and its `Ready` waits, until a `Synced` step.
     SlowDisk {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
-        /// How many `Ready`s still get through before.
+        /// Number of `Ready`s that still complete before the stall.
         after: u32,
     },
     /// The writes of a peer are synced.
     Synced {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
     },
-    /// Committed entries wait until `Applied`.
+    /// A peer's state machine stalls: committed entries are not applied until an `Applied` step.
     SlowApply {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
-        /// How many times entries are still applied at once before.
+        /// Number of batches that are still applied before the stall.
         after: u32,
     },
     /// The committed entries of a peer are applied.
     Applied {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
     },
-    /// A peer dies.
+    /// A peer crashes.
     Crash {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
         /// How many unsynced writes survive.
         keep: u64,
     },
-    /// A peer will die after so many more seam calls.
+    /// A peer will crash after `calls` more I/O calls (writes, syncs, sends and applies).
     CrashAtSeam {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
-        /// How many calls still go through.
+        /// Number of I/O calls that succeed before the crash.
         calls: u64,
         /// How many unsynced writes survive.
         keep: u64,
     },
     /// A peer starts, or starts again.
     Start {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
     },
-    /// The transport tells a sender how its message fared.
+    /// The transport reports the outcome of a message to its sender.
     Report {
         /// The sender.
         node: u64,
-        /// Whom the message was for.
+        /// The message's receiver.
         to: u64,
         /// 0 unreachable, 1 the snapshot arrived, 2 the snapshot got lost.
         what: u8,
     },
-    /// A peer that was removed from the group is taken away.
+    /// A peer that was removed from the group is destroyed.
     Destroy {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
     },
-    /// A peer drops the log that it has applied.
+    /// A peer compacts its log up to its applied index.
     Compact {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
     },
-    /// A peer has no snapshot ready from now on, or has one again.
+    /// A peer's snapshot becomes temporarily unavailable, or available again.
     Busy {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
-        /// None ready.
+        /// Whether the snapshot is unavailable.
         busy: bool,
     },
 }
 
 impl Step {
-    /// The peers that it names: who takes it, then the other, if there is one.
+    /// Returns the ids that the step refers to: the peer that takes the step, and the other peer involved, if
+    /// any.
     pub fn peers(&mut self) -> (&mut u64, Option<&mut u64>) {
         match self {
             Step::Deliver { from, to, .. } => (to, Some(from)),
@@ -189,12 +193,13 @@ impl Step {
     }
 }
 
-/// Parameters drawn for each run ("swarm testing": tiny batches and odd timeouts find more than more faults do).
+/// Parameters that are drawn for each run (swarm testing). Tiny batches and unusual timeouts find more bugs
+/// than additional faults do.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Knobs {
     /// Peers of the group at the start: ids `1..=nodes`.
     pub nodes: u64,
-    /// End of the first act (faults), in virtual milliseconds. The later acts follow.
+    /// End of the fault phase, in virtual milliseconds. The fault-free phases follow.
     pub chaos_ms: u64,
     /// See `raft::Config`.
     pub election_ticks: u32,
@@ -206,27 +211,27 @@ pub struct Knobs {
     pub max_inflight_messages: u64,
     /// See `raft::Config`.
     pub max_ready_bytes: u64,
-    /// All peers tick at the same instant (what exposes timers that are not random).
+    /// Whether all peers tick at the same instant, which exposes election timeouts that are not random.
     pub aligned_ticks: bool,
     /// Percent of the normal length of a tick, for each peer in turn.
     pub tick_percent: Vec<u64>,
     /// Shortest delay of a message, in microseconds.
     pub delay_min_us: u64,
-    /// Longest usual delay.
+    /// Maximum delay of a message that is not slow, in microseconds.
     pub delay_max_us: u64,
-    /// Per million: a message takes up to 400 ms.
+    /// Probability, per million, that a message is slow and takes up to 400 ms.
     pub slow_ppm: u32,
-    /// Per million: a message is lost.
+    /// Probability, per million, that a message is lost.
     pub loss_ppm: u32,
-    /// Per million: a message arrives twice.
+    /// Probability, per million, that a message is duplicated.
     pub duplicate_ppm: u32,
-    /// Per million: a `Ready` stays unsynced for up to 30 ms while the peer goes on.
+    /// Probability, per million, that a `Ready` stays unsynced for up to 30 ms while the peer keeps running.
     pub slow_disk_ppm: u32,
-    /// Per million: applying lags up to 30 ms behind.
+    /// Probability, per million, that applying is delayed by up to 30 ms.
     pub slow_apply_ppm: u32,
-    /// Compact the log when it has so many applied entries; 0 never.
+    /// Number of applied entries at which a peer compacts its log. 0 disables compaction.
     pub compact_entries: u64,
-    /// A peer that compacts keeps so many entries behind its applied index.
+    /// Number of entries before the applied index that compaction keeps.
     pub compact_keep: u64,
     /// The term on every disk at the start; 0 for a fresh group.
     #[serde(default)]
@@ -240,109 +245,109 @@ pub struct Knobs {
     /// See `raft::Config`.
     #[serde(default)]
     pub check_quorum: bool,
-    /// Reads are answered under leases (`raft::ReadMode::Lease`). Never in a student's run.
+    /// Whether reads are served from leases (`raft::ReadMode::Lease`). Never set in a student's run.
     #[serde(default)]
     pub lease_reads: bool,
-    /// What else is drawn for clusters of whole stores.
+    /// Additional parameters for clusters of stores.
     #[serde(default)]
     pub store: StoreKnobs,
 }
 
-/// What goes wrong. Peers are numbered from 1.
+/// A fault that the simulation injects. Peers are numbered from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Fault {
-    /// The process dies: nothing unsynced survives beyond a seeded prefix of its writes; it starts again later.
+    /// A peer crashes and restarts later. Of its unsynced writes, only a prefix chosen by the seed survives.
     Crash {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         down_ms: u64,
     },
-    /// The process dies after so many more seam calls (writes, syncs, sends, applies) of its own.
+    /// A peer crashes after `calls` more of its own I/O calls (writes, syncs, sends and applies).
     CrashAtSeam {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
-        /// How many calls still go through.
+        /// Number of I/O calls that succeed before the crash.
         calls: u64,
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         down_ms: u64,
     },
-    /// The current leader dies, whoever it is.
+    /// The current leader crashes.
     CrashLeader {
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         down_ms: u64,
     },
-    /// The process is stopped and goes on later as if nothing had happened.
+    /// A peer's process is suspended, and later resumes without noticing.
     Pause {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         for_ms: u64,
     },
-    /// The group is split in two: a set bit names a peer on the one side (bit 0 is peer 1).
+    /// The network is partitioned into two sides.
     Partition {
-        /// The one side.
+        /// Bit mask of the peers on one side. Bit 0 is peer 1.
         side: u64,
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         for_ms: u64,
     },
-    /// Nothing gets from one peer to another; the other way works.
+    /// Messages from one peer to another are dropped, but the opposite direction works.
     CutOneWay {
         /// Sender.
         from: u64,
         /// Receiver.
         to: u64,
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         for_ms: u64,
     },
     /// The current leader is cut off from all others.
     IsolateLeader {
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         for_ms: u64,
     },
     /// An election timer runs out now (a tick storm at one peer).
     Campaign {
-        /// Who.
+        /// Id of the affected peer or store.
         node: u64,
     },
-    /// What happens to whole stores only.
+    /// A fault that applies only to clusters of stores.
     Store(StoreFault),
 }
 
-/// What a client asks for.
+/// An operation that a client requests.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Operation {
-    /// Propose so many commands at once, to whoever leads; retried elsewhere after a refusal.
+    /// Propose `count` commands at once to the leader, and retry on another peer after a rejection.
     Propose {
-        /// How many.
+        /// Number of commands.
         count: u64,
     },
-    /// Propose to this peer, leader or not.
+    /// Propose a command to a specific peer, whether or not it is the leader.
     ProposeTo {
-        /// Whom.
+        /// The peer that receives the proposal.
         node: u64,
     },
-    /// Ask the leader to hand over.
+    /// Ask the leader to transfer leadership.
     Transfer {
-        /// To whom.
+        /// The transfer target.
         to: u64,
     },
-    /// Ask for adding a peer, as a learner at first or as a voter; of a learner it makes a voter.
+    /// Add a peer as a learner or a voter. If the peer is already a learner, promote it.
     AddNode {
-        /// Whom.
+        /// The peer to add.
         node: u64,
     },
-    /// Ask for removing a peer.
+    /// Remove a peer.
     RemoveNode {
-        /// Whom.
+        /// The peer to remove.
         node: u64,
     },
     /// Ask the leader for a read index. Never in a student's run.
     ReadIndex,
     /// A request to a cluster of whole stores.
     Client(ClientRequest),
-    /// Ask for a change of one of its regions.
+    /// Change one of the cluster's regions.
     Region(RegionAct),
-    /// A transaction.
+    /// Run a transaction.
     Txn(TxnAct),
 }

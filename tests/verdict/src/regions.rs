@@ -1,68 +1,70 @@
-//! What plans say of clusters with many regions.
+//! Plan settings for clusters with several regions.
 
 use serde::{Deserialize, Serialize};
 
-/// Parameters of a cluster whose regions split and move. At its default there is one region, on all stores and for ever, and
-/// no scheduler.
+/// Parameters of a cluster whose regions split and move. By default there is no scheduler, and one unchanging
+/// region has a peer on every store.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RegionKnobs {
-    /// Peers of the first region; 0: regions never change.
+    /// Number of peers of the first region. 0 means that regions never change.
     pub replicas: u64,
-    /// A word to the scheduler, or from it, takes up to so many microseconds.
+    /// Maximum delay of a message to or from the scheduler, in microseconds.
     pub scheduler_us: u64,
-    /// Per million: such a word is lost.
+    /// Probability, per million, that a message to or from the scheduler is lost.
     pub scheduler_loss_ppm: u32,
-    /// Leaders tell the scheduler of their regions so often, in virtual milliseconds.
+    /// Interval of the region heartbeats from leaders to the scheduler, in virtual milliseconds.
     pub heartbeat_ms: u64,
-    /// The scheduler moves regions by itself: it fills what lacks a replica, and evens out what stores bear.
+    /// Whether the scheduler moves regions by itself, to replace missing replicas and to balance the stores.
     pub places: bool,
 }
 
-/// A change that is asked for. It is meant for the region that holds a key, as the scheduler knows it then.
+/// A requested region change. It applies to the region that contains `key`, according to the scheduler at
+/// that time.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RegionAct {
-    /// The key, as clients number them.
+    /// The key, by the number that clients use for it.
     pub key: u64,
-    /// What the region is to become.
+    /// The change to make.
     pub change: RegionChange,
 }
 
-/// What a region is to become.
+/// A change to a region.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum RegionChange {
-    /// Several.
+    /// Split the region.
     Split {
-        /// Where it is cut first.
+        /// The first split point.
         place: SplitPlace,
-        /// So many more cuts follow, one at each of the next keys.
+        /// Number of additional split points, one at each of the following keys.
         more: u64,
-        /// The last part stays the old region; otherwise the first.
+        /// Whether the rightmost part keeps the old region's id. Otherwise the leftmost part does.
         right_derive: bool,
     },
-    /// One with another member: a store without a peer gets one, a learner gets to vote, and a voter goes.
+    /// Change the region's membership on a store: add a peer if the store has none, promote a learner, or
+    /// remove a voter.
     Member {
         /// The store.
         store: u64,
-        /// A new peer learns first.
+        /// Whether a new peer starts as a learner.
         learner: bool,
     },
-    /// One that is led from another store.
+    /// Transfer the region's leadership.
     Transfer {
-        /// The store.
+        /// The store of the transfer target.
         store: u64,
     },
 }
 
-/// Where a region is cut.
+/// The position of a split point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SplitPlace {
     /// At the key.
     Key,
-    /// Behind it, before any other.
+    /// Immediately after the key, before any other key.
     Behind,
-    /// Where the region begins: nothing would be left, so it is refused.
+    /// At the region's start key. One part would be empty, so the store rejects the split.
     Start,
-    /// Where it ends: the same.
+    /// At the region's end key. One part would be empty, so the store rejects the split.
     End,
 }

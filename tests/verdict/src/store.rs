@@ -1,4 +1,4 @@
-//! What plans say of clusters of whole stores, beyond what they say of Raft groups.
+//! Plan settings for clusters of stores, in addition to those for Raft groups.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,17 +7,17 @@ use crate::beyond::BeyondKnobs;
 /// Parameters of stores and their clients, drawn for each run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StoreKnobs {
-    /// Clients, each with one request under way at a time.
+    /// Number of clients. Each has at most one request in flight.
     pub clients: u64,
-    /// Keys that they work on.
+    /// Number of distinct keys that the clients use.
     pub keys: u64,
-    /// Length of a value, in bytes; at least what makes it unique.
+    /// Length of a value, in bytes. Values are longer if that is needed to make them unique.
     pub value_bytes: u64,
-    /// A client gives up on an answer after so many virtual milliseconds.
+    /// Client request timeout, in virtual milliseconds.
     pub timeout_ms: u64,
-    /// A state machine with something to do waits up to so many microseconds for its poller.
+    /// Maximum time that an FSM with pending work waits for its poller, in microseconds.
     pub poll_us: u64,
-    /// A task waits up to so many microseconds for its worker.
+    /// Maximum time that a task waits for its worker, in microseconds.
     pub task_us: u64,
     /// See `RaftStoreConfig`.
     pub messages_per_round: u64,
@@ -29,13 +29,14 @@ pub struct StoreKnobs {
     pub log_gc_count_limit: u64,
     /// See `RaftStoreConfig`.
     pub entry_cache_bytes: u64,
-    /// Bytes that travel in one piece of a snapshot.
+    /// Size of a snapshot chunk, in bytes.
     pub chunk_bytes: u64,
-    /// Per million: a piece of a snapshot is lost, and the transfer with it.
+    /// Probability, per million, that a snapshot chunk is lost, which fails the transfer.
     pub snapshot_loss_ppm: u32,
-    /// How reads are served: 0 through the log, 1 by read index, 2 by lease, 3 by lease beside the peers.
+    /// The read path: 0 through the log, 1 by read index, 2 by lease, 3 by lease without going through the
+    /// peer's FSM.
     pub read_mode: u8,
-    /// What goes beyond the course.
+    /// Parameters for features beyond the course.
     #[serde(default)]
     pub beyond: BeyondKnobs,
 }
@@ -62,117 +63,118 @@ impl Default for StoreKnobs {
     }
 }
 
-/// What goes wrong with stores only. Stores are numbered from 1.
+/// A fault that applies only to clusters of stores. Stores are numbered from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum StoreFault {
-    /// The power fails: of what is not synced, each database keeps a prefix of its own.
+    /// A store loses power. Each of its databases independently keeps a prefix of its unsynced writes.
     PowerLoss {
-        /// Who.
+        /// Id of the affected store.
         node: u64,
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         down_ms: u64,
     },
-    /// The power fails at a write boundary: after so many more calls of a store to its disks (writes, syncs, changes of files).
+    /// A store loses power after `calls` more disk operations (writes, syncs and file changes).
     PowerLossAtWrite {
-        /// Who.
+        /// Id of the affected store.
         node: u64,
-        /// How many calls still go through.
+        /// Number of disk operations that succeed before the power loss.
         calls: u64,
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         down_ms: u64,
     },
-    /// The power fails at a named place in a write.
+    /// A store loses power at a fail point in the write path.
     PowerLossAt {
-        /// Who.
+        /// Id of the affected store.
         node: u64,
-        /// Where.
+        /// The fail point.
         point: FailPoint,
-        /// How often the place is passed before.
+        /// Number of times that the store passes the fail point before the power loss.
         passes: u64,
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         down_ms: u64,
     },
     /// All stores stop at once, and start again together.
     AllDown {
-        /// They lose their power; otherwise only their processes die.
+        /// Whether the stores lose power. Otherwise only their processes crash.
         power: bool,
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         down_ms: u64,
     },
-    /// After so many more writes and syncs of a store, one fails. The store has to stop; it starts again later.
+    /// A write or sync fails after `calls` successful ones. The store must stop, and is restarted later.
     DiskFailure {
-        /// Who.
+        /// Id of the affected store.
         node: u64,
-        /// How many calls still go through.
+        /// Number of writes and syncs that succeed before the failure.
         calls: u64,
         /// For how long it is down, in virtual milliseconds.
         down_ms: u64,
     },
     /// Nothing reaches the current leader; what it sends still arrives.
     DeafLeader {
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         for_ms: u64,
     },
-    /// Messages to and from a store are held back, and arrive all at once in the end.
+    /// Messages to and from a store are held back, and are all delivered when the fault ends.
     Clog {
-        /// Who.
+        /// Id of the affected store.
         node: u64,
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         for_ms: u64,
     },
-    /// The current leader and one of the others do not hear each other. Never in a student's run.
+    /// The link between the current leader and one other store is cut. Never in a student's run.
     Rival {
-        /// Which of the others, from 0.
+        /// Zero-based position of that store among the other stores.
         nth: u64,
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         for_ms: u64,
     },
-    /// What a round of a store writes takes long to be written, while the rest of the store goes on. Never in a student's run.
+    /// A store's disk writes are slow, while the rest of the store keeps running. Never in a student's run.
     SlowDisk {
-        /// Who.
+        /// Id of the affected store.
         node: u64,
         /// How long a round's writes take, in virtual milliseconds.
         write_ms: u64,
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         for_ms: u64,
     },
     /// A store takes long to apply. Never in a student's run.
     SlowApply {
-        /// Who.
+        /// Id of the affected store.
         node: u64,
         /// How long each round of applying waits, in virtual milliseconds.
         wait_ms: u64,
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         for_ms: u64,
     },
-    /// Messages of the past come again, more often than else. Never in a student's run.
+    /// Old messages are redelivered more often than usual. Never in a student's run.
     Strays {
-        /// Per million messages that are sent.
+        /// Number of redeliveries per million sent messages.
         ppm: u32,
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         for_ms: u64,
     },
-    /// The disk of a store has only so much room left, until somebody makes more. Never in a student's run.
+    /// A store's free disk space is limited until the fault ends. Never in a student's run.
     FullDisk {
-        /// Who.
+        /// Id of the affected store.
         node: u64,
-        /// Bytes that still have room.
+        /// Remaining free space, in bytes.
         room_bytes: u64,
-        /// For how long, in virtual milliseconds.
+        /// Duration of the fault, in virtual milliseconds.
         for_ms: u64,
     },
-    /// A store is gone for good, with its disks. Never in a student's run.
+    /// A store and its disks are lost permanently. Never in a student's run.
     Lost {
-        /// Who.
+        /// Id of the affected store.
         node: u64,
     },
-    /// The scheduler starts again, with nothing but what it has saved. Never in a student's run.
+    /// The scheduler restarts with only its persisted state. Never in a student's run.
     SchedulerRestart,
     /// A directory is lost, copied or restored. Never in a student's run.
     Restore(RestoreFault),
 }
 
-/// What an administrator or a failing disk does to a directory. A store is killed for it, and started again.
+/// A change to a data directory by an administrator or a failing disk. An affected store is killed first and
+/// restarted afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RestoreFault {
@@ -215,7 +217,8 @@ pub enum RestoredPart {
     Both,
 }
 
-/// Named places in a store's writes, in the order in which a write passes them. The names are those of TiKV's fail points.
+/// Fail points in a store's write path, in the order in which a write passes them. They are named after
+/// TiKV's fail points.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FailPoint {
@@ -223,16 +226,17 @@ pub enum FailPoint {
     RaftkvAsyncWrite,
     /// A round has collected its writes, and has written nothing.
     RaftBeforeSave,
-    /// kvdb has what the round has for it, and is synced; raftdb has nothing. Only rounds that take a snapshot come by.
+    /// The round's writes to kvdb are written and synced, but those to raftdb are not written. Only rounds
+    /// that install a snapshot pass this point.
     RaftBetweenSave,
-    /// Both databases have what the round has for them; nothing that rests on it was said.
+    /// The round's writes are in both databases, but no message that depends on them has been sent.
     RaftAfterSave,
-    /// A command is carried out, and its answer about to leave the raftstore.
+    /// A command has been executed, and its response is about to leave the raftstore.
     RaftkvAsyncWriteFinish,
 }
 
 impl FailPoint {
-    /// All of them.
+    /// All fail points, in order.
     pub const ALL: [FailPoint; 5] = [
         FailPoint::RaftkvAsyncWrite,
         FailPoint::RaftBeforeSave,
@@ -241,7 +245,7 @@ impl FailPoint {
         FailPoint::RaftkvAsyncWriteFinish,
     ];
 
-    /// The name under which stores know it.
+    /// Returns the name that the store's code uses for this fail point.
     pub fn name(self) -> &'static str {
         match self {
             FailPoint::RaftkvAsyncWrite => "raftkv_async_write",
@@ -253,66 +257,67 @@ impl FailPoint {
     }
 }
 
-/// One request of a client: what for, and how it misbehaves.
+/// One client request, and the way in which it is deliberately invalid, if any.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClientRequest {
-    /// Who asks, from 1. A client has one request under way at a time: the next waits for its answer.
+    /// The client's number, from 1. A client sends its next request only after the previous one has
+    /// completed.
     pub client: u64,
-    /// What for.
+    /// The requested operation.
     pub request: Request,
-    /// How it misbehaves.
+    /// The way in which the request is deliberately invalid.
     #[serde(default)]
     pub oddity: Oddity,
 }
 
-/// What a client asks for. Keys are numbered from 0; each value is written once in a run.
+/// A key-value operation. Keys are numbered from 0, and each value is written at most once in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Request {
-    /// The value of a key.
+    /// Reads a key.
     Get {
-        /// Which.
+        /// The key's number.
         key: u64,
     },
     /// Sets a key.
     Put {
-        /// Which.
+        /// The key's number.
         key: u64,
     },
     /// Removes a key.
     Delete {
-        /// Which.
+        /// The key's number.
         key: u64,
     },
     /// Sets a key if it has the value that this client saw last.
     Cas {
-        /// Which.
+        /// The key's number.
         key: u64,
     },
-    /// Pairs of a range.
+    /// Scans a range of keys.
     Scan {
         /// First key.
         from: u64,
-        /// Key behind the last.
+        /// End key (exclusive).
         to: u64,
-        /// At most so many pairs.
+        /// Maximum number of pairs.
         limit: u64,
-        /// From the highest key downwards.
+        /// Whether to scan in descending key order.
         reverse: bool,
     },
 }
 
-/// How a request is wrong: a store has to refuse it, and nothing else.
+/// A deliberate defect in a request. A store must reject such a request without any other effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Oddity {
-    /// It is not.
+    /// The request is valid.
     #[default]
     None,
-    /// It goes to a store at random, not to the leader.
+    /// The request is sent to a random store instead of the leader.
     AnyStore,
-    /// It names an epoch that is over.
+    /// The request carries a stale region epoch.
     StaleEpoch,
-    /// It names the peer of another store.
+    /// The request is addressed to the peer on another store.
     OtherStore,
-    /// It names a region that does not exist.
+    /// The request is addressed to a region that does not exist.
     OtherRegion,
 }

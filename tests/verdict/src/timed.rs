@@ -7,6 +7,6 @@ use serde::{Deserialize, Serialize};
 pub struct Timed<T> {
     /// Virtual microseconds since the start.
     pub at_us: u64,
-    /// What happens.
+    /// The event.
     pub what: T,
 }

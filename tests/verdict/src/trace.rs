@@ -1,10 +1,10 @@
-//! Everything that happened in one run, for the picture.
+//! The complete record of one run, as input for the trace viewer.
 
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Finding;
 
-/// A run as a space-time diagram sees it.
+/// The data from which the trace viewer draws a run as a space-time diagram.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Trace {
     /// Title: test and seed.
@@ -13,9 +13,9 @@ pub struct Trace {
     pub replay: String,
     /// Peer ids, one column each.
     pub nodes: Vec<u64>,
-    /// What happened, by time. Positions in this list name events.
+    /// The run's events in time order. An event is identified by its position in this list.
     pub events: Vec<Event>,
-    /// What was broken, if anything.
+    /// The violated rules, if any.
     pub findings: Vec<Finding>,
 }
 
@@ -24,20 +24,21 @@ pub struct Trace {
 pub struct Event {
     /// Virtual microseconds since the start.
     pub at_us: u64,
-    /// Peer, or 0 for the surroundings.
+    /// Id of the peer at which the event happened, or 0 for the environment.
     pub node: u64,
-    /// The region that it concerns, and whose state follows. 0: all of a store, with the state of its first region.
+    /// The region that the event concerns, and whose state the following fields describe. 0 means the whole
+    /// store; the fields then describe its first region.
     #[serde(default)]
     pub region: u64,
-    /// What happened.
+    /// The kind of event.
     pub kind: EventKind,
-    /// One line in words.
+    /// A one-line description of the event.
     pub text: String,
     /// Role after the event: `F`, `P`, `C`, `L`; `-` while down.
     pub role: char,
     /// Term after the event.
     pub term: u64,
-    /// Whom the peer has voted for in that term; 0 if nobody.
+    /// The candidate that the peer has voted for in its current term, or 0.
     pub vote: u64,
     /// Commit index after the event.
     pub commit: u64,
@@ -49,18 +50,18 @@ pub struct Event {
     pub log: Vec<(u64, u64)>,
 }
 
-/// What kind of thing happened.
+/// The kind of an event in a trace.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum EventKind {
     /// The peer started, or started again.
     Start,
-    /// The peer died.
+    /// The peer crashed.
     Crash,
     /// A tick that changed something.
     Tick,
     /// The peer sent a message.
     Send {
-        /// Names the message within the trace.
+        /// The message's id within the trace.
         message: u64,
         /// Receiver.
         to: u64,
@@ -69,7 +70,7 @@ pub enum EventKind {
     },
     /// The peer received a message.
     Receive {
-        /// The message.
+        /// The message's id within the trace.
         message: u64,
         /// Sender.
         from: u64,
@@ -78,12 +79,12 @@ pub enum EventKind {
     },
     /// The network lost a message.
     Lose {
-        /// The message.
+        /// The message's id within the trace.
         message: u64,
         /// Receiver that never saw it.
         to: u64,
     },
-    /// A client asked for something.
+    /// A client made a request.
     Client,
     /// The disk is synced.
     Sync,
@@ -91,6 +92,6 @@ pub enum EventKind {
     Apply,
     /// A fault began or ended.
     Fault,
-    /// A promise was broken here: index into [`Trace::findings`].
+    /// A rule was violated here. Contains an index into [`Trace::findings`].
     Violation(usize),
 }

@@ -1,37 +1,41 @@
-//! What plans say of transactions.
+//! The description of transactions in plans.
 
 use serde::{Deserialize, Serialize};
 
-/// A transaction. Keys are numbered from 0, those of transactions apart from all others; in a set of keys, bit 0 is key 0.
+/// A transaction in a plan. Transaction keys are numbered from 0, separately from all other keys. Key sets
+/// are bit masks in which bit 0 is key 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TxnAct {
-    /// Who has it, from 1. A client has one at a time.
+    /// The number of the client that runs the transaction, from 1. A client runs one transaction at a time.
     pub client: u64,
-    /// Keys that it reads first, one by one.
+    /// The set of keys that the transaction reads first, one by one.
     pub reads: u64,
-    /// Then it scans all keys.
+    /// Whether the transaction scans all keys after its reads.
     pub scans: bool,
-    /// Keys that it writes.
+    /// The set of keys that the transaction writes.
     pub writes: u64,
-    /// Those of them that it removes.
+    /// The subset of `writes` that the transaction deletes.
     pub removes: u64,
-    /// Others may take its client for dead after so many virtual milliseconds.
+    /// TTL of the transaction's locks, in virtual milliseconds. After it, other clients may presume this one
+    /// dead.
     pub ttl_ms: u64,
-    /// Its client dies after so many answers; 0: it lives.
+    /// Number of responses after which the client crashes. 0 means that it does not crash.
     pub dies_after: u64,
-    /// What it writes is what it finds there, with its own name behind it.
+    /// Whether each written value is the key's current value with the transaction's name appended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub appends: bool,
-    /// Keys are accounts: of those that it writes, the first pays a coin to each of the others.
+    /// Whether keys are treated as accounts: the first written key transfers one coin to each of the other
+    /// written keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pays: bool,
-    /// Its values are too long to stand in a lock.
+    /// Whether the values are too long to be stored inline in a lock.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_long: bool,
-    /// The clock of its client gains so many percent, or loses them.
+    /// Skew of the client's clock, in percent. A positive value makes it run fast.
     #[serde(default)]
     pub skew_percent: i8,
-    /// It does none of that, but has old versions go: those of so many virtual milliseconds ago (`ttl_ms`).
+    /// Whether the client, instead of running a transaction, garbage-collects versions older than `ttl_ms`
+    /// virtual milliseconds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub collects: bool,
 }

@@ -1,4 +1,4 @@
-//! Shrinking in a world that breaks whenever peers 7 and 40 both campaign.
+//! Tests of the shrinker, using a toy simulation that fails whenever peers 7 and 40 both campaign.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,7 +8,7 @@ use super::*;
 use crate::panics::Panic;
 use crate::simulation::{Calmer, Place};
 
-/// Events of each run.
+/// Number of events in each run of the toy simulation.
 const EVENTS: u64 = 900;
 const GUILTY: [Fault; 2] = [Fault::Campaign { node: 7 }, Fault::Campaign { node: 40 }];
 
@@ -57,7 +57,8 @@ impl Simulation for Toy {
     }
 }
 
-/// What comes of a budget for so many runs, and how many there were.
+/// Shrinks with an event budget that suffices for `runs` runs. Returns the result and the actual number of
+/// runs.
 fn with_runs(runs: u64) -> (Shrunk, u64) {
     let toy = Toy::default();
     let shrunk =
@@ -76,6 +77,7 @@ fn with_events_enough_nothing_is_left_but_what_breaks_the_rule() {
 fn it_ends_with_its_events_and_says_so() {
     let (Shrunk { plan, is_cut_short }, runs) = with_runs(25);
     assert!(is_cut_short && (3..64).contains(&plan.faults.len()), "{} faults", plan.faults.len());
-    // The last candidate is tried under all its noises, and the best one is played once more to find its end.
+    // The last candidate is tried with all noise seeds, and the best plan is run once more to find its end
+    // time.
     assert!((25..=25 + NOISES).contains(&runs), "{runs} runs");
 }
