@@ -1,37 +1,40 @@
-//! Makes a failing run small: fewer peers, a shorter time, fewer faults and operations; then fewer messages.
+//! Shrinks a failing run to fewer peers, a shorter time, fewer faults and operations, and finally fewer
+//! messages.
 //!
-//! Staged delta debugging with "the same rule breaks" as the oracle. A candidate plan counts if it fails under any of a few
-//! noise seeds, because taking one thing away shifts the rest. In the end the run is told as a schedule, and shrunk message by
-//! message.
+//! This is staged delta debugging. A candidate plan is accepted if it violates the same rule under any of a
+//! few noise seeds, because removing one thing shifts the rest of the run. Finally, the run is converted into
+//! an explicit schedule and shrunk message by message.
 //!
-//! The budget is one of simulated events, and no clock is read: the same failure is made the same smaller one on every machine.
+//! The budget counts simulated events rather than time, so a failure shrinks to the same plan on every
+//! machine.
 
 use verdict::{Fault, Layers, Operation, Plan, Step, Strength, Timed};
 
 use crate::rng;
 use crate::simulation::{Played, Simulation, Wrong};
 
-/// Noise seeds under which a candidate is tried.
+/// Number of noise seeds with which each candidate is tried.
 const NOISES: u64 = 3;
-/// One part in so many of the budget goes to the plan before it is told as a schedule.
+/// The plan gets `1 / PLAN_SHARE` of the budget before it is converted into a schedule.
 const PLAN_SHARE: u64 = 4;
-/// What it takes to set a world up and down, in events.
+/// Cost of creating and dropping a world, expressed in events.
 const SET_UP_EVENTS: u64 = 100;
-/// Shorter spans of time are not worth a try.
+/// Shortest span of time that the shrinker tries to remove, in microseconds.
 const SPAN_LEAST_US: u64 = 20_000;
-/// Rounds of a whole pass, at most.
+/// Maximum number of rounds in a shrinking pass.
 const ROUNDS: usize = 4;
 
-/// What a failing run has become.
+/// The result of shrinking a failing run.
 pub struct Shrunk {
     /// The smallest plan that was found.
     pub plan: Plan,
-    /// Whether the budget was spent before nothing more could be taken away.
+    /// Whether the budget ran out before the plan was minimal.
     pub is_cut_short: bool,
 }
 
-/// Looks for a smaller plan that breaks the same rule. Stops when nothing more can be taken away, or when its tries have played
-/// `events_max` events together. Returns the plan itself if it does not fail this way at all.
+/// Searches for a smaller plan that violates the same rule. Stops when nothing more can be removed, or when
+/// its attempts have simulated `events_max` events in total. Returns the original plan if that does not
+/// violate the rule.
 pub fn shrink(
     simulation: &dyn Simulation,
     plan: &Plan,
@@ -44,7 +47,8 @@ pub fn shrink(
         return Shrunk { plan: plan.clone(), is_cut_short: false };
     }
     if plan.schedule.is_empty() && simulation.has_schedules() {
-        // A short plan makes a short schedule; but it is the schedule that gets short beyond what any plan can.
+        // A shorter plan gives a shorter schedule, but a schedule can shrink further than any plan, so it
+        // gets most of the budget.
         shrinker.events_max = events_max / PLAN_SHARE;
         shrinker.shrink_plan();
         shrinker.events_max = events_max;
@@ -62,7 +66,7 @@ struct Shrinker<'a> {
     simulation: &'a dyn Simulation,
     rule: &'a str,
     layers: Layers,
-    /// Played so far, by all tries together.
+    /// Number of events that all attempts have simulated so far.
     events: u64,
     events_max: u64,
     /// The smallest plan so far that fails.
@@ -74,7 +78,7 @@ impl Shrinker<'_> {
         self.events >= self.events_max
     }
 
-    /// The run, if it breaks the rule.
+    /// Runs `plan`, and returns the run if it violates the rule.
     fn fails(&mut self, plan: &Plan) -> Option<Played> {
         let played = self.simulation.play(plan, self.layers, false);
         self.events += SET_UP_EVENTS + played.cost.events;
@@ -82,7 +86,7 @@ impl Shrinker<'_> {
         (wrong.rule() == self.rule).then_some(played)
     }
 
-    /// Takes over a candidate if it fails, under whatever noise.
+    /// Adopts `candidate` as the best plan if it fails with any of the noise seeds. Returns whether it did.
     fn attempt(&mut self, mut candidate: Plan) -> bool {
         if candidate == self.best || self.is_spent() {
             return false;
@@ -103,7 +107,8 @@ impl Shrinker<'_> {
         self.truncate();
         for _ in 0..ROUNDS {
             let before = self.best.clone();
-            // What takes away most comes first: the budget may run out, and every later try is then a shorter run.
+            // Try the largest reductions first: the budget may run out, and they make every later attempt
+            // cheaper.
             self.fewer_peers();
             self.less_time();
             self.drop_kinds();
@@ -118,7 +123,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Nothing that comes after the failure matters.
+    /// Removes everything after the failure from the plan.
     fn truncate(&mut self) {
         let Some(played) = self.fails(&self.best.clone()) else { return };
         let end = played.now.min(self.best.knobs.chaos_ms * 1_000);
@@ -133,7 +138,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Takes out whole spans of time, with all that the plan has in them: what comes after comes sooner.
+    /// Tries to remove whole spans of time with their faults and operations, moving later events forward.
     fn less_time(&mut self) {
         for parts in [2, 4, 8, 16] {
             let mut nth = 0;
@@ -151,7 +156,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// All operations of a kind, all faults of a kind, all of either.
+    /// Tries to remove all operations of one kind, all faults of one kind, all operations, or all faults.
     fn drop_kinds(&mut self) {
         let none = Plan { operations: Vec::new(), ..self.best.clone() };
         self.attempt(none);
@@ -173,7 +178,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Each knob to its default, the loud ones first.
+    /// Tries to reset each knob to its default, starting with the most disruptive.
     fn calm_down(&mut self) {
         let calm = self.simulation.calm_knobs(self.best.knobs.nodes);
         for make_calm in self.simulation.calmer() {
@@ -204,7 +209,7 @@ impl Shrinker<'_> {
         self.ddmin(all, |plan, operations| plan.operations = operations);
     }
 
-    /// As one command where several were proposed together.
+    /// Tries to simplify operations, for example from a batch of commands to a single command.
     fn simpler_operations(&mut self) {
         for at in 0..self.best.operations.len() {
             let mut candidate = self.best.clone();
@@ -217,7 +222,8 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Takes away ever smaller runs of items, as long as the rest still fails.
+    /// Removes ever smaller ranges of `items`, as long as the remaining plan still fails (the ddmin
+    /// algorithm).
     fn ddmin<T: Clone>(&mut self, mut items: Vec<T>, put: impl Fn(&mut Plan, Vec<T>)) {
         let mut chunk = items.len().div_ceil(2);
         while chunk > 0 && !items.is_empty() && !self.is_spent() {
@@ -241,7 +247,8 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Tells the run step by step, if it breaks the rule then as well. What clocks and healing show cannot be told so.
+    /// Converts the plan into an explicit schedule, if that still violates the rule. Violations that depend
+    /// on clocks or on the fault-free phases cannot be reproduced by a schedule.
     fn make_schedule(&mut self) {
         let played = self.simulation.play(&self.best, self.layers, true);
         let (Err(wrong), Some(recorder)) = (&played.result, &played.recorder) else { return };
@@ -269,11 +276,12 @@ impl Shrinker<'_> {
                 break;
             }
         }
-        // What the schedule replaces is not needed to replay it; it stays for running the plan under other noise.
+        // Replaying the schedule does not need the timed faults and operations, but they are kept for running
+        // the plan with other noise seeds.
         self.drop_crash_details();
     }
 
-    /// Leaves out all that one peer does and hears. A group that can do without some gets smaller.
+    /// Tries to remove all steps that involve one peer, and makes the group smaller if possible.
     fn fewer_peers_in_schedule(&mut self) {
         for node in (1..=self.best.knobs.nodes).rev() {
             let mut candidate = self.best.clone();
@@ -294,13 +302,14 @@ impl Shrinker<'_> {
             [Some(one), other].into_iter().flatten().for_each(number);
         }
         candidate.knobs.nodes = left.len() as u64;
-        // What the plan says besides is played under other noise: it must fit the smaller group.
+        // The plan's timed faults and operations are run with other noise seeds, so they must fit the smaller
+        // group too.
         if candidate.knobs.nodes >= 3 && candidate.knobs.nodes < self.best.knobs.nodes {
             self.attempt(candidate);
         }
     }
 
-    /// Ticks become a campaign, or fewer; several commands become one.
+    /// Tries to replace ticks with a campaign or with fewer ticks, and several commands with one.
     fn simpler_steps(&mut self) {
         for at in 0..self.best.schedule.len() {
             let simpler: Vec<Step> = match self.best.schedule[at] {
@@ -327,7 +336,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// A crash that loses nothing is easier to follow than one that loses some writes.
+    /// Tries to make crashes lose no writes, which is easier to follow.
     fn drop_crash_details(&mut self) {
         for at in 0..self.best.schedule.len() {
             if let Step::Crash { node, keep } = self.best.schedule[at]
@@ -341,7 +350,7 @@ impl Shrinker<'_> {
     }
 }
 
-/// Removes what happens from one moment to another, and moves up what happens later.
+/// Removes the events between the times `from` and `to`, and moves later events forward.
 fn cut_out<T>(all: &mut Vec<Timed<T>>, from: u64, to: u64) {
     all.retain(|timed| !(from..to).contains(&timed.at_us));
     all.iter_mut().filter(|timed| timed.at_us >= to).for_each(|timed| timed.at_us -= to - from);
@@ -357,7 +366,7 @@ fn first_of_each<T: PartialEq + Copy>(all: &[T]) -> Vec<T> {
     firsts
 }
 
-/// The steps of a recorded run as a schedule: neighbours that can be told as one are.
+/// Converts the steps of a recorded run into a schedule, merging adjacent steps where possible.
 pub fn compress(steps: &[Step]) -> Vec<Step> {
     let mut short: Vec<Step> = Vec::new();
     for step in steps {

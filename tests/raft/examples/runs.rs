@@ -13,7 +13,7 @@ use harness::suite::Body;
 use raft_tests::suite::SUITES;
 use verdict::Layers;
 
-/// Enough to see what is wrong.
+/// Number of failures after which the program stops.
 const FAILURES_MAX: u64 = 20;
 
 fn main() -> ExitCode {

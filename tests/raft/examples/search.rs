@@ -1,5 +1,5 @@
-//! Walks and searches the reference: `cargo run --release -p raft-tests --example search [walks] [base seed] [part]`. Says how
-//! fast they are, and prints what goes wrong.
+//! Runs random walks and exhaustive searches on the reference solution, and prints their speed and any
+//! failures: `cargo run --release -p raft-tests --example search [walks] [base seed] [part]`.
 
 use std::time::Instant;
 

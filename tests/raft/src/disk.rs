@@ -1,7 +1,7 @@
-//! A disk that tells what is durable from what was merely written.
+//! A simulated disk that distinguishes durable writes from unsynced ones.
 //!
-//! Writes go into a queue, and are visible to the peer at once; [`Disk::sync`] makes all of them durable, and a crash
-//! keeps a *prefix* of the queue. That is how a journal behaves which ends at its first bad record.
+//! Writes enter a queue and are visible to the peer immediately. [`Disk::sync`] makes all of them durable,
+//! and a crash keeps a *prefix* of the queue, like a write-ahead log that ends at its first corrupt record.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use raft::{Index, LogId, NONE, RaftState, Ready, Storage, StorageError, Term, li
 pub struct Image {
     /// Term, vote and commit index.
     pub hard_state: HardState,
-    /// The log starts behind this entry.
+    /// The last entry before the start of the log.
     pub base: LogId,
     /// The log; `entries[0]` has index `base.index + 1`.
     pub entries: Vec<Entry>,
-    /// What the state machine has applied.
+    /// The last entry that the state machine has applied.
     pub applied: LogId,
     /// Digest of the commands applied.
     pub digest: u64,
@@ -30,7 +30,7 @@ pub struct Image {
     pub conf_state: Arc<ConfState>,
 }
 
-/// Digest of a log up to an entry, from the digest `before` it. Equal digests mean equal logs.
+/// Returns the digest of a log up to `entry`, given the digest `before` it. Equal digests mean equal logs.
 pub fn chain(before: u64, entry: &Entry) -> u64 {
     let mut digest = before ^ 0x9e37_79b9_7f4a_7c15;
     for part in [entry.index, entry.term, entry.entry_type as u64, entry.data.len() as u64] {
@@ -55,7 +55,7 @@ pub fn snapshot_digest(snapshot: &Snapshot) -> Option<u64> {
     Some(u64::from_be_bytes(snapshot.data.as_ref().try_into().ok()?))
 }
 
-/// Index and term that `snapshot` stands at; zeros if it has no metadata.
+/// Returns the index and term of the last entry that `snapshot` covers, or zeros if it has no metadata.
 pub fn snapshot_id(snapshot: &Snapshot) -> LogId {
     snapshot.metadata.as_ref().map_or(LogId::default(), |meta| LogId { term: meta.term, index: meta.index })
 }
@@ -82,7 +82,7 @@ impl Image {
         self.base.index + self.entries.len() as u64
     }
 
-    /// Term of the entry at `index`, if the log, or the position before it, has it.
+    /// Returns the term at `index`, if that index is in the log or is the one just before it.
     pub fn term(&self, index: Index) -> Option<Term> {
         match index.checked_sub(self.base.index)? {
             0 => Some(self.base.term),
@@ -90,7 +90,7 @@ impl Image {
         }
     }
 
-    /// Does `write`, and returns the first index of the log that may have changed.
+    /// Applies `write`, and returns the first index of the log that may have changed.
     fn apply(&mut self, write: &Write) -> Index {
         match write {
             Write::Append(entries) => return self.append(entries),
@@ -135,7 +135,7 @@ impl Image {
     }
 }
 
-/// A disk; see the head of this file.
+/// A simulated disk, with a durable image and a queue of unsynced writes.
 #[derive(Clone, Debug, Hash)]
 pub struct Disk {
     view: Image,
@@ -147,7 +147,7 @@ pub struct Disk {
     pub snapshot_busy: bool,
     /// While set, no entry can be read.
     pub unreadable: bool,
-    /// While set, the term of no entry can be read.
+    /// While set, reading the term of any entry fails.
     pub terms_unreadable: bool,
 }
 
@@ -165,7 +165,7 @@ impl Disk {
 
     /// The disk of a peer that is in this term already, with entries of these terms, none of them committed.
     pub fn with_log(voters: &[u64], term: Term, terms: &[Term]) -> Disk {
-        // Some data, as entries without any do not count towards the size of a message.
+        // Give each entry some data, because empty entries do not count towards a message's size limit.
         let entry = |(index, &term): (u64, &Term)| {
             let data = Bytes::copy_from_slice(&term.to_be_bytes());
             Entry { index, term, data, ..Entry::default() }
@@ -193,7 +193,7 @@ impl Disk {
         self.queue.push_back(write);
     }
 
-    /// Writes entries: they replace what stands at and after the first of them.
+    /// Writes entries, replacing all existing entries from the first new index on.
     pub fn append(&mut self, entries: &[Entry]) {
         if !entries.is_empty() {
             self.push(Write::Append(entries.to_vec()));
@@ -205,7 +205,7 @@ impl Disk {
         self.push(Write::HardState(hard_state));
     }
 
-    /// Writes what `ready` hands out, as one batch: a crash keeps all of it or none.
+    /// Writes the state that `ready` asks to persist, as one batch. A crash keeps all of it or none.
     pub fn write_ready(&mut self, ready: &Ready) {
         let mut batch = Vec::new();
         batch.extend(ready.snapshot.clone().map(Write::Install));
@@ -223,8 +223,8 @@ impl Disk {
         self.push(Write::Install(snapshot));
     }
 
-    /// Writes the state machine: everything up to `id` is applied, `digest` sums it up, and the membership is
-    /// `conf_state`, if that has changed. All or nothing.
+    /// Atomically writes the state machine's applied position `id`, its `digest` and, if given, the changed
+    /// membership `conf_state`.
     pub fn set_applied(&mut self, id: LogId, digest: u64, conf_state: Option<ConfState>) {
         let conf_state = conf_state.map_or_else(|| self.view.conf_state.clone(), Arc::new);
         self.push(Write::Applied { id, digest, conf_state });
@@ -244,12 +244,12 @@ impl Disk {
         self.settle(usize::MAX);
     }
 
-    /// Writes that a crash may lose.
+    /// Returns the number of unsynced writes, which a crash may lose.
     pub fn unsynced(&self) -> usize {
         self.queue.len()
     }
 
-    /// The process dies: the first `keep` unsynced writes survive.
+    /// Simulates a crash in which the first `keep` unsynced writes survive.
     pub fn crash(&mut self, keep: usize) {
         self.settle(keep);
         self.queue.clear();
@@ -263,12 +263,12 @@ impl Disk {
         }
     }
 
-    /// What would survive a crash now.
+    /// Returns the durable state, which survives any crash.
     pub fn durable(&self) -> &Image {
         &self.durable
     }
 
-    /// What the peer sees.
+    /// Returns the state that the peer sees, including unsynced writes.
     pub fn view(&self) -> &Image {
         &self.view
     }

@@ -1,4 +1,5 @@
-//! One peer at its seams. Whatever is done to a core is done through here, so that simulation and search judge alike.
+//! The host of one peer. Simulation and search make all calls to a core through it, so that both apply the
+//! same checks.
 //!
 //! ```text
 //! loop {
@@ -20,7 +21,7 @@ use crate::check::{Checker, Violation};
 use crate::core::{Core, Face, Input};
 use crate::disk::{Disk, chain};
 
-/// What the core answered to a call. An error means that it refused, and changed nothing.
+/// The core's result for a call. An error means that the core rejected the call and changed nothing.
 pub type CallResult = raft::Result<()>;
 
 /// One running peer.
@@ -105,7 +106,7 @@ impl Host {
         self.core.storage_mut().sync();
     }
 
-    /// Lets `messages` go out, after checking them against what is durable at this moment.
+    /// Checks that `messages` may be sent, given the state that is durable at this moment.
     ///
     /// # Errors
     /// The rule that one of them breaks.
@@ -135,7 +136,7 @@ impl Host {
                 let change = ConfChange::decode(entry.data.as_ref()).unwrap_or_default();
                 self.call(Input::ApplyConfChange(entry.index, &change), checker)?
                     .expect("what is applied is never refused");
-                // As the core sees it: the checks have compared that with what it should be.
+                // Use the core's membership, which the checker has already verified.
                 let conf_state = self.core.conf_state();
                 self.core.storage_mut().set_applied(applied, digest, Some(conf_state));
             }
@@ -147,10 +148,10 @@ impl Host {
         Ok(())
     }
 
-    /// Gives `ready` back: it is durable, and its messages are sent.
+    /// Advances the core past `ready`, whose writes must be durable and whose messages must be sent.
     ///
     /// # Errors
-    /// The rule that the core breaks thereby.
+    /// The rule that the core violates in this call.
     pub fn advance(&mut self, ready: Ready, checker: &mut Checker) -> Result<(), Violation> {
         let installed = ready.snapshot.as_ref().map(|snapshot| crate::disk::snapshot_id(snapshot).index);
         self.core.advance(ready);
@@ -161,51 +162,51 @@ impl Host {
         Ok(())
     }
 
-    /// Drops the log up to `index`, which must be applied, and lowered to what is if it is not.
+    /// Compacts the log up to `index`, or up to the applied index if that is lower.
     pub fn compact(&mut self, index: Index, checker: &mut Checker) -> Result<(), Violation> {
         let disk = self.core.storage_mut();
         disk.compact(index.min(disk.view().applied.index));
         checker.after_compaction(self.id, &self.core)
     }
 
-    /// The process dies. The first `keep` unsynced writes survive.
+    /// Crashes the peer and returns its disk. The first `keep` unsynced writes survive.
     pub fn crash(mut self, keep: usize) -> Disk {
         let mut disk = std::mem::replace(self.core.storage_mut(), Disk::new(&[]));
         disk.crash(keep);
         disk
     }
 
-    /// The peer as it shows itself.
+    /// Returns the status that the peer reports.
     pub fn status(&self) -> Status {
         self.core.status()
     }
 
-    /// The group, as the peer sees it.
+    /// Returns the membership according to the peer.
     pub fn conf_state(&self) -> ConfState {
         self.core.conf_state()
     }
 
-    /// This peer.
+    /// Returns the peer's id.
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// The core.
+    /// Returns the peer's Raft core.
     pub fn core(&self) -> &Core {
         &self.core
     }
 
-    /// The disk.
+    /// Returns the peer's disk.
     pub fn disk(&self) -> &Disk {
         self.core.storage()
     }
 
-    /// The disk, to change how it behaves.
+    /// Returns the peer's disk mutably, so that a test can inject faults.
     pub fn disk_mut(&mut self) -> &mut Disk {
         self.core.storage_mut()
     }
 
-    /// Shows the checks what has become durable.
+    /// Informs the checker of the state that has become durable.
     fn refresh(&mut self, checker: &mut Checker) {
         let disk = self.core.storage_mut();
         let from = disk.take_changed();

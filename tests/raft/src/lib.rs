@@ -1,21 +1,21 @@
-//! Simulated Raft groups, the checks that judge them, and the graded suites of the Raft parts.
+//! Simulated Raft groups, their checker, and the graded suites of the Raft parts.
 //!
 //! ```text
-//!   main            takes a job from the supervisor, answers with records (`harness::worker`)
-//!     └── suite     which tests there are, and their points
-//!          ├── unit     exact tests: one scene, one promise
+//!   main            receives a job from the supervisor and responds with records (`harness::worker`)
+//!     └── suite     the list of tests and their points
+//!          ├── unit     unit tests: one scenario and one requirement each
 //!          ├── sim      a group in virtual time, under faults drawn from a seed
-//!          └── search   a group without time: all orders of a few events, or random ones
-//!               └── host     one peer at its seams; every call is judged
-//!                    ├── check    what is legal: relation, invariants, ghost state
-//!                    ├── core     one face for `Raft` and `RawNode`
-//!                    └── disk     tells what is durable from what was merely written
+//!          └── search   a group without a clock: all orders of a few events, or random walks
+//!               └── host     drives one peer and passes every call to the checker
+//!                    ├── check    the checker: transition relation, invariants, ghost state
+//!                    ├── core     a uniform interface to `Raft` and `RawNode`
+//!                    └── disk     a disk that distinguishes durable from unsynced writes
 //! ```
 //!
-//! Arrows point down only. Nothing here looks into the core: whatever is judged comes out of its public interface
-//! (`status`, `log_term`, `progress`, `conf_state`, `Ready`), so students may restructure everything behind it.
+//! Dependencies point down only. The checks use only the core's public interface (`status`, `log_term`,
+//! `progress`, `conf_state`, `Ready`), so students may restructure its internals freely.
 //!
-//! # What is promised, and where it is checked
+//! # Guarantees and their checks
 //!
 //! | property | section | rules | module |
 //! |---|---|---|---|
@@ -27,7 +27,7 @@
 //! | Leader Completeness | §5.4 | R4 | `check::invariant::leader_completeness` |
 //! | State Machine Safety | §5.4.3 | R5 | `check::invariant::committed` |
 //! | the commit rule | §5.3, §5.4.2 | R12, R13, R16, R17, R33, R37, R38 | `check::relation::commit`, `check::invariant::committed` |
-//! | on disk before it is said | figure 2 | R9, R10, R11, R40 | `check::invariant::durable` |
+//! | persist before sending | figure 2 | R9, R10, R11, R40 | `check::invariant::durable` |
 //! | restart | figure 2 | R6, R8 | `check::invariant::restart` |
 //! | snapshots | §7 | R21, R22 | `check::relation::snapshot` |
 //! | membership change | thesis §4 | R23 | `check::invariant::conf_change` |

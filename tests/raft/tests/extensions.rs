@@ -1,5 +1,5 @@
-//! What the core does beyond the course (pre-vote, check-quorum, read index, learners) under the same faults and checks as
-//! the rest. No student is graded on it.
+//! Ungraded tests of the core's features beyond the course (pre-vote, check-quorum, read index and learners).
+//! They use the same faults and checks as the graded simulations.
 
 use std::ops::Range;
 
@@ -13,15 +13,16 @@ fn extensions_survive_faults() {
     survives("soak::extensions");
 }
 
-/// A core whose followers forget their promise with the term (`self.promise = Promise::none()` where `Raft::on_higher_term` becomes a
-/// follower) gives stale reads at seeds 17, 108, 115 and 189.
+/// Checks lease reads under faults. If followers forget the leader's lease on a higher term
+/// (`self.promise = Promise::none()` where `Raft::on_higher_term` becomes a follower), seeds 17, 108, 115 and
+/// 189 give stale reads.
 #[test]
 fn leases_survive_faults() {
     survives("soak::leases");
 }
 
-/// A snapshot came while entries before it were still being applied. The membership change among them does nothing any more, as the
-/// snapshot has brought its effect, and R23 took that for a fault.
+/// Regression test for a false positive of R23. A snapshot arrived while earlier entries were still being
+/// applied. A membership change among them then has no effect, because the snapshot already includes it.
 #[test]
 fn a_change_that_a_snapshot_has_overtaken_is_no_fault() {
     passes("soak::leases", 21_712..21_713);

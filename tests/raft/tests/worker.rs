@@ -1,4 +1,5 @@
-//! The worker as its supervisor sees it: jobs in, records out, over a socketpair that is its standard input.
+//! End-to-end tests of the worker process. They send jobs and read records over the socketpair that is its
+//! standard input, as the supervisor does.
 
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -90,7 +91,8 @@ fn an_exact_test_passes() {
     assert!(matches!(records.last(), Some(Record::Passed { .. })), "{records:?}");
 }
 
-/// What a worker without the code under test makes of a run, by the answers that were given in it.
+/// Runs `run` with evidence, lets `spoil` modify the evidence, and has a second worker verify it. Returns the
+/// records of both workers.
 fn judged(run: &Run, spoil: impl FnOnce(&mut Vec<u8>)) -> (Vec<Record>, Vec<Record>) {
     let run = Run { evidence: true, ..run.clone() };
     let mut first = answers(&Job::Run(run.clone()));

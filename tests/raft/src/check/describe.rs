@@ -1,14 +1,14 @@
-//! Peers and messages, in words.
+//! Human-readable descriptions of peers and messages.
 
 use proto::eraftpb::{Entry, Message, MessageType};
 use raft::{Role, Status};
 
 use crate::disk::snapshot_id;
 
-/// More entries than these are told by the first and the last.
+/// Maximum number of entries that are listed in full. Of more, only the first and last are shown.
 const ENTRIES_SHOWN: usize = 12;
 
-/// A role in words.
+/// Returns the lowercase name of a role.
 pub fn role_name(role: Role) -> &'static str {
     match role {
         Role::Follower => "follower",
@@ -18,7 +18,7 @@ pub fn role_name(role: Role) -> &'static str {
     }
 }
 
-/// A peer, in a few words.
+/// Formats a peer's status as one line.
 pub fn describe_status(status: &Status) -> String {
     let Status { id, term, vote, leader_id, commit, last, .. } = *status;
     let role = role_name(status.role);
@@ -30,13 +30,13 @@ pub fn describe_status(status: &Status) -> String {
     )
 }
 
-/// A message, in a few words: `MsgAppendResponse 3→1 (term 3, holds all up to 2)`.
+/// Formats a message, as in `MsgAppendResponse 3→1 (term 3, matches up to 2)`.
 pub fn describe_message(message: &Message) -> String {
     let kind = message.msg_type().as_str_name();
     format!("{kind} {}→{} ({})", message.from, message.to, contents(message))
 }
 
-/// The same where sender and receiver are known: `MsgAppendResponse (term 3, holds all up to 2)`.
+/// Formats a message without its sender and receiver, as in `MsgAppendResponse (term 3, matches up to 2)`.
 pub fn describe_contents(message: &Message) -> String {
     format!("{} ({})", message.msg_type().as_str_name(), contents(message))
 }
@@ -67,7 +67,7 @@ fn contents(message: &Message) -> String {
     }
 }
 
-/// Entries as `[4@2 5@2]`: index and term of each. Of many, the first and the last.
+/// Formats entries by index and term, as in `[4@2 5@2]`. A long list shows only the first and last.
 pub fn describe_entries(entries: &[Entry]) -> String {
     let id = |entry: &Entry| format!("{}@{}", entry.index, entry.term);
     match entries {

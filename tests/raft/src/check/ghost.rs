@@ -1,4 +1,4 @@
-//! What the group has done so far, as no single peer knows it.
+//! Ghost state: the history of the whole group, which only the checker keeps and no single peer knows.
 
 use std::hash::{Hash, Hasher};
 
@@ -9,20 +9,22 @@ use super::peers::PerPeer;
 /// One committed entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Committed {
-    /// Its term.
+    /// The entry's term.
     pub term: Term,
-    /// Digest of the log up to it.
+    /// Digest of the log up to and including the entry.
     pub chain: u64,
-    /// No later than the term in which it was committed, and at least the term of whoever was first seen to rely on it.
+    /// The term from which the entry counts as committed. It is no later than the term in which the entry was
+    /// committed, and at least the term of the first peer that was seen to rely on it.
     pub commit_term: Term,
 }
 
-/// Facts about the whole group, collected at the seams.
+/// The history of the whole group, collected from the peers' inputs and outputs.
 #[derive(Clone, Debug, Default)]
 pub struct Ghost {
     /// (term, leader), by term.
     leaders: Vec<(Term, u64)>,
-    /// (index, term, digest of the log up to there), by index and term: whatever was seen in any log.
+    /// (index, term, digest of the log up to that entry) for every entry seen in any log, sorted by index and
+    /// term.
     prefixes: Vec<(Index, Term, u64)>,
     /// `committed[i]` is at index `i + 1`.
     committed: Vec<Committed>,
@@ -32,7 +34,7 @@ pub struct Ghost {
     pub spoken: PerPeer,
 }
 
-// Two states that differ only in what their past was called are the same to a search, as far as the future is concerned.
+// The hash omits history that does not affect future checks, so that a search treats such states as equal.
 impl Hash for Ghost {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.leaders.last().hash(state);
@@ -42,17 +44,17 @@ impl Hash for Ghost {
 }
 
 impl Ghost {
-    /// Who was seen to lead `term`.
+    /// Returns the peer that was seen to lead `term`.
     pub fn leader_of(&self, term: Term) -> Option<u64> {
         self.leaders.binary_search_by_key(&term, |&(term, _)| term).ok().map(|at| self.leaders[at].1)
     }
 
-    /// How many terms have had a leader.
+    /// Returns the number of terms that have had a leader.
     pub fn leaders(&self) -> u64 {
         self.leaders.len() as u64
     }
 
-    /// Takes note of the leader of `term`; returns another one that was seen before.
+    /// Records the leader of `term`. If a different leader was already recorded for it, returns that one.
     pub fn note_leader(&mut self, term: Term, leader: u64) -> Option<u64> {
         match self.leaders.binary_search_by_key(&term, |&(term, _)| term) {
             Ok(at) => Some(self.leaders[at].1).filter(|&other| other != leader),
@@ -63,7 +65,8 @@ impl Ghost {
         }
     }
 
-    /// Digest of every log that holds an entry of this index and term, if one was seen. The empty log has digest 0.
+    /// Returns the digest of the log up to the entry with this index and term, if such an entry was seen. The
+    /// empty log has digest 0.
     pub fn prefix(&self, index: Index, term: Term) -> Option<u64> {
         if index == 0 {
             return Some(0);
@@ -72,9 +75,10 @@ impl Ghost {
         found.ok().map(|at| self.prefixes[at].2)
     }
 
-    /// Takes note of a log that ends with this index and term; returns false if another one was seen.
+    /// Records the digest of a log that ends with this index and term. Returns `false` if a different digest
+    /// was already recorded.
     pub fn note_prefix(&mut self, index: Index, term: Term, chain: u64) -> bool {
-        // Most come at the end.
+        // Most new prefixes belong at the end of the list.
         let key = (index, term);
         if self.prefixes.last().is_none_or(|&(index, term, _)| (index, term) < key) {
             self.prefixes.push((index, term, chain));
@@ -89,28 +93,29 @@ impl Ghost {
         }
     }
 
-    /// Highest index known to be committed.
+    /// Returns the highest index known to be committed.
     pub fn commit(&self) -> Index {
         self.committed.len() as Index
     }
 
-    /// The entry committed at `index`, if one is known.
+    /// Returns the entry committed at `index`, if one is known.
     pub fn committed(&self, index: Index) -> Option<&Committed> {
         self.committed.get(index.checked_sub(1)? as usize)
     }
 
-    /// Highest index that was committed in a term before `term`.
+    /// Returns the highest index that was committed in a term before `term`.
     pub fn commit_before(&self, term: Term) -> Index {
         let later = self.committed.iter().rev().take_while(|entry| entry.commit_term >= term).count();
         (self.committed.len() - later) as Index
     }
 
-    /// Takes note that the entry behind the highest known one is committed too.
+    /// Records `entry` as committed at the index after the highest known one.
     pub fn note_committed(&mut self, entry: Committed) {
         self.committed.push(entry);
     }
 
-    /// Takes note of a vote that was sent; returns another candidate who got it before.
+    /// Records a vote that was sent. If the voter already voted for a different candidate in that term,
+    /// returns that one.
     pub fn note_vote(&mut self, voter: u64, term: Term, candidate: u64) -> Option<u64> {
         match self.votes.binary_search_by_key(&(voter, term), |&(voter, term, _)| (voter, term)) {
             Ok(at) => Some(self.votes[at].2).filter(|&other| other != candidate),

@@ -3,10 +3,10 @@
 use harness::rule::{Rule, Violation};
 use verdict::{Layers, Strength};
 
-/// Whether all is well; if not, which rule is broken. Boxed by nobody: it is made at most once in a run.
+/// The result of a check. The violation is not boxed, because a run creates at most one.
 pub(crate) type Verdict = Result<(), Violation>;
 
-/// Decides which rules may accuse.
+/// The settings that decide which rules can fail a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Judge {
     pub(super) layers: Layers,
@@ -16,7 +16,7 @@ pub(crate) struct Judge {
 }
 
 impl Judge {
-    /// Accuses `node` of breaking `rule`, unless `holds`, or the layer of the rule is switched off.
+    /// Returns a violation of `rule` by `node`, unless `holds` is true or the rule's layer is disabled.
     pub(crate) fn ensure(
         &self,
         holds: bool,
@@ -38,7 +38,7 @@ impl Judge {
     }
 }
 
-/// Remembers a broken `Should` rule, once for each peer.
+/// Records a violation of a `Should` rule, at most once per rule and peer.
 pub(crate) fn advise(
     findings: &mut Vec<Violation>,
     rule: &'static Rule,

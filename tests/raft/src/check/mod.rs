@@ -1,20 +1,20 @@
-//! The checks: what is legal, judged at each call that crosses a seam.
+//! The checker, which verifies every call to a peer and every message and write that the peer produces.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | [`rules`] | every rule in words, with its section in the paper |
-//! | `relation` | the executable specification: is *this* transition of *this* peer legal? Names the guilty call |
-//! | `invariant` | what must hold for the whole group and over time, one file each; remembers in `ghost` |
+//! | [`rules`] | the text of every rule, with its section in the paper |
+//! | `relation` | the executable specification, which checks single transitions and identifies the faulty call |
+//! | `invariant` | properties of the whole group over time, one file each; their history is kept in `ghost` |
 //! | `judge` | decides whether a violated rule fails the run |
-//! | `observe` | keeps the memory up to date: what each peer has heard, promised and handed out |
+//! | `observe` | updates the checker's record of what each peer has received, sent and returned |
 //!
-//! The specification is a *relation*, not a second implementation: batching, pipelining, hints or none, eager or lazy
-//! commit broadcasts, extra messages, dropped requests, late answers and other timeouts are all legal. A rule may accuse
-//! only if *no* correct implementation could have done what was seen.
+//! The specification is a *relation*, not a second implementation. Batching, pipelining, optional hints,
+//! eager or lazy commit broadcasts, extra messages, dropped requests, late responses and different timeouts
+//! are all legal. A rule may fail a run only if *no* correct implementation could have behaved as observed.
 //!
-//! What is compared is what a peer shows of itself ([`raft::Status`], the terms of its log) before and after a call, and what
-//! it hands out in its `Ready`s. Messages are judged twice: when they come out of a `Ready`, against what the peer knows,
-//! and when they go out, against what is durable at that moment.
+//! The checker compares a peer's observable state ([`raft::Status`] and the terms of its log) before and
+//! after each call, and inspects its `Ready`s. It checks each message twice: against the peer's state when a
+//! `Ready` returns it, and against the durable state when it is sent.
 
 mod describe;
 mod ghost;
@@ -44,7 +44,7 @@ pub use describe::{describe_contents, describe_entries, describe_message, descri
 pub use harness::rule::{Rule, Violation};
 pub use peers::PEERS_MAX;
 
-/// What the checks must know of the group.
+/// The group's configuration, as far as the checker needs it.
 #[derive(Clone, Debug)]
 pub struct Setup {
     /// Peers of the group at the start.
@@ -55,11 +55,11 @@ pub struct Setup {
     pub heartbeat_ticks: u32,
     /// See `raft::Config`.
     pub check_quorum: bool,
-    /// Through which face the cores are driven.
+    /// The API through which the cores are driven.
     pub face: Face,
 }
 
-/// All checks, with all that they remember. Cheap to clone while logs are short.
+/// The checker for one group, with all of its recorded state. Cheap to clone while logs are short.
 #[derive(Clone, Debug)]
 pub struct Checker {
     judge: Judge,
@@ -70,7 +70,7 @@ pub struct Checker {
     timeouts: invariant::random_timer::Timeouts,
 }
 
-// Only what decides the future: see `Ghost`.
+// Hash only the state that affects future checks; see `Ghost`.
 impl Hash for Checker {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.ghost.hash(state);
@@ -78,7 +78,7 @@ impl Hash for Checker {
 }
 
 impl Checker {
-    /// Checks for a fresh group.
+    /// Creates the checker for a new group.
     ///
     /// # Panics
     /// If an id is not below [`PEERS_MAX`].
@@ -95,27 +95,27 @@ impl Checker {
         }
     }
 
-    /// `Should` rules that were broken so far: each rule once for each peer.
+    /// Returns the violations of `Should` rules so far, at most one per rule and peer.
     pub fn findings(&self) -> &[Violation] {
         &self.findings
     }
 
-    /// Highest index known to be committed by the group.
+    /// Returns the highest index that the group is known to have committed.
     pub fn committed(&self) -> Index {
         self.ghost.commit()
     }
 
-    /// How many terms have had a leader.
+    /// Returns the number of terms that have had a leader.
     pub fn leaders(&self) -> u64 {
         self.ghost.leaders()
     }
 
-    /// Who was seen to lead `term`.
+    /// Returns the peer that was seen to lead `term`.
     pub fn leader_of(&self, term: raft::Term) -> Option<u64> {
         self.ghost.leader_of(term)
     }
 
-    /// Judges what only a whole run can show.
+    /// Checks the rules that can be decided only at the end of a run.
     ///
     /// # Errors
     /// The rule that the run breaks.
@@ -244,10 +244,11 @@ impl Checker {
     }
 }
 
-/// No run gets so far.
+/// An upper bound on plausible terms and indexes. No correct run reaches it.
 const FAR: u64 = u64::MAX / 2;
 
-/// What a peer says of itself is no number at which the checks themselves would stumble.
+/// Checks that a peer's status has plausible values, so that the checker's own arithmetic cannot fail on
+/// them.
 fn possible(judge: &Judge, id: u64, status: &raft::Status) -> Verdict {
     let raft::Status { term, commit, applied, first_index, last, .. } = *status;
     let numbers = [term, commit, applied, first_index, last.term, last.index];

@@ -1,4 +1,4 @@
-//! Keeps the memory of the checks up to date. Judges nothing.
+//! Updates the checker's record of each peer. This module checks no rules.
 
 use proto::eraftpb::{EntryType, Message, MessageType};
 use raft::{Config, Index, LogId, NONE, Ready, Role, Status, Term};
@@ -12,15 +12,15 @@ use crate::disk::{Image, chain, mix, snapshot_digest, snapshot_id};
 /// How a call changed the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Not at all.
+    /// The log did not change.
     None,
-    /// From this index on.
+    /// The log changed from this index on.
     From(Index),
-    /// A snapshot replaced it.
+    /// A snapshot at this position replaced the log.
     Restored(LogId),
 }
 
-/// A peer is about to start from `disk`.
+/// Initializes the view of a peer that is about to start from `disk`.
 pub fn boot(view: &mut View, ghost: &mut Ghost, id: u64, disk: &Image, config: &Config) {
     let durable = std::mem::take(&mut view.durable);
     *view = View { durable, ..View::default() };
@@ -52,7 +52,7 @@ pub fn boot(view: &mut View, ghost: &mut Ghost, id: u64, disk: &Image, config: &
     view.now = Status { id, ..Status::default() };
 }
 
-/// A peer hears something: votes and acknowledgements count for it from now on.
+/// Records the votes and acknowledgements in a peer's input, so that they count in later checks.
 pub fn heard(view: &mut View, ghost: &Ghost, input: Input<'_>) {
     let now = &view.now;
     if !matches!(input, Input::Ready | Input::Advance | Input::AdvanceApply(_)) {
@@ -74,7 +74,8 @@ pub fn heard(view: &mut View, ghost: &Ghost, input: Input<'_>) {
             }
             if now.role == Role::Leader {
                 let acked = message.msg_type() == MessageType::MsgAppendResponse && !message.reject;
-                // A commit index is a proof as well: what is committed is in every later leader's log.
+                // A commit index also proves a match, because committed entries are in every later leader's
+                // log.
                 let index = if acked { message.index.max(message.commit) } else { message.commit };
                 view.lead.acked.raise(message.from, index);
             }
@@ -90,7 +91,7 @@ pub fn heard(view: &mut View, ghost: &Ghost, input: Input<'_>) {
     }
 }
 
-/// How the log differs from the mirror, which still shows it as before the call.
+/// Returns how the call changed the log, by comparing it with the mirror, which is not updated yet.
 pub fn log_change(view: &View, input: Input<'_>, post: &Status, core: &Core) -> Change {
     let last = view.log.last();
     if let Input::Step(message) = input {
@@ -102,7 +103,7 @@ pub fn log_change(view: &View, input: Input<'_>, post: &Status, core: &Core) -> 
         }
         if message.msg_type() == MessageType::MsgAppend && message.term >= view.now.term {
             let end = message.index + message.entries.len() as u64;
-            // Compacted entries cannot be asked for, and cannot change.
+            // Compacted entries cannot be queried and cannot change.
             let start = message.index.max(view.log.base() + 1).max(post.first_index);
             let differs = |&index: &Index| view.log.term(index) != core.log_term(index);
             if let Some(from) = (start..=end.min(last.index).min(post.last.index)).find(differs) {
@@ -120,14 +121,14 @@ pub fn log_change(view: &View, input: Input<'_>, post: &Status, core: &Core) -> 
     Change::From(from)
 }
 
-/// Asks for the group again if the call may have changed it.
+/// Rereads the membership from the core if the call may have changed it.
 pub fn group(view: &mut View, input: Input<'_>, change: &Change, core: &Core) {
     if matches!(input, Input::ApplyConfChange(..)) || matches!(change, Change::Restored(_)) {
         view.group = Group::of(&core.conf_state());
     }
 }
 
-/// The call was legal: take over what it did.
+/// Updates the view with the effects of a call that was found legal.
 pub fn update(
     view: &mut View,
     input: Input<'_>,
@@ -165,7 +166,7 @@ pub fn update(
         if post.last.index >= from {
             view.mark_dirty(lowest.max(view.log.base() + 1), from);
         } else if view.handed.dirty.1 > post.last.index {
-            // Shortened and not filled again: nothing is left to hand out.
+            // The log was truncated without new entries, so none are pending.
             view.handed.dirty = (CLEAN, CLEAN);
         }
         view.log.truncate(from);
@@ -177,7 +178,7 @@ pub fn update(
     if let Input::ApplyConfChange(_, change) = input
         && !view.group.voters.has(change.node_id)
     {
-        // Should it come back, its leader starts anew with it.
+        // If the peer rejoins, the leader starts tracking it from scratch.
         view.lead.matched.clear(change.node_id);
     }
     if let Input::ApplyConfChange(_, change) = input {
@@ -223,7 +224,7 @@ fn role(view: &mut View, pre: &Status, post: &Status) {
     }
 }
 
-/// The Ready was legal: remember what it handed out.
+/// Records the contents of a `Ready` that was found legal.
 pub fn handed_out(view: &mut View, ready: &Ready) {
     view.handed.acks.clear();
     view.handed.repeatable.clear();
@@ -240,7 +241,8 @@ pub fn handed_out(view: &mut View, ready: &Ready) {
     view.handed.first = false;
 }
 
-/// Kinds that a core makes only when something comes in from outside.
+/// Returns whether a core produces messages of type `kind` only in reaction to an input. Such a message must
+/// not be repeated without new input.
 pub fn is_repeatable(kind: MessageType) -> bool {
     use MessageType::*;
     matches!(
@@ -254,7 +256,7 @@ pub fn is_repeatable(kind: MessageType) -> bool {
     )
 }
 
-/// Tells messages without entries apart.
+/// Returns a hash that distinguishes messages without entries.
 pub fn fingerprint(message: &Message) -> u64 {
     let Message { msg_type, to, term, index, log_term, commit, .. } = *message;
     let parts: [Term; 6] = [msg_type as u64, to, term, index, log_term, commit];

@@ -10,30 +10,30 @@ pub const PEERS_MAX: usize = 16;
 pub struct Peers(u32);
 
 impl Peers {
-    /// The peers of a list.
+    /// Returns the set of the given ids.
     pub fn of(ids: &[u64]) -> Peers {
         ids.iter().fold(Peers::default(), |set, &id| set.with(id))
     }
 
-    /// The same with `id`.
+    /// Returns this set with `id` added.
     #[must_use]
     pub fn with(self, id: u64) -> Peers {
         Peers(self.0 | Peers::bit(id))
     }
 
-    /// The same without `id`.
+    /// Returns this set with `id` removed.
     #[must_use]
     pub fn without(self, id: u64) -> Peers {
         Peers(self.0 & !Peers::bit(id))
     }
 
-    /// Those that are in either.
+    /// Returns the union of the two sets.
     #[must_use]
     pub fn or(self, other: Peers) -> Peers {
         Peers(self.0 | other.0)
     }
 
-    /// Those that are in both.
+    /// Returns the intersection of the two sets.
     #[must_use]
     pub fn and(self, other: Peers) -> Peers {
         Peers(self.0 & other.0)
@@ -44,12 +44,12 @@ impl Peers {
         self.0 & Peers::bit(id) != 0
     }
 
-    /// How many there are.
+    /// Returns the number of peers in the set.
     pub fn count(self) -> u32 {
         self.0.count_ones()
     }
 
-    /// Whether there are none.
+    /// Returns whether the set is empty.
     pub fn is_empty(self) -> bool {
         self.0 == 0
     }
@@ -59,7 +59,7 @@ impl Peers {
         self.and(part).count() * 2 > self.count()
     }
 
-    /// The members, ascending.
+    /// Returns the ids in ascending order.
     pub fn iter(self) -> impl Iterator<Item = u64> {
         (0..PEERS_MAX as u64).filter(move |&id| self.has(id))
     }
@@ -78,9 +78,9 @@ impl std::fmt::Display for Peers {
 /// A group: voters and learners.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Group {
-    /// Their votes and logs count.
+    /// The peers that count towards elections and commits.
     pub voters: Peers,
-    /// They only receive.
+    /// The peers that receive the log but do not count towards a quorum.
     pub learners: Peers,
 }
 
@@ -90,42 +90,42 @@ impl Group {
         Group { voters: Peers::of(&state.voters), learners: Peers::of(&state.learners) }
     }
 
-    /// Voters and learners.
+    /// Returns the voters and learners together.
     pub fn members(self) -> Peers {
         self.voters.or(self.learners)
     }
 }
 
-/// A number for each peer.
+/// A table with one `u64` value per peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct PerPeer([u64; PEERS_MAX]);
 
 impl PerPeer {
-    /// Number of peer `id`.
+    /// Returns the value of peer `id`.
     pub fn get(&self, id: u64) -> u64 {
         self.0.get(id as usize).copied().unwrap_or(0)
     }
 
-    /// Raises the number of peer `id` to `value`; never lowers it.
+    /// Raises the value of peer `id` to at least `value`.
     pub fn raise(&mut self, id: u64, value: u64) {
         if let Some(number) = self.0.get_mut(id as usize) {
             *number = (*number).max(value);
         }
     }
 
-    /// Raises the number of every peer by one.
+    /// Increments the value of every peer.
     pub fn count(&mut self) {
         self.0.iter_mut().for_each(|number| *number += 1);
     }
 
-    /// Puts the number of peer `id` back to 0.
+    /// Resets the value of peer `id` to 0.
     pub fn clear(&mut self, id: u64) {
         if let Some(number) = self.0.get_mut(id as usize) {
             *number = 0;
         }
     }
 
-    /// The peers of `among` whose number is at least `value`.
+    /// Returns the peers in `among` whose value is at least `value`.
     pub fn at_least(&self, value: u64, among: Peers) -> Peers {
         among.iter().filter(|&id| self.get(id) >= value).fold(Peers::default(), Peers::with)
     }

@@ -1,7 +1,8 @@
-//! Every rule, in words that a student can learn from.
+//! The text of every Raft rule, written for students.
 //!
-//! `R1` to `R26` are the classic promises of Raft and of our API; the others judge single transitions. `W` rules are good
-//! practice only: they never fail a run, and are named as the probable cause when something else does.
+//! `R1` to `R26` are the classic guarantees of Raft and of this API, and the other `R` rules check single
+//! transitions. `W` rules are only recommendations: they never fail a run, but are reported as the probable
+//! cause of another failure.
 
 use harness::rules;
 

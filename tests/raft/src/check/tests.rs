@@ -1,7 +1,7 @@
-//! The checks, checked: an illegal step that nobody's core takes is forged, and the rule must trip.
+//! Tests of the checker. Each forges an illegal step and expects the corresponding rule to fail.
 //!
-//! A real core is driven; what is forged is what the checks are told of it: another message than the core has seen, another
-//! `Ready` than it handed out, or a disk that lost what it had.
+//! The tests drive a real core but misinform the checker: it sees a different message than the core received,
+//! a different `Ready` than the core returned, or a disk that has lost data.
 
 use bytes::Bytes;
 use proto::eraftpb::{Entry, HardState, Message, MessageType};
@@ -13,7 +13,7 @@ use super::{Checker, Setup, Violation, rules};
 use crate::core::{Core, Face, Input};
 use crate::disk::Disk;
 
-/// One peer and the checks, of the group {1, 2, 3}.
+/// Test fixture: one peer of the group {1, 2, 3} and its checker.
 struct Scene {
     core: Core,
     checker: Checker,
@@ -40,7 +40,7 @@ impl Scene {
         Scene { core, checker }
     }
 
-    /// The core sees `seen`, the checks are told `told`.
+    /// Delivers `seen` to the core, but tells the checker that `told` was delivered.
     fn step(&mut self, seen: &Message, told: &Message) -> Result<(), Violation> {
         let result = self.core.step(seen.clone());
         self.checker.after_call(ME, Input::Step(told), &result, &self.core)
@@ -61,7 +61,7 @@ impl Scene {
         self.checker.after_call(ME, Input::Propose(&data), &result, &self.core).expect("a legal proposal");
     }
 
-    /// Takes a `Ready`, lets `forge` spoil it, and judges it.
+    /// Takes a `Ready`, lets `forge` corrupt it, and checks it.
     fn ready(&mut self, forge: impl FnOnce(&mut Ready)) -> Result<Ready, Violation> {
         let mut ready = self.core.ready();
         forge(&mut ready);
@@ -69,7 +69,7 @@ impl Scene {
         Ok(ready)
     }
 
-    /// Handles a `Ready` as it should be.
+    /// Handles a `Ready` correctly, and returns its messages.
     fn settle(&mut self) -> Vec<Message> {
         let mut ready = self.ready(|_| ()).expect("a legal Ready");
         let disk = self.core.storage_mut();
@@ -84,7 +84,7 @@ impl Scene {
         messages
     }
 
-    /// Peer 1 leads term 1, and its first Ready is handled.
+    /// Returns peer 1 as the leader of term 1, with its first `Ready` handled.
     fn leader() -> Scene {
         let mut scene = Scene::new();
         scene.campaign();
@@ -93,7 +93,7 @@ impl Scene {
         scene
     }
 
-    /// Peer 1 follows peer 2 in term 1, and holds `count` of its entries.
+    /// Returns peer 1 as a follower of peer 2 in term 1, with `count` entries.
     fn follower(count: u64) -> Scene {
         let mut scene = Scene::new();
         // The checks must know that there is such a leader.
@@ -108,7 +108,7 @@ fn message(from: u64, term: u64, kind: MessageType) -> Message {
     Message { from, to: ME, term, msg_type: kind as i32, ..Message::default() }
 }
 
-/// An append of peer 2: `count` entries of `entry_term` behind `prev`, which is (index, term).
+/// Builds an append from peer 2 with `count` entries of `entry_term` after `prev`, which is (index, term).
 fn append(term: u64, prev: (u64, u64), entry_term: u64, count: u64, commit: u64) -> Message {
     let entries =
         (prev.0 + 1..=prev.0 + count).map(|index| Entry { index, term: entry_term, ..Entry::default() });
@@ -176,7 +176,7 @@ fn a_truncation_without_a_conflict() {
     let mut scene = Scene::follower(3);
     scene.honest(&vote_request(3, 2));
     scene.checker.ghost.note_leader(2, 2);
-    // The core replaces entry 2; the checks are told of an append that it held already.
+    // The core replaces entry 2, but the checker sees an append whose entries the peer already had.
     trips(scene.step(&append(2, (1, 1), 2, 1, 0), &append(2, (1, 1), 1, 1, 0)), &rules::CONFLICT_ONLY);
 }
 

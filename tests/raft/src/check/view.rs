@@ -1,4 +1,5 @@
-//! What the checks know of one running peer: a mirror of its log, and what it has heard and said.
+//! The checker's view of one running peer: a mirror of its log, and a record of what it has received and
+//! sent.
 
 use proto::eraftpb::HardState;
 use raft::{Index, LogId, Ready, Role, SoftState, Status, Term};
@@ -6,10 +7,10 @@ use raft::{Index, LogId, Ready, Role, SoftState, Status, Term};
 use super::peers::{Group, Peers, PerPeer};
 use crate::disk::Image;
 
-/// Nothing is waiting to be handed out.
+/// Sentinel index meaning that no entries are waiting to be returned in a `Ready`.
 pub const CLEAN: Index = Index::MAX;
 
-/// Terms of a log, and digests of those of its prefixes whose contents are known.
+/// The checker's copy of a log: each entry's term, and a digest of each prefix whose contents are known.
 #[derive(Clone, Debug, Default)]
 pub struct Mirror {
     base: Index,
@@ -20,28 +21,28 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// A log that starts behind `base`.
+    /// Creates an empty log that starts after `base`. `chain` is the digest of the log up to there.
     pub fn new(base: LogId, chain: u64) -> Mirror {
         Mirror { base: base.index, terms: vec![base.term], chains: vec![chain] }
     }
 
-    /// Position before the first entry.
+    /// Returns the index before the first entry.
     pub fn base(&self) -> Index {
         self.base
     }
 
-    /// Position of the last entry.
+    /// Returns the index and term of the last entry.
     pub fn last(&self) -> LogId {
         let term = self.terms.last().copied().unwrap_or_default();
         LogId { term, index: self.base + self.terms.len() as u64 - 1 }
     }
 
-    /// Term at `index`; `None` outside.
+    /// Returns the term at `index`, or `None` if the index is outside the log.
     pub fn term(&self, index: Index) -> Option<Term> {
         self.terms.get(index.checked_sub(self.base)? as usize).copied()
     }
 
-    /// Digest of the log up to `index`, if its contents are known that far.
+    /// Returns the digest of the log up to `index`, if its contents are known that far.
     pub fn chain(&self, index: Index) -> Option<u64> {
         self.chains.get(index.checked_sub(self.base)? as usize).copied()
     }
@@ -58,7 +59,7 @@ impl Mirror {
         self.terms.push(term);
     }
 
-    /// The contents of the log are known up to `index` now. Those before it must be known.
+    /// Sets the digest of the log up to `index`. The digests of all earlier indexes must be known.
     pub fn set_chain(&mut self, index: Index, chain: u64) {
         self.chains.truncate(index.saturating_sub(self.base) as usize);
         self.chains.push(chain);
@@ -70,14 +71,14 @@ impl Mirror {
 pub struct Durable {
     /// Term, vote, commit.
     pub hard_state: HardState,
-    /// Position before the first entry.
+    /// The index before the first entry.
     base: Index,
     /// `terms[i]` is the term at `base + i`.
     terms: Vec<Term>,
 }
 
 impl Durable {
-    /// Looks at the disk again; the log is as before below `from`.
+    /// Updates this copy from the disk `image`. Entries before index `from` must be unchanged.
     pub fn refresh(&mut self, image: &Image, from: Index) {
         self.hard_state = image.hard_state;
         if from == Index::MAX {
@@ -95,12 +96,12 @@ impl Durable {
         self.terms.extend(new.iter().map(|entry| entry.term));
     }
 
-    /// Index of the last entry.
+    /// Returns the index of the last durable entry.
     pub fn last_index(&self) -> Index {
         self.base + (self.terms.len() as u64).saturating_sub(1)
     }
 
-    /// Whether the entry is durable, itself or in a snapshot.
+    /// Returns whether entry `id` is durable, either in the log or in a snapshot.
     pub fn holds(&self, id: LogId) -> bool {
         match id.index.checked_sub(self.base) {
             None => true,
@@ -109,116 +110,116 @@ impl Durable {
     }
 }
 
-/// What a peer did in one term.
+/// The record of a peer's actions in one term.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Note {
     /// The term.
     pub term: Term,
-    /// Whom it voted for.
+    /// The candidate that the peer voted for.
     pub vote: u64,
-    /// It was a candidate, with this last entry.
+    /// The peer's last entry when it campaigned, if it was a candidate in this term.
     pub campaigned: Option<LogId>,
-    /// Up to here its log was proved to be that of the term's leader.
+    /// The index up to which the peer's log is proven to match that of the term's leader.
     pub proved: Index,
 }
 
-/// What a leader has heard.
+/// The checker's record of a peer's time as leader.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lead {
-    /// The term that it leads, or has last led.
+    /// The term that the peer leads or last led.
     pub term: Term,
-    /// Last index that each peer acknowledged to it.
+    /// The highest index that each follower has acknowledged to this leader.
     pub acked: PerPeer,
-    /// Peers that were fully caught up while leadership was being handed to them.
+    /// The peers that were fully caught up while they were the transfer target.
     pub caught_up: Peers,
-    /// Highest `matched` that it showed for each peer.
+    /// The highest `matched` that the leader has reported for each peer.
     pub matched: PerPeer,
-    /// Its ticks since it last sent something to each peer that only leaders send.
+    /// For each peer, the leader's ticks since it last sent that peer a leader-only message.
     pub silent: PerPeer,
 }
 
-/// How long things take, in ticks.
+/// The checker's tick counters for one peer.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Timers {
-    /// Since an event that restarts every correct election timer.
+    /// Ticks since an event that must reset the election timer.
     pub since_reset: u32,
-    /// Since an event that may restart an election timer.
+    /// Ticks since an event that may reset the election timer.
     pub since_excuse: u32,
-    /// Since the leader began to hand over to the peer that is chosen now.
+    /// Ticks since the leader started the transfer to its current target.
     pub handing_over: u32,
 }
 
-/// What comes out of the Readys of one peer.
+/// The record of what a peer's `Ready`s have returned, and of what they still have to return.
 #[derive(Clone, Debug, Default)]
 pub struct Handed {
     /// The hard state that is on disk, or will be.
     pub hard_state: HardState,
     /// The soft state that the caller knows; `None` before the first Ready.
     pub soft_state: Option<SoftState>,
-    /// Entries from here on have not been handed out: the lowest and the highest index at which a correct Ready may start;
-    /// [`CLEAN`] if there are none.
+    /// The lowest and highest index at which the entries of the next `Ready` may start, or [`CLEAN`] if no
+    /// entries are pending.
     pub dirty: (Index, Index),
-    /// First and last index of the entries in the Ready that is out.
+    /// The first and last index of the entries in the outstanding `Ready`.
     pub out: Option<(Index, Index)>,
-    /// A Ready is out.
+    /// Whether a `Ready` has been taken but not advanced yet.
     pub is_out: bool,
-    /// Last committed entry that was handed out.
+    /// Index of the last committed entry that a `Ready` has returned.
     pub committed: Index,
-    /// A snapshot was taken from the leader and must come out.
+    /// A snapshot that the peer has accepted and that a `Ready` must still return.
     pub snapshot: Option<LogId>,
     /// Acknowledgements in the last Ready: (term of the message, index, term of the entry).
     pub acks: Vec<(Term, Index, Term)>,
     /// Fingerprints of messages of the last Ready, kept until the peer gets new input.
     pub repeatable: Vec<u64>,
-    /// The next Ready is the first of this life.
+    /// Whether the next `Ready` is the first since the peer started.
     pub first: bool,
 }
 
-/// One running peer.
+/// The checker's view of one running peer.
 #[derive(Clone, Debug, Default)]
 pub struct View {
-    /// The peer as it last showed itself.
+    /// The peer's most recent status.
     pub now: Status,
-    /// The group as it sees it.
+    /// The membership according to the peer.
     pub group: Group,
-    /// Its log.
+    /// A mirror of the peer's log.
     pub log: Mirror,
-    /// Its disk.
+    /// The peer's durable state.
     pub durable: Durable,
-    /// What it did in each term of this life, by term.
+    /// The peer's actions in each term since it started, sorted by term.
     pub notes: Vec<Note>,
-    /// Who granted it a vote in the current term.
+    /// The peers that granted this peer their vote in the current term.
     pub granted: Peers,
-    /// What it heard as a leader.
+    /// The record of the peer's time as leader.
     pub lead: Lead,
-    /// Voters at the time when it last raised its commit index.
+    /// The voters at the time when the peer last raised its commit index.
     pub commit_voters: Peers,
-    /// Its clocks.
+    /// The tick counters for the peer's timers.
     pub timers: Timers,
-    /// Its Readys.
+    /// The record of the peer's `Ready`s.
     pub handed: Handed,
-    /// Peers that it was asked to hand leadership to, or to pass the wish on for.
+    /// The targets of the transfer requests that the peer has received, whether to carry out or to forward.
     pub wanted: Peers,
-    /// Indexes of membership changes in its log, as far as handed out.
+    /// Indexes of the membership changes among the entries that the peer's `Ready`s have returned.
     pub conf_changes: Vec<Index>,
-    /// Reads asked for: (context, commit index of the group at that time).
+    /// The requested reads, as (context, the group's commit index at the time of the request).
     pub reads: Vec<(Vec<u8>, Index)>,
 }
 
 impl View {
-    /// A membership change that is committed in its log, and not applied there.
+    /// Returns the index of a committed but unapplied membership change in the peer's log, if any.
     pub fn change_to_apply(&self) -> Option<Index> {
         let waits = |&index: &Index| self.now.applied < index && index <= self.now.commit;
         self.conf_changes.iter().copied().find(waits)
     }
 
-    /// What it did in `term`, if it was in that term.
+    /// Returns the record of the peer's actions in `term`, if it was in that term.
     pub fn note(&self, term: Term) -> Option<&Note> {
-        // Almost always the last.
+        // Search backwards, because the requested term is almost always the last.
         self.notes.iter().rev().find(|note| note.term <= term).filter(|note| note.term == term)
     }
 
-    /// What it did in its current term; a new page is opened if there is none.
+    /// Returns the record for the peer's current term, creating it if necessary.
     pub fn note_mut(&mut self, term: Term) -> &mut Note {
         if self.notes.last().is_none_or(|note| note.term < term) {
             self.notes.push(Note { term, ..Note::default() });
@@ -227,26 +228,28 @@ impl View {
         &mut self.notes[at]
     }
 
-    /// Takes note that the log changed from `from` on, and that a correct Ready may start as low as `lowest`.
+    /// Records that the log changed from index `from` on, and that a correct `Ready` may start as low as
+    /// `lowest`.
     pub fn mark_dirty(&mut self, lowest: Index, from: Index) {
         let handed = &mut self.handed;
         let mut low = lowest.min(from);
         if let Some((first, last)) = handed.out.filter(|_| handed.is_out)
             && from <= last
         {
-            // What is being written is replaced: the core cannot tell how much of it counts, and may begin anew.
+            // Entries of the outstanding write were replaced. The core cannot tell how much of that write is
+            // valid, so it may repeat all of it.
             low = low.min(first);
             assert!(first <= last);
         }
         handed.dirty = (handed.dirty.0.min(low), handed.dirty.1.min(from));
     }
 
-    /// Whether it leads.
+    /// Returns whether the peer is the leader.
     pub fn leads(&self) -> bool {
         self.now.role == Role::Leader
     }
 
-    /// Takes note that `ready` is out.
+    /// Records that `ready` has been taken but not advanced yet.
     pub fn set_out(&mut self, ready: &Ready) {
         let ends = ready.entries.first().zip(ready.entries.last());
         self.handed.out = ends.map(|(first, last)| (first.index, last.index));

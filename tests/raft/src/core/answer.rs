@@ -1,4 +1,4 @@
-//! How the core's answers are written down, and read again.
+//! Serialization of the core's return values, for recording and replay.
 
 use harness::answer::Answer;
 use harness::{answers, evidence};
@@ -7,10 +7,11 @@ use raft::{
     Error, LogId, ProgressState, ProgressStatus, ReadState, Ready, Role, SoftState, Status, StorageError,
 };
 
-/// Whose answers these are.
+/// The marker type for which this package implements `Answer`.
 pub enum OfCore {}
 
-/// What the core answers to `ask`.
+/// Returns the result of `ask`, a call to the core. Depending on the evidence mode, the result is also
+/// recorded, or is replayed instead.
 pub fn answer<T: Answer<OfCore>>(ask: impl FnOnce() -> T) -> T {
     evidence::answer(ask, T::write, T::read)
 }

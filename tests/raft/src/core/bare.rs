@@ -1,5 +1,6 @@
-//! `Raft`, driven directly, for the parts that are graded before `RawNode::ready` is written. It asks the log only when the status says
-//! that there is something to ask for, so that 2aa runs while the holes of 2ab are open.
+//! Drives `Raft` directly, for the parts that are graded before students write `RawNode::ready`. It queries
+//! the log only if the status shows that there are entries, so that part 2aa runs while the holes of 2ab are
+//! unfilled.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -11,16 +12,17 @@ use raft::{
 
 use crate::disk::Disk;
 
-/// `Raft` with the `Ready`s made around it.
+/// A `Raft`, wrapped in test code that builds its `Ready`s.
 #[derive(Clone, Debug, Hash)]
 pub struct Bare {
     raft: Raft<Disk>,
-    /// What the last `Ready` that had any said of them.
+    /// The soft state and hard state that `Ready`s have last reported.
     soft_state: SoftState,
     hard_state: HardState,
-    /// Taken from the core after each call, so that [`Bare::has_ready`] can see them.
+    /// The outgoing messages. They are taken from the core after each call, so that [`Bare::has_ready`] can
+    /// see them.
     messages: Vec<Message>,
-    /// Highest index whose committed entry was handed out.
+    /// Index of the last committed entry that a `Ready` has returned.
     handed: Index,
 }
 
@@ -86,7 +88,7 @@ impl Bare {
 
     pub(super) fn report_unreachable(&mut self, peer: PeerId) {
         let message = Message { from: peer, ..self.local(MessageType::MsgUnreachable) };
-        // Local messages other than proposals cannot be refused.
+        // Local messages other than proposals cannot be rejected.
         let _ = self.step(message);
     }
 
@@ -118,10 +120,11 @@ impl Bare {
         self.raft.log.storage_mut()
     }
 
-    /// Entries that are not on disk. A log without entries is not asked: the parts before 2ab have none.
+    /// Returns the entries that are not on disk. Does not query an empty log, because the log is not
+    /// implemented before part 2ab.
     ///
-    /// A follower may take entries again that it holds. The log is the same then; that `Ready` would have them written again is a
-    /// matter of 2ac.
+    /// A follower may accept entries that it already has, which leaves the log unchanged. Whether a `Ready`
+    /// would then write them again is tested only in part 2ac.
     fn unstable_entries(&self, status: &Status) -> &[Entry] {
         if status.last.index == 0 {
             return &[];

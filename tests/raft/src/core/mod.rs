@@ -1,9 +1,9 @@
-//! One face for the core, however far the student has come.
+//! A uniform interface to the Raft core for all parts of the course.
 //!
-//! Parts 2aa and 2ab are graded before `RawNode::ready` is written: there, [`Bare`] drives `Raft` directly, and makes the
-//! `Ready`s itself.
+//! Parts 2aa and 2ab are graded before students write `RawNode::ready`. For them, [`Bare`] drives `Raft`
+//! directly and builds the `Ready`s itself.
 //!
-//! Nothing is asked of the core but through here, and every answer is one that can be written down
+//! All calls to the core go through this module, and every return value can be recorded
 //! ([`harness::evidence`]).
 
 mod answer;
@@ -20,7 +20,7 @@ use crate::disk::Disk;
 use answer::answer;
 pub use bare::Bare;
 
-/// Which face of the core is under test.
+/// The API through which a test drives the core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Face {
     /// `Raft`, driven directly.
@@ -38,21 +38,21 @@ pub enum Input<'a> {
     Tick,
     /// A message arrives.
     Step(&'a Message),
-    /// The caller wants it to campaign.
+    /// The caller tells the peer to campaign.
     Campaign,
     /// A client proposes a command.
     Propose(&'a Bytes),
-    /// Somebody proposes a membership change.
+    /// A client proposes a membership change.
     ProposeConfChange(&'a ConfChange),
     /// A membership change is carried out, as its entry at that index is applied.
     ApplyConfChange(Index, &'a ConfChange),
-    /// Somebody wants that peer to lead.
+    /// A client requests a leader transfer to the given peer.
     TransferLeader(PeerId),
     /// A client asks for a read index.
     ReadIndex(&'a Bytes),
-    /// Sending a snapshot to that peer ended.
+    /// The transport reports the outcome of a snapshot sent to the given peer.
     ReportSnapshot(PeerId, SnapshotStatus),
-    /// That peer could not be reached.
+    /// The transport reports that the given peer is unreachable.
     ReportUnreachable(PeerId),
     /// The caller takes a `Ready`.
     Ready,
@@ -69,11 +69,11 @@ pub enum Core {
     Bare(Box<Bare>),
     /// `RawNode`.
     Raw(Box<RawNode<Disk>>),
-    /// None is here: its answers were written down. This is its disk.
+    /// No core, only its disk. The core's recorded return values are replayed instead.
     Told(Box<Disk>),
 }
 
-/// Calls the same method on either face, and passes its answer on; or reads that answer.
+/// Calls the same method on either kind of core and returns its result, or replays the recorded result.
 macro_rules! ask {
     ($core:expr, $inner:ident => $call:expr) => {
         answer(|| match $core {
@@ -88,7 +88,7 @@ impl Core {
     /// Starts a peer from what is on disk.
     ///
     /// # Errors
-    /// As `RawNode::new`.
+    /// The errors of `RawNode::new`.
     pub fn start(face: Face, config: &Config, disk: Disk) -> raft::Result<Core> {
         if evidence::mode() == Mode::Read {
             answer::<raft::Result<()>>(|| Ok(()))?;
@@ -105,62 +105,62 @@ impl Core {
         Ok(started.expect("there was no error"))
     }
 
-    /// As `RawNode::tick`.
+    /// Calls `RawNode::tick`, or its equivalent on the bare core.
     pub fn tick(&mut self) {
         ask!(self, core => core.tick());
     }
 
-    /// As `RawNode::campaign`.
+    /// Calls `RawNode::campaign`, or its equivalent on the bare core.
     pub fn campaign(&mut self) -> raft::Result<()> {
         ask!(self, core => core.campaign())
     }
 
-    /// As `RawNode::step`.
+    /// Calls `RawNode::step`, or its equivalent on the bare core.
     pub fn step(&mut self, message: Message) -> raft::Result<()> {
         ask!(self, core => core.step(message))
     }
 
-    /// As `RawNode::propose`.
+    /// Calls `RawNode::propose`, or its equivalent on the bare core.
     pub fn propose(&mut self, data: impl Into<Bytes>) -> raft::Result<()> {
         ask!(self, core => core.propose(data))
     }
 
-    /// As `RawNode::propose_conf_change`.
+    /// Calls `RawNode::propose_conf_change`. The bare core does not support this.
     pub fn propose_conf_change(&mut self, change: &ConfChange) -> raft::Result<()> {
         ask!(self, core => core.propose_conf_change(change))
     }
 
-    /// As `RawNode::apply_conf_change`.
+    /// Calls `RawNode::apply_conf_change`. The bare core does not support this.
     pub fn apply_conf_change(&mut self, index: Index, change: &ConfChange) -> ConfState {
         ask!(self, core => core.apply_conf_change(index, change))
     }
 
-    /// As `RawNode::transfer_leader`.
+    /// Calls `RawNode::transfer_leader`. The bare core does not support this.
     pub fn transfer_leader(&mut self, target: PeerId) {
         ask!(self, core => core.transfer_leader(target));
     }
 
-    /// As `RawNode::read_index`.
+    /// Calls `RawNode::read_index`. The bare core does not support this.
     pub fn read_index(&mut self, context: impl Into<Bytes>) {
         ask!(self, core => core.read_index(context));
     }
 
-    /// As `RawNode::lease_age`, in ticks. The bare core does not tell.
+    /// Calls `RawNode::lease_age`, which is in ticks. The bare core does not report a lease.
     pub fn lease_age(&self) -> Option<u32> {
         ask!(self, core => core.lease_age().map(|ticks| ticks.0))
     }
 
-    /// As `RawNode::report_snapshot`.
+    /// Calls `RawNode::report_snapshot`. The bare core does not support this.
     pub fn report_snapshot(&mut self, peer: PeerId, status: SnapshotStatus) {
         ask!(self, core => core.report_snapshot(peer, status));
     }
 
-    /// As `RawNode::report_unreachable`.
+    /// Calls `RawNode::report_unreachable`, or its equivalent on the bare core.
     pub fn report_unreachable(&mut self, peer: PeerId) {
         ask!(self, core => core.report_unreachable(peer));
     }
 
-    /// Entries that are still to be written, by index and term.
+    /// Returns the index and term of each entry that is not persisted yet.
     pub fn unwritten(&self) -> Vec<LogId> {
         answer(|| {
             let entries = match self {
@@ -172,47 +172,48 @@ impl Core {
         })
     }
 
-    /// As `RawNode::has_ready`.
+    /// Calls `RawNode::has_ready`, or its equivalent on the bare core.
     pub fn has_ready(&self) -> bool {
         ask!(self, core => core.has_ready())
     }
 
-    /// As `RawNode::ready`.
+    /// Calls `RawNode::ready`, or its equivalent on the bare core.
     pub fn ready(&mut self) -> Ready {
         ask!(self, core => core.ready())
     }
 
-    /// As `RawNode::advance`.
+    /// Calls `RawNode::advance`, or its equivalent on the bare core.
     pub fn advance(&mut self, ready: Ready) {
         ask!(self, core => core.advance(ready));
     }
 
-    /// As `RawNode::advance_apply`.
+    /// Calls `RawNode::advance_apply`, or its equivalent on the bare core.
     pub fn advance_apply(&mut self, index: Index) {
         ask!(self, core => core.advance_apply(index));
     }
 
-    /// As `RawNode::status`.
+    /// Calls `RawNode::status`, or its equivalent on the bare core.
     pub fn status(&self) -> Status {
         ask!(self, core => core.status())
     }
 
-    /// As `RawNode::progress`.
+    /// Calls `RawNode::progress`, or its equivalent on the bare core.
     pub fn progress(&self, peer: PeerId) -> Option<ProgressStatus> {
         ask!(self, core => core.progress(peer))
     }
 
-    /// As `RawNode::log_term`.
+    /// Calls `RawNode::log_term`, or its equivalent on the bare core.
     pub fn log_term(&self, index: Index) -> Option<Term> {
         ask!(self, core => core.log_term(index))
     }
 
-    /// As `RawNode::conf_state`. The bare face is never used with membership changes: it says what is on disk.
+    /// Calls `RawNode::conf_state`. The bare core is never used with membership changes, so it returns the
+    /// membership on disk.
     pub fn conf_state(&self) -> ConfState {
         ask!(self, core => core.conf_state())
     }
 
-    /// As `RawNode::storage`.
+    /// Calls `RawNode::storage`, or its equivalent on the bare core.
     pub fn storage(&self) -> &Disk {
         match self {
             Core::Bare(core) => core.storage(),
@@ -221,7 +222,7 @@ impl Core {
         }
     }
 
-    /// As `RawNode::storage_mut`.
+    /// Calls `RawNode::storage_mut`, or its equivalent on the bare core.
     pub fn storage_mut(&mut self) -> &mut Disk {
         match self {
             Core::Bare(core) => core.storage_mut(),

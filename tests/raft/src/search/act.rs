@@ -1,85 +1,85 @@
-//! What may happen in a search.
+//! The steps that a search can take.
 
 /// One step: something happens at one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// What happens.
+    /// The action to take.
     pub act: Act,
-    /// The peer dies while it handles what comes of it.
+    /// The point at which the peer crashes while it handles the resulting `Ready`, if it does.
     pub fuse: Option<Fuse>,
 }
 
-/// What may happen.
+/// An action that a search can take. A single `u64` field is the id of the affected peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
     /// The message with this key arrives; with `again`, a copy of it stays in the network.
     Deliver {
-        /// Names the message by its contents, so that a step means the same when others are left out.
+        /// A hash of the message's contents, so that the step keeps its meaning when other steps are removed.
         key: u64,
-        /// A copy stays.
+        /// Whether a duplicate of the message stays in the network.
         again: bool,
     },
     /// The message with this key is lost.
     Lose {
-        /// Names the message.
+        /// A hash of the message's contents.
         key: u64,
     },
     /// An election timer runs out.
     Campaign(u64),
     /// A heartbeat interval passes at a leader.
     Beat(u64),
-    /// So long a time passes at a leader that a hand-over must have ended.
+    /// Enough time passes at a leader that any leader transfer must have ended.
     Wait(u64),
     /// A client proposes a command.
     Propose(u64),
-    /// From now on its writes stay unsynced, and its messages unsent.
+    /// The peer's disk stalls, so that its writes stay unsynced and its messages unsent.
     Hold(u64),
-    /// It syncs, sends and goes on.
+    /// The peer's stalled disk recovers. The peer syncs, sends its messages and continues.
     Release(u64),
-    /// From now on its state machine lags behind; or no more, and catches up.
+    /// The peer's state machine starts to lag, or catches up if it was lagging.
     Lag(u64),
-    /// It dies, and starts again from its disk.
+    /// A peer crashes and restarts from its disk.
     Crash {
-        /// Who.
+        /// Id of the peer that crashes.
         node: u64,
-        /// So many unsynced writes survive.
+        /// Maximum number of unsynced writes that survive.
         keep: u8,
     },
-    /// It drops the log that it has applied.
+    /// The peer compacts its log up to its applied index.
     Compact(u64),
-    /// It is asked to hand leadership to another.
+    /// A peer is asked to transfer leadership.
     Transfer {
-        /// Who is asked.
+        /// The peer that receives the request.
         at: u64,
-        /// Who shall lead.
+        /// The transfer target.
         to: u64,
     },
-    /// It is asked to propose that a peer joins, leaves, or becomes a learner.
+    /// A peer is asked to propose a membership change.
     Change {
-        /// Who is asked.
+        /// The peer that receives the request.
         at: u64,
-        /// `proto::eraftpb::ConfChangeType`.
+        /// The change's `proto::eraftpb::ConfChangeType`, as a number.
         kind: i32,
-        /// Who joins or leaves.
+        /// The peer to add or remove.
         node: u64,
     },
-    /// It is told that its snapshot arrived, or not.
+    /// The transport reports the outcome of a snapshot to its sender.
     Report {
-        /// Who is told.
+        /// The snapshot's sender.
         at: u64,
-        /// Whom the snapshot was for.
+        /// The snapshot's receiver.
         peer: u64,
-        /// It failed.
+        /// Whether the snapshot transfer failed.
         failed: bool,
     },
 }
 
-/// Where a peer dies while it handles a `Ready`.
+/// The point at which a peer crashes while it handles a `Ready`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fuse {
     /// Before it has written anything.
     BeforeWrite,
-    /// After writing, before the sync: so many writes survive.
+    /// After writing but before the sync. The field is the number of writes that survive.
     BeforeSync(u8),
     /// After the sync, before it has sent anything.
     BeforeSend,

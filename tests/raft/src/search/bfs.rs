@@ -1,4 +1,4 @@
-//! Searches all orders of a few events, breadth first: the story found is the shortest there is.
+//! Breadth-first exhaustive search over all orders of a few events. It finds a shortest failing scenario.
 
 use std::collections::VecDeque;
 
@@ -11,18 +11,18 @@ use super::hash::Seen;
 use super::world::World;
 use super::{Scope, Wrong};
 
-/// How much may happen in one search.
+/// Limits on the number of events of each kind in one search.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
-    /// Timeouts.
+    /// Maximum number of election timeouts on a path.
     pub campaigns: u8,
-    /// Proposals, compactions, hand-overs and membership changes, together.
+    /// Maximum total of proposals, compactions, leader transfers and membership changes on a path.
     pub requests: u8,
-    /// Crashes, at any moment.
+    /// Maximum number of crashes on a path, including those in the middle of a step.
     pub crashes: u8,
-    /// Heartbeats, duplicates.
+    /// Maximum total of heartbeat intervals, duplicated messages and disk stalls on a path.
     pub extras: u8,
-    /// Transitions to try.
+    /// Maximum number of transitions that the search tries.
     pub transitions: u64,
 }
 
@@ -30,18 +30,18 @@ pub struct Budget {
 pub enum Found {
     /// A world in which the goal is reached, and the steps to it.
     Goal(Box<World>, Vec<Step>),
-    /// Everything within the budget was tried.
+    /// The search used up its budget without reaching the goal or finding a failure.
     Nothing,
-    /// Something went wrong at the end of these steps.
+    /// A failure, and the steps that lead to it.
     Wrong(Box<Wrong>, Vec<Step>),
 }
 
-/// Which steps a search may take, by the world and the step.
+/// A predicate that decides whether a search may take an action in a given world.
 pub type Allow = fn(&World, Act) -> bool;
-/// Where answers are written down, stories end after so many, in bytes.
+/// Size of the recorded evidence, in bytes, at which a search stops early.
 const EVIDENCE_BYTES_MAX: usize = 4 << 20;
 
-/// What a search looks for.
+/// A predicate that decides whether a world is the goal of a search.
 pub type Goal = fn(&World) -> bool;
 
 /// Searches from `start` for `goal`, taking only steps that are allowed. `tried` counts the transitions.
@@ -106,7 +106,7 @@ fn path(origins: &[(u32, Option<Step>)], mut at: u32, last: Step) -> Vec<Step> {
     steps
 }
 
-/// What the step takes out of the budget.
+/// Charges `step` to the world's budget counters.
 fn spend(world: &mut World, step: Step) {
     let kind = match step.act {
         Act::Campaign(_) => Some(0),
@@ -121,13 +121,14 @@ fn spend(world: &mut World, step: Step) {
     world.used[2] += u8::from(step.fuse.is_some());
 }
 
-/// Every step that the world and the budget leave open.
+/// Adds to `steps` every step that is possible in `world` and within the budget.
 fn enumerate(world: &World, scope: &Scope, budget: &Budget, steps: &mut Vec<Step>) {
     let [campaigns, requests, crashes, extras] = world.used;
     let mut push = |act: Act| {
         steps.push(Step { act, fuse: None });
         if crashes < budget.crashes && !matches!(act, Act::Crash { .. } | Act::Lose { .. } | Act::Hold(_)) {
-            // Dying before the write is as if the step had not been taken, and after it like a crash later on.
+            // Other crash points are redundant: a crash before the write equals not taking the step, and one
+            // after sending equals a later crash.
             for fuse in [Fuse::BeforeSync(1), Fuse::BeforeSend] {
                 steps.push(Step { act, fuse: Some(fuse) });
             }

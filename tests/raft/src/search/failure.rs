@@ -16,15 +16,15 @@ pub enum Wrong {
     Panicked {
         /// The panic.
         panic: Panic,
-        /// Where.
+        /// Id of the peer that panicked.
         node: u64,
-        /// In which step.
+        /// The step during which the peer panicked.
         step: Step,
     },
 }
 
 impl Wrong {
-    /// What a step at peer `node` came to, if it went wrong.
+    /// Converts the result of a step at peer `node` into a failure, or returns `None` if the step succeeded.
     pub fn of(taken: Result<Result<(), Violation>, Panic>, step: Step, node: u64) -> Option<Wrong> {
         match taken {
             Ok(Ok(())) => None,
@@ -33,7 +33,7 @@ impl Wrong {
         }
     }
 
-    /// Two runs that go wrong alike have the same name of what is wrong.
+    /// Returns a name for the failure that is equal for two runs that fail in the same way.
     pub(super) fn name(&self) -> String {
         match self {
             Wrong::Broken(violation) => violation.rule.id.to_owned(),
@@ -49,7 +49,7 @@ impl Wrong {
     }
 }
 
-/// A failing run: from a start, these steps.
+/// A failing run: its initial state and its steps.
 pub(super) struct Run {
     pub scope: Scope,
     pub start: Start,

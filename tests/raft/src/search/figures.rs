@@ -1,4 +1,4 @@
-//! Logs to start from, out of the Raft paper.
+//! Initial logs for searches, based on figures in the Raft paper.
 
 use raft::Term;
 
@@ -12,7 +12,7 @@ const D: &[Term] = &[1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 7, 7];
 const E: &[Term] = &[1, 1, 1, 4, 4, 4, 4];
 const F: &[Term] = &[1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3];
 
-/// Figure 7: the leader at the top, and pairs of followers.
+/// Initial states based on figure 7. Each combines the figure's leader with two of its followers.
 pub const STARTS: [Start; 7] = [
     Start::Logs { term: 7, logs: &[LEADER, A, B] },
     Start::Logs { term: 7, logs: &[LEADER, C, A] },

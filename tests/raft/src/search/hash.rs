@@ -1,4 +1,4 @@
-//! A fast hash for states and messages. Not for anything that an enemy chooses.
+//! A fast non-cryptographic hash for states and messages. It is not safe against adversarial input.
 
 use std::hash::{Hash, Hasher};
 
@@ -43,14 +43,14 @@ impl Hasher for Fold {
     }
 }
 
-/// Names a message by its contents.
+/// Returns a key that identifies a message by its contents.
 pub fn key_of(message: &Message) -> u64 {
     let mut fold = Fold::default();
     message.hash(&mut fold);
     fold.finish()
 }
 
-/// States that were seen: a set of digests, at most half full.
+/// A hash set of the digests of visited states. It is kept at most half full.
 #[derive(Debug)]
 pub struct Seen {
     slots: Vec<u64>,

@@ -1,10 +1,12 @@
-//! Random walks, and searches over all orders of a few events, through the same public interface and under the same checks
-//! as the simulation.
+//! Random walks and exhaustive search over event orders. They use the same public interface and checks as the
+//! simulation.
 //!
-//! A simulation draws *times*; a search draws *orders*. Three peers, a handful of messages and timeouts are enough for most
-//! bugs, if every order is tried, and every step is judged where it happens. [`walk`] takes random steps, a hundred at a
-//! time; [`bfs`] takes all of them, breadth first, and so finds the shortest story there is; [`stories`] leads it to where it
-//! is worth searching.
+//! A simulation varies the *timing* of events, whereas a search varies their *order*. Three peers and a
+//! handful of messages and timeouts expose most bugs, if every order is tried and every step is checked.
+//!
+//! - [`walk`] takes about a hundred random steps per walk.
+//! - [`bfs`] tries all steps breadth first, and so finds a shortest failing scenario.
+//! - [`stories`] leads the search to states that are worth exploring.
 
 pub mod act;
 pub mod bfs;
@@ -41,20 +43,20 @@ use world::{Tuning, World};
 pub use failure::Wrong;
 pub use scope::Scope;
 
-/// A graded test that searches.
+/// A graded test that runs random walks and exhaustive searches.
 #[derive(Clone, Copy, Debug)]
 pub struct SearchTest {
     /// Full name: part, `::`, name.
     pub name: &'static str,
-    /// Through which of the core's faces it is driven.
+    /// The API through which the core is driven.
     pub face: Face,
-    /// What may happen.
+    /// The kinds of events that the test uses.
     pub scope: Scope,
-    /// How many random walks.
+    /// Number of random walks.
     pub walks: u64,
-    /// Searches.
+    /// The scenarios that are searched exhaustively.
     pub stories: &'static [Story],
-    /// In which failures are told again, step by step.
+    /// The simulation that replays this test's failures as explicit schedules.
     pub told: SimTest,
 }
 
@@ -66,41 +68,41 @@ impl SearchTest {
         walks: u64,
         stories: &'static [Story],
     ) -> SearchTest {
-        // Every step is given: what else may be in a plan does not matter.
+        // A schedule lists every step, so the profile does not matter.
         let told = SimTest { name, face, profile: Profile::MEMBERSHIP };
         SearchTest { name, face, scope, walks, stories, told }
     }
 
-    /// Elections only (part 2aa).
+    /// Creates the search test of part 2aa, which covers elections only.
     pub const fn election(name: &'static str) -> SearchTest {
         let stories = &[stories::LOST_VOTE, stories::RIVALS];
         SearchTest::new(name, Face::Bare, Scope::ELECTION, 6_000, stories)
     }
 
-    /// Elections and replication (part 2ab).
+    /// Creates the search test of part 2ab, which covers elections and replication.
     pub const fn replication(name: &'static str) -> SearchTest {
         let stories = &[stories::OLD_LEADER, stories::FIGURE_EIGHT];
         SearchTest::new(name, Face::Bare, Scope::REPLICATION, 10_000, stories)
     }
 
-    /// The same through `RawNode` (part 2ac).
+    /// Creates the search test of part 2ac, which covers elections and replication through `RawNode`.
     pub const fn ready(name: &'static str) -> SearchTest {
         SearchTest::new(name, Face::Raw, Scope::REPLICATION, 6_000, &[stories::OLD_LEADER])
     }
 
-    /// Snapshots (the raft half of part 2c).
+    /// Creates the search test of the Raft half of part 2c, which adds snapshots.
     pub const fn snapshot(name: &'static str) -> SearchTest {
         SearchTest::new(name, Face::Raw, Scope::SNAPSHOT, 8_000, &[stories::SNAPSHOT_RACE])
     }
 
-    /// Leader transfer and membership change (part 3a).
+    /// Creates the search test of part 3a, which adds leader transfer and membership change.
     pub const fn membership(name: &'static str) -> SearchTest {
         let stories = &[stories::HAND_OVER, stories::CHANGE_RACE];
         SearchTest::new(name, Face::Raw, Scope::MEMBERSHIP, 10_000, stories)
     }
 }
 
-/// Where answers are written down, no walk begins after so many, in bytes.
+/// Size of the recorded evidence, in bytes, after which no further walk starts.
 const EVIDENCE_BYTES_MAX: usize = 8 << 20;
 
 impl Search for SearchTest {
@@ -112,7 +114,7 @@ impl Search for SearchTest {
         &self.told
     }
 
-    /// The same seed gives the same search.
+    /// Runs the searches and walks. The result is determined by `base_seed`.
     fn run(&self, base_seed: u64, layers: Layers) -> (Verdict, Cost) {
         let mut cost = Cost::default();
         let verdict = search(self, base_seed, layers, &mut cost);
@@ -120,7 +122,7 @@ impl Search for SearchTest {
     }
 }
 
-/// The stories first, as theirs are the shortest, then the walks.
+/// Runs the exhaustive searches first, because their failures are the shortest, and then the walks.
 fn search(test: &SearchTest, base_seed: u64, layers: Layers, cost: &mut Cost) -> Verdict {
     for story in test.stories {
         if let Some((wrong, run)) = tell(test, story, layers, cost) {
@@ -132,7 +134,7 @@ fn search(test: &SearchTest, base_seed: u64, layers: Layers, cost: &mut Cost) ->
             return fail(test, wrong, run, layers, cost);
         }
     }
-    // Fewer walks than there should be say nothing about what becomes of all of them.
+    // If the evidence limit ended the walks early, their lack of progress proves nothing.
     let is_cut_short = evidence::length() >= EVIDENCE_BYTES_MAX;
     idle(test, cost).filter(|_| !is_cut_short).unwrap_or(Verdict::Passed)
 }
@@ -161,7 +163,7 @@ fn tell(test: &SearchTest, story: &Story, layers: Layers, cost: &mut Cost) -> Op
                 run.steps.extend(steps);
                 return Some((*wrong, run));
             }
-            // A peer that goes other ways is judged by the walks.
+            // An implementation that does not reach this goal is left to the walks.
             Found::Nothing => return None,
         }
     }
@@ -203,7 +205,7 @@ fn walk(
         }
         cost.messages += world.sent;
         cost.committed += world.checker.committed();
-        // Terms with a leader count as time: a search has no other.
+        // A search has no clock, so the number of terms with a leader serves as its time.
         cost.ticks += world.checker.leaders();
         Ok(())
     });
@@ -212,7 +214,7 @@ fn walk(
     Wrong::of(walked, last, node).map(|wrong| (wrong, run))
 }
 
-/// Replays steps, and says how and where they go wrong, if they do.
+/// Replays `steps`. Returns the failure and the position at which it happens, if there is one.
 fn replay(test: &SearchTest, run: &Run, steps: &[Step], layers: Layers) -> Option<(Wrong, usize)> {
     let mut done = 0;
     let mut node = 0;
@@ -229,7 +231,7 @@ fn replay(test: &SearchTest, run: &Run, steps: &[Step], layers: Layers) -> Optio
     Wrong::of(replayed, last, node).map(|wrong| (wrong, done))
 }
 
-/// Leaves out steps as long as the same goes wrong.
+/// Shrinks `run` by removing steps, as long as it still fails in the same way.
 fn minimise(test: &SearchTest, run: &mut Run, wrong: &Wrong, layers: Layers) {
     let name = wrong.name();
     let fails = |steps: &[Step]| replay(test, run, steps, layers).filter(|(wrong, _)| wrong.name() == name);
@@ -256,7 +258,7 @@ fn minimise(test: &SearchTest, run: &mut Run, wrong: &Wrong, layers: Layers) {
             break;
         }
     }
-    // Crashes that are not needed only confuse.
+    // Remove unnecessary crashes, which only make the report harder to follow.
     for at in 0..steps.len() {
         let mut candidate = steps.clone();
         candidate[at].fuse = None;
@@ -290,7 +292,7 @@ fn fail(test: &SearchTest, wrong: Wrong, mut run: Run, layers: Layers, cost: &Co
     }))
 }
 
-/// A search in which nobody is ever elected has shown nothing.
+/// Returns a failure if the search made no progress, for example because no leader was ever elected.
 fn idle(test: &SearchTest, cost: &Cost) -> Option<Verdict> {
     let enough = test.walks < 100
         || (cost.ticks > test.walks / 4 && (!test.scope.proposals || cost.committed > test.walks));

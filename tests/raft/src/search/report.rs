@@ -1,4 +1,4 @@
-//! A failing run, told.
+//! The failure report of a search.
 
 use harness::panics;
 use verdict::{Cost, Failure, FailureKind, Finding, Layers, Strength};
@@ -9,17 +9,17 @@ use super::{Scope, Wrong};
 use crate::check::{Violation, describe_message, role_name};
 use crate::core::Face;
 
-/// A replayed run.
+/// The event log and outcome of a replayed run.
 pub struct Told {
     /// One line for each step.
     pub lines: Vec<String>,
-    /// How it went wrong.
+    /// The run's failure, if it failed again.
     pub wrong: Option<Wrong>,
-    /// Good practice that was not followed on the way.
+    /// Violations of `Should` rules during the run.
     pub advice: Vec<Violation>,
 }
 
-/// Replays a run and writes it down.
+/// Replays a run and produces its event log.
 pub fn tell(face: Face, scope: &Scope, start: Start, tuning: Tuning, steps: &[Step], layers: Layers) -> Told {
     let mut told = Told { lines: Vec::new(), wrong: None, advice: Vec::new() };
     let begun = panics::catch(|| World::new(face, scope, start, tuning, layers));
@@ -126,7 +126,7 @@ fn changes(before: &raft::Status, after: &raft::Status) -> String {
     if parts.is_empty() { String::new() } else { format!(" ⇒ peer {}: {}", after.id, parts.join(", ")) }
 }
 
-/// What was broken, the cause first, and what kind of failure that is.
+/// Returns the findings for a failure, with the root cause first, and the kind of failure.
 pub fn findings(wrong: &Wrong, advice: Vec<Violation>) -> (Vec<Finding>, FailureKind) {
     let (first, kind) = match wrong {
         Wrong::Broken(violation) => (violation.to_finding(), FailureKind::Broken),
@@ -154,7 +154,7 @@ fn panic_finding(message: &str, place: &str, node: u64) -> Finding {
     }
 }
 
-/// The same steps went another way the second time.
+/// Builds the failure for steps that behaved differently when they were replayed.
 pub fn not_deterministic(wrong: &Wrong, seed: Option<u64>, cost: &Cost) -> Failure {
     let (mut findings, _) = findings(wrong, Vec::new());
     findings.insert(

@@ -1,4 +1,5 @@
-//! A failing search as a run of the simulation, told step by step: so it can be saved, replayed and drawn like any other.
+//! Converts a failing search into a simulation schedule, so that it can be saved, replayed and traced like
+//! any other run.
 
 use harness::panics;
 use harness::plan::{PLAN_VERSION, calm_knobs};
@@ -12,7 +13,8 @@ use super::{Run, Wrong, act};
 use crate::sim::SimTest;
 use crate::sim::schedule::deliver;
 
-/// The plan that breaks the same rule. Steps that the simulation cannot take, or takes another way, may leave none.
+/// Returns a plan that violates the same rule as `run`. Returns `None` if the simulation cannot reproduce the
+/// failure, because it lacks a step or takes it differently.
 pub fn plan(test: &SimTest, run: &Run, wrong: &Wrong, layers: Layers) -> Option<Plan> {
     let schedule = panics::catch(|| schedule(test, run, layers)).ok().flatten()?;
     let (start_term, start_logs) = match run.start {
@@ -45,7 +47,7 @@ pub fn plan(test: &SimTest, run: &Run, wrong: &Wrong, layers: Layers) -> Option<
     same.then_some(plan)
 }
 
-/// The steps of a run in the words of a plan. The run is taken once more, to know what each message was.
+/// Translates the steps of `run` into plan steps. Replays the run to look up the contents of each message.
 fn schedule(test: &SimTest, run: &Run, layers: Layers) -> Option<Vec<Step>> {
     let mut world = World::new(test.face, &run.scope, run.start, run.tuning, layers).ok()?;
     let mut steps: Vec<Step> = (1..=run.scope.voters).map(|node| Step::Start { node }).collect();
@@ -55,7 +57,7 @@ fn schedule(test: &SimTest, run: &Run, layers: Layers) -> Option<Vec<Step>> {
         }
         let (node, sent) = (world.place(step.act), world.sent);
         let told = in_words(&world, step.act)?;
-        // The last step breaks the rule, in the middle of a call perhaps.
+        // The last step violates the rule, possibly in the middle of a call.
         let taken = panics::catch(|| world.take(step));
         if let Some(fuse) = step.fuse {
             let (calls, keep) = match fuse {
@@ -83,7 +85,7 @@ fn in_words(world: &World, act: act::Act) -> Option<Vec<Step>> {
             let flight = world.net.iter().find(|flight| flight.key == key)?;
             deliver(flight.message.from, &flight.message)
         }
-        // What no step delivers is lost.
+        // A schedule needs no step for a loss, because a message that no step delivers is lost.
         Act::Lose { .. } => return Some(Vec::new()),
         Act::Campaign(node) => Step::Campaign { node },
         Act::Beat(node) if world.leads(node) => Step::Tick { node, times: 1 },

@@ -1,24 +1,24 @@
 //! The kinds of events that a search may use.
 
-/// What may happen in a search: no part meets what only a later part builds.
+/// The kinds of events that a search may use. No part is tested with a feature that a later part introduces.
 #[derive(Clone, Copy, Debug)]
 pub struct Scope {
-    /// Peers of the group.
+    /// Number of voters at the start.
     pub voters: u64,
-    /// Peers that may join.
+    /// Number of additional peers that may join.
     pub spares: u64,
     /// Clients propose commands.
     pub proposals: bool,
     /// Logs are compacted.
     pub snapshots: bool,
-    /// Leadership is handed over.
+    /// Whether leader transfers are requested.
     pub transfers: bool,
     /// Peers join and leave.
     pub membership: bool,
 }
 
 impl Scope {
-    /// Part 2aa.
+    /// The scope of part 2aa: elections only.
     pub const ELECTION: Scope = Scope {
         voters: 3,
         spares: 0,
@@ -27,10 +27,10 @@ impl Scope {
         transfers: false,
         membership: false,
     };
-    /// Parts 2ab and 2ac.
+    /// The scope of parts 2ab and 2ac, which adds proposals.
     pub const REPLICATION: Scope = Scope { proposals: true, ..Scope::ELECTION };
-    /// The raft half of part 2c.
+    /// The scope of the Raft half of part 2c, which adds compaction and snapshots.
     pub const SNAPSHOT: Scope = Scope { snapshots: true, ..Scope::REPLICATION };
-    /// Part 3a.
+    /// The scope of part 3a, which adds leader transfer and membership change.
     pub const MEMBERSHIP: Scope = Scope { spares: 1, transfers: true, membership: true, ..Scope::SNAPSHOT };
 }

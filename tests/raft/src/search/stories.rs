@@ -1,5 +1,6 @@
-//! The famous stories: each takes the group to a delicate state, one easy goal after the other, and then searches freely
-//! from there. What takes forty steps from the start takes ten from the right place.
+//! Well-known Raft scenarios. Each leads the group to a delicate state through a series of easy goals, and
+//! then searches exhaustively from there. A failure that is forty steps from the start may be only ten steps
+//! from that state.
 
 use proto::eraftpb::{ConfChangeType, Message, MessageType};
 use raft::Role;
@@ -9,24 +10,24 @@ use super::bfs::{Allow, Budget, Goal};
 use super::figures::FIGURE_8;
 use super::world::{Start, World};
 
-/// A search in stages.
+/// A scenario: a search that passes through intermediate goals.
 #[derive(Clone, Copy, Debug)]
 pub struct Story {
-    /// What it is about.
+    /// A short description of the scenario.
     pub name: &'static str,
-    /// Where it starts.
+    /// The initial state of the group.
     pub start: Start,
-    /// One entry per message.
+    /// Whether each append carries at most one entry.
     pub single: bool,
-    /// Goals on the way: what is allowed, and what ends the stage.
+    /// The intermediate stages, each with its allowed actions and the goal that ends it.
     pub stages: &'static [(Allow, Goal)],
-    /// What is allowed in the end.
+    /// The actions that are allowed in the final search.
     pub allow: Allow,
-    /// How much may happen in the end.
+    /// The budget of the final search.
     pub budget: Budget,
 }
 
-/// What may happen on the way to a goal.
+/// The budget of the search for each intermediate goal.
 pub const ON_THE_WAY: Budget =
     Budget { campaigns: 2, requests: 3, crashes: 0, extras: 3, transitions: 20_000 };
 
@@ -39,7 +40,8 @@ fn message(world: &World, act: Act) -> Option<&Message> {
     world.net.iter().find(|flight| flight.key == key).map(|flight| flight.message.as_ref())
 }
 
-/// Only messages among the peers of `group`, and what `others` says of other steps.
+/// Returns whether `act` is allowed: a delivery must be between peers of `group`, and other actions are
+/// allowed if `others` is true.
 fn among(world: &World, act: Act, group: &[u64], others: bool) -> bool {
     match message(world, act) {
         Some(message) => group.contains(&message.from) && group.contains(&message.to),
@@ -126,7 +128,7 @@ fn handing_over(world: &World) -> bool {
 
 const FREE: Budget = Budget { campaigns: 2, requests: 1, crashes: 0, extras: 1, transitions: 30_000 };
 
-/// Two candidates, and a crash at any moment: is a vote ever given twice?
+/// Two candidates and a crash at any moment. Detects a peer that votes twice in a term.
 pub const LOST_VOTE: Story = Story {
     name: "a voter crashes",
     start: Start::Fresh,
@@ -136,7 +138,7 @@ pub const LOST_VOTE: Story = Story {
     budget: Budget { campaigns: 2, requests: 0, crashes: 1, extras: 0, transitions: 40_000 },
 };
 
-/// Three candidates without crashes, with duplicates.
+/// Three campaigns with a duplicated message and no crashes.
 pub const RIVALS: Story = Story {
     name: "rival candidates",
     start: Start::Fresh,
@@ -146,7 +148,7 @@ pub const RIVALS: Story = Story {
     budget: Budget { campaigns: 3, requests: 0, crashes: 0, extras: 1, transitions: 40_000 },
 };
 
-/// An entry on the old leader only, and a new leader that does not have it.
+/// The old leader has an entry that the new leader lacks.
 pub const OLD_LEADER: Story = Story {
     name: "an old leader with an entry of its own",
     start: Start::Fresh,
@@ -156,7 +158,7 @@ pub const OLD_LEADER: Story = Story {
     budget: FREE,
 };
 
-/// Figure 8: an entry of an old term on a majority.
+/// Figure 8 of the Raft paper: a majority has an entry of an old term.
 pub const FIGURE_EIGHT: Story = Story {
     name: "figure 8",
     start: FIGURE_8,
@@ -181,7 +183,7 @@ pub const SNAPSHOT_RACE: Story = Story {
     budget: Budget { campaigns: 1, requests: 2, crashes: 1, extras: 2, transitions: 40_000 },
 };
 
-/// The leader wants to remove a peer, which campaigns meanwhile.
+/// The leader tries to remove a peer, which campaigns meanwhile.
 pub const CHANGE_RACE: Story = Story {
     name: "a membership change and an election race",
     start: Start::Fresh,
@@ -191,7 +193,7 @@ pub const CHANGE_RACE: Story = Story {
     budget: Budget { campaigns: 1, requests: 1, crashes: 0, extras: 1, transitions: 40_000 },
 };
 
-/// Leadership is being handed over, and everything may happen.
+/// A leader transfer is in progress, and any action is allowed.
 pub const HAND_OVER: Story = Story {
     name: "a hand-over",
     start: Start::Fresh,

@@ -1,4 +1,4 @@
-//! The search, searched.
+//! Tests of the search itself.
 
 use harness::judge::Verdict;
 use harness::suite::Search as _;

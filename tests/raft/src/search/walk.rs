@@ -1,8 +1,8 @@
-//! Random walks: at each step, something that may happen does.
+//! Random walks, which take one randomly chosen possible step after another.
 //!
-//! Half of the walks choose evenly among all messages on their way; the others rank the links at random and serve the best
-//! one that has a message, changing ranks a few times (which finds bugs that need one slow link). Which faults may happen,
-//! and how often, is drawn for each walk.
+//! Half of the walks choose uniformly among all in-flight messages. The others rank the links at random and
+//! deliver from the highest-ranked link that has a message, changing the ranks a few times. That finds bugs
+//! that need one slow link. The kinds and rates of faults are drawn for each walk.
 
 use proto::eraftpb::ConfChangeType;
 use raft::Role;
@@ -12,23 +12,23 @@ use super::world::{Start, Tuning, World};
 use super::{Scope, figures};
 use crate::disk::mix;
 
-/// A small generator: a walk is decided by its seed.
+/// A small seeded RNG that determines one walk.
 #[derive(Clone, Copy, Debug)]
 pub struct Dice(u64);
 
 impl Dice {
-    /// A generator for one walk.
+    /// Creates the RNG for one walk.
     pub fn new(seed: u64) -> Dice {
         Dice(seed)
     }
 
-    /// 64 random bits.
+    /// Returns 64 random bits.
     fn roll(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mix(self.0)
     }
 
-    /// A number below `limit`.
+    /// Returns a random number below `limit`.
     pub fn below(&mut self, limit: usize) -> usize {
         ((u128::from(self.roll()) * limit as u128) >> 64) as usize
     }
@@ -38,23 +38,23 @@ impl Dice {
     }
 }
 
-/// How one walk is drawn.
+/// The generator of one walk's steps, with the parameters drawn for that walk.
 pub struct Walker {
     dice: Dice,
     scope: Scope,
-    /// Rank of the link from peer to peer; none: choose evenly.
+    /// The priority of each link, by sender and receiver. If it is `None`, messages are chosen uniformly.
     ranks: Option<[[u64; 8]; 8]>,
-    /// Percent of steps, by kind.
+    /// The frequency of each kind of step.
     odds: Odds,
-    /// How many steps.
+    /// Number of steps in the walk.
     pub length: usize,
-    /// Where it starts.
+    /// The initial state of the group.
     pub start: Start,
     /// How the peers are configured.
     pub tuning: Tuning,
 }
 
-/// Of 1000 steps, how many are of each kind; the rest are deliveries.
+/// The number of steps of each kind per 1,000 steps. The remaining steps are deliveries.
 #[derive(Clone, Copy, Debug)]
 struct Odds {
     campaign: usize,
@@ -110,7 +110,7 @@ impl Walker {
             Start::Fresh
         };
         let length = 60 + dice.below(61);
-        // Groups of an even size are where half is not a majority.
+        // Even group sizes expose implementations that treat half of the voters as a majority.
         let voters = match (start, dice.below(8)) {
             (Start::Fresh, 0) => 2,
             (Start::Fresh, 1) => 4,
@@ -215,7 +215,7 @@ impl Walker {
         1 + self.dice.below(world.ids().count()) as u64
     }
 
-    /// Some leader; mostly. Anybody if there is none.
+    /// Chooses a peer for a request: usually a leader, or any peer if there is no leader.
     fn leader(&mut self, world: &World) -> u64 {
         let first = self.anyone(world);
         if self.dice.chance(8) {
@@ -226,7 +226,7 @@ impl Walker {
         (0..count).map(after).find(|&id| world.status(id).role == Role::Leader).unwrap_or(first)
     }
 
-    /// A message to deliver.
+    /// Chooses an in-flight message to deliver, and returns its key.
     fn message(&mut self, world: &World) -> Option<u64> {
         if world.net.is_empty() {
             return None;
@@ -240,13 +240,13 @@ impl Walker {
         }
         let rank = |at: &usize| {
             let message = &world.net[*at].message;
-            // The oldest message of the best link: equal ranks are one link.
+            // Choose the oldest message on the highest-ranked link. Links of equal rank count as one.
             (ranks[message.from as usize % 8][message.to as usize % 8], usize::MAX - at)
         };
         (0..world.net.len()).max_by_key(rank).map(|at| world.net[at].key)
     }
 
-    /// What the scope allows.
+    /// Returns the kinds of events that the walk may use.
     pub fn scope(&self) -> &Scope {
         &self.scope
     }

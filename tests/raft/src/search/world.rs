@@ -1,7 +1,8 @@
-//! A tiny group in which nothing happens by itself: each step is chosen from outside.
+//! A small Raft group for searches, in which the caller chooses every step.
 //!
-//! Time does not pass; a timeout is a step like any other. A message is delivered, delivered twice, or never. After each
-//! step the peer that took it handles its `Ready`s at once, unless it was told to be slow, or dies on the way.
+//! There is no clock: a timeout is a step like any other. A message can be delivered, duplicated or lost.
+//! After each step, the affected peer handles its `Ready`s immediately, unless its disk is stalled or it
+//! crashes meanwhile.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -19,41 +20,41 @@ use crate::core::{Face, Input};
 use crate::disk::Disk;
 use crate::host::Host;
 
-/// More `Ready`s after one step than any honest peer makes.
+/// Limit on the `Ready`s after one step. No correct peer reaches it.
 const ROUNDS_MAX: usize = 64;
-/// The network forgets its oldest message beyond this many.
+/// Maximum number of in-flight messages. Beyond it, the network drops the oldest.
 const FLIGHTS_MAX: usize = 48;
 
 /// One peer.
 #[derive(Clone, Default)]
 pub struct Node {
     host: Option<Host>,
-    /// Written and not synced.
+    /// The `Ready` that is written but not synced yet.
     out: Option<Box<Ready>>,
     slow: bool,
     lags: bool,
-    /// Committed, and not applied yet.
+    /// The committed entries that are not applied yet.
     backlog: Vec<Entry>,
     proposed: u64,
 }
 
-/// A message on its way.
+/// An in-flight message.
 #[derive(Clone)]
 pub struct Flight {
-    /// Names it by its contents.
+    /// A hash that identifies the message by its contents.
     pub key: u64,
     /// The message.
     pub message: Arc<Message>,
-    /// How many equal ones there are.
+    /// Number of identical copies in flight.
     pub copies: u32,
 }
 
-/// Where a search starts.
+/// The initial state of a search.
 #[derive(Clone, Copy, Debug)]
 pub enum Start {
     /// Empty logs.
     Fresh,
-    /// These terms in the log of each peer, and all in this term.
+    /// Each peer starts in the given term with the given log.
     Logs {
         /// The term on every disk.
         term: Term,
@@ -78,21 +79,21 @@ pub struct World {
     tuning: Tuning,
     nodes: Vec<Arc<Node>>,
     hashes: Vec<u64>,
-    /// Messages on their way, oldest first.
+    /// The in-flight messages, oldest first.
     pub net: Vec<Flight>,
-    /// The checks.
+    /// The checker, which verifies every call to a peer.
     pub checker: Checker,
-    /// Messages sent so far.
+    /// Number of messages sent so far.
     pub sent: u64,
-    /// What a search that counts has used up: campaigns, proposals, crashes, others.
+    /// The budget used so far in an exhaustive search: campaigns, requests, crashes and extras.
     pub used: [u8; 4],
 }
 
 impl World {
-    /// A group at the start.
+    /// Creates a group in its initial state.
     ///
     /// # Errors
-    /// A broken rule, already at the start.
+    /// The rule that a peer violates when it starts.
     pub fn new(
         face: Face,
         scope: &Scope,
@@ -146,37 +147,37 @@ impl World {
         Arc::make_mut(&mut self.nodes[id as usize - 1])
     }
 
-    /// The peer.
+    /// Returns the host of peer `id`.
     pub fn host(&self, id: u64) -> &Host {
         self.nodes[id as usize - 1].host.as_ref().expect("peers start again at once")
     }
 
-    /// The peer, as it shows itself.
+    /// Returns the status of peer `id`.
     pub fn status(&self, id: u64) -> Status {
         self.host(id).status()
     }
 
-    /// Whether it leads, as far as it knows.
+    /// Returns whether the role of peer `id` is leader.
     pub fn leads(&self, id: u64) -> bool {
         self.status(id).role == Role::Leader
     }
 
-    /// Whether its state machine lags behind.
+    /// Returns whether the state machine of peer `id` is lagging.
     pub fn lags(&self, id: u64) -> bool {
         self.nodes[id as usize - 1].lags
     }
 
-    /// Whether it has a `Ready` in hand that is not synced.
+    /// Returns whether peer `id` has a `Ready` that is written but not synced.
     pub fn is_held(&self, id: u64) -> bool {
         self.nodes[id as usize - 1].out.is_some()
     }
 
-    /// Term of its entry at `index`.
+    /// Returns the term of the entry at `index` in the log of peer `id`.
     pub fn log_term(&self, id: u64, index: Index) -> Option<Term> {
         self.host(id).core().log_term(index)
     }
 
-    /// Whether the step can be taken: its message exists, and the like.
+    /// Returns whether `act` is possible now, for example whether its message is in flight.
     pub fn can(&self, act: Act) -> bool {
         match act {
             Act::Deliver { key, .. } | Act::Lose { key } => self.net.iter().any(|flight| flight.key == key),
@@ -184,7 +185,7 @@ impl World {
         }
     }
 
-    /// Peer at which the step happens; 0 for the network.
+    /// Returns the id of the peer at which `act` happens, or 0 for the network.
     pub fn place(&self, act: Act) -> u64 {
         match act {
             Act::Deliver { key, .. } => {
@@ -262,12 +263,12 @@ impl World {
         let World { nodes, checker, .. } = self;
         let host =
             Arc::make_mut(&mut nodes[id as usize - 1]).host.as_mut().expect("peers start again at once");
-        // Refusals are answers too.
+        // An error from the core is a legal outcome of the call.
         host.call(input, checker)?.ok();
         Ok(())
     }
 
-    /// Takes a message out of the network, or a copy of it.
+    /// Removes and returns the message with `key`. With `again`, a duplicate stays in the network.
     fn pick(&mut self, key: u64, again: bool) -> Option<Arc<Message>> {
         let at = self.net.iter().position(|flight| flight.key == key)?;
         if again {
@@ -309,7 +310,7 @@ impl World {
         Err(Violation { rule: &READY, node: id, seen })
     }
 
-    /// Does what comes after the writes. Returns whether the peer died.
+    /// Completes a written `Ready`: syncs, sends, applies and advances. Returns whether the peer crashed.
     fn finish(&mut self, id: u64, mut ready: Ready, fuse: Option<Fuse>) -> Result<bool, Violation> {
         let World { nodes, checker, .. } = self;
         let node = Arc::make_mut(&mut nodes[id as usize - 1]);
@@ -388,7 +389,8 @@ impl World {
         self.settle(id, None)
     }
 
-    /// Digest of everything that decides the future. Call it after each step, with the peer that took it.
+    /// Returns a digest of all state that affects the future. It must be called after each step, with the
+    /// peer that took the step.
     pub fn digest(&mut self, touched: u64) -> u64 {
         if touched != NONE {
             let node = &self.nodes[touched as usize - 1];
@@ -410,7 +412,7 @@ impl World {
         fold.finish()
     }
 
-    /// Whether a message of that kind is on its way from one peer to another.
+    /// Returns whether a message of type `kind` is in flight from `from` to `to`.
     pub fn travels(&self, kind: MessageType, from: u64, to: u64) -> bool {
         let same = |flight: &Flight| {
             let message = &flight.message;
@@ -420,9 +422,10 @@ impl World {
     }
 }
 
-/// Election timeout, in ticks; followers never tick here, and a leader's hand-over ends after so many heartbeats.
+/// The election timeout in ticks. Followers never tick in a search, and a leader transfer times out after
+/// this many heartbeats.
 pub const ELECTION_TICKS: u32 = 10;
-/// Heartbeat interval, in ticks: each tick of a leader brings heartbeats.
+/// The heartbeat interval in ticks. Each tick of a leader produces heartbeats.
 const HEARTBEAT_TICKS: u32 = 1;
 
 fn initial_disk(id: u64, voters: &[u64], start: Start) -> Disk {

@@ -1,4 +1,4 @@
-//! What each event does.
+//! The handlers of simulation events.
 
 use bytes::Bytes;
 use harness::links::MOST_PEERS;
@@ -17,14 +17,15 @@ use super::story::What;
 use crate::core::{Face, Input};
 use crate::host::Host;
 
-/// How often a client asks again after a refusal, and how long it waits at most before.
+/// Maximum number of times that a client retries after a rejection. The next constant bounds the delay before
+/// a retry.
 const RETRIES: u32 = 8;
 const RETRY_US: u64 = 60_000;
-/// A removed peer that does not hear of its removal is taken away after this time.
+/// Time after which a removed peer is destroyed even if it has not learned of its removal, in microseconds.
 const DESTROY_US: u64 = 1_000_000;
 
 impl World<'_> {
-    /// A peer's timer ticks, if it runs; the next tick is due in any case.
+    /// Ticks peer `i` if it is running, and schedules its next tick in any case.
     pub fn on_tick(&mut self, i: usize) -> Result<(), Stop> {
         if self.nodes[i].gone {
             return Ok(());
@@ -42,7 +43,7 @@ impl World<'_> {
         self.tick(i)
     }
 
-    /// One tick at a running peer.
+    /// Ticks the running peer `i` once.
     pub fn tick(&mut self, i: usize) -> Result<(), Stop> {
         self.took(Step::Tick { node: self.nodes[i].id, times: 1 });
         self.at(i, |world| {
@@ -53,7 +54,7 @@ impl World<'_> {
         })
     }
 
-    /// Whether the storage of peer `i` still makes its snapshot.
+    /// Sets whether the storage of peer `i` reports its snapshot as temporarily unavailable.
     pub fn set_busy(&mut self, i: usize, busy: bool) {
         let node = &mut self.nodes[i];
         let Some(host) = &mut node.host else { return };
@@ -64,7 +65,7 @@ impl World<'_> {
         }
     }
 
-    /// A message arrives, or is lost at the receiver's end.
+    /// Delivers the message in `slot`, or drops it if it cannot reach its receiver.
     pub fn on_deliver(&mut self, slot: usize) -> Result<(), Stop> {
         let flying = self.net.take(slot);
         let to = flying.message.to;
@@ -81,7 +82,7 @@ impl World<'_> {
         self.deliver(i, &flying)
     }
 
-    /// A message reaches a running peer.
+    /// Delivers a message to the running peer `i`.
     pub fn deliver(&mut self, i: usize, flying: &Flying) -> Result<(), Stop> {
         let message = &flying.message;
         self.took(super::schedule::deliver(flying.from, message));
@@ -94,7 +95,7 @@ impl World<'_> {
         })
     }
 
-    /// A slow sync is done: what waited for it goes on.
+    /// Completes a slow sync at peer `i`, and resumes the work that waited for it.
     pub fn on_disk_done(&mut self, i: usize, life: u64) -> Result<(), Stop> {
         if self.nodes[i].life != life {
             return Ok(());
@@ -108,7 +109,7 @@ impl World<'_> {
         })
     }
 
-    /// A slow apply is done.
+    /// Completes a slow apply at peer `i`.
     pub fn on_apply_done(&mut self, i: usize, life: u64) -> Result<(), Stop> {
         if self.nodes[i].life != life || !self.nodes[i].apply_busy {
             return Ok(());
@@ -120,7 +121,7 @@ impl World<'_> {
         })
     }
 
-    /// The transport tells a sender how its message fared.
+    /// Delivers the transport's report on a message to its sender, peer `i`.
     pub fn on_report(&mut self, i: usize, life: u64, to: u64, what: Report) -> Result<(), Stop> {
         if self.nodes[i].life != life || !self.nodes[i].is_up() {
             return Ok(());
@@ -139,7 +140,7 @@ impl World<'_> {
         })
     }
 
-    /// A fault of the plan begins.
+    /// Starts the plan's fault at position `index`.
     pub fn on_fault(&mut self, index: usize) -> Result<(), Stop> {
         if self.acts.healed() {
             return Ok(());
@@ -186,7 +187,7 @@ impl World<'_> {
         }
     }
 
-    /// The caller of a running peer wants it to campaign.
+    /// Tells the running peer `i` to campaign.
     pub fn campaign(&mut self, i: usize) -> Result<(), Stop> {
         self.took(Step::Campaign { node: self.nodes[i].id });
         self.at(i, |world| {
@@ -197,7 +198,7 @@ impl World<'_> {
         })
     }
 
-    /// The links that a fault cuts, from sender to receiver.
+    /// Returns the links that `fault` cuts, as (sender, receiver).
     fn links_of(&self, fault: &Fault) -> Vec<(u64, u64)> {
         let all = 1..MOST_PEERS as u64;
         let both = |one: u64| {
@@ -219,7 +220,7 @@ impl World<'_> {
         }
     }
 
-    /// A fault ends.
+    /// Ends a fault.
     pub fn on_end(&mut self, what: End) -> Result<(), Stop> {
         match what {
             End::Crash { node, life } if self.nodes[node].life == life => self.start(node),
@@ -246,7 +247,7 @@ impl World<'_> {
         }
     }
 
-    /// A client asks for something, for the first time or again.
+    /// Runs the plan's operation at position `index`. `attempt` is 0 for the first try.
     pub fn on_operation(&mut self, index: usize, attempt: u32) -> Result<(), Stop> {
         if self.acts.healed() {
             return Ok(());
@@ -264,7 +265,7 @@ impl World<'_> {
             }
             Operation::ProposeTo { .. } => self.propose(i, 1).map(|_| ()),
             Operation::Transfer { to } => self.transfer(i, to),
-            // A plan numbers peers as if each were added; the next to come gets the next number.
+            // A plan numbers new peers as if every addition succeeded, so use the next free id instead.
             Operation::AddNode { node } => {
                 let node = node.min(self.nodes.len() as u64 + 1);
                 self.change(i, node, self.joins_as(i, node))
@@ -289,7 +290,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Clients mostly find the newest leader; some still believe in an older one.
+    /// Chooses the peer to which a client sends `operation`. It is usually the newest leader, but sometimes
+    /// an older one.
     fn whom_to_ask(&self, operation: &Operation, index: usize, attempt: u32) -> Option<usize> {
         let open = |i: &usize| self.nodes[*i].is_up() && self.nodes[*i].paused == 0;
         if let Operation::ProposeTo { node } = operation {
@@ -297,7 +299,7 @@ impl World<'_> {
         }
         let leaders: Vec<usize> =
             (0..self.nodes.len()).filter(|i| open(i) && self.nodes[*i].leads()).collect();
-        // Who trusts in a lease is of interest above all when it leads no more.
+        // Lease reads are most likely to go wrong on a deposed leader.
         let trusting = self.plan.knobs.lease_reads && matches!(operation, Operation::ReadIndex);
         let one_in = if trusting { 1 } else { 4 };
         let draw = self.noise.below(Stream::Client, index as u64, 2 * u64::from(attempt) + 1, one_in);
@@ -313,7 +315,8 @@ impl World<'_> {
         self.leader().filter(open)
     }
 
-    /// Proposes commands to a peer, all before it gets to answer. Returns how many it took.
+    /// Proposes `count` commands to peer `i` before handling its `Ready`. Returns the number that it
+    /// accepted.
     pub fn propose(&mut self, i: usize, count: u64) -> Result<u64, Stop> {
         self.took(Step::Propose { node: self.nodes[i].id, count });
         let mut taken = 0;
@@ -334,7 +337,7 @@ impl World<'_> {
         Ok(taken)
     }
 
-    /// Asks a peer to hand leadership over.
+    /// Asks peer `i` to transfer leadership to peer `to`.
     pub fn transfer(&mut self, i: usize, to: u64) -> Result<(), Stop> {
         self.took(Step::Transfer { node: self.nodes[i].id, to });
         self.at(i, |world| {
@@ -345,7 +348,8 @@ impl World<'_> {
         })
     }
 
-    /// Half of those that join are learners, until they are added again.
+    /// Chooses whether `peer` is added as a learner or a voter. Half of the new peers start as learners, and
+    /// are promoted when added again.
     fn joins_as(&self, i: usize, peer: u64) -> ConfChangeType {
         let learns =
             self.nodes[i].host.as_ref().is_some_and(|host| host.conf_state().learners.contains(&peer));
@@ -356,8 +360,8 @@ impl World<'_> {
         }
     }
 
-    /// Proposes to add or remove `peer`. A group of two is left alone: if it removes its leader, nobody may ever tell the other
-    /// that it is alone now.
+    /// Proposes to add or remove `peer`. Never shrinks a group of two: if its leader were removed, the other
+    /// peer might never learn that it is alone.
     pub fn change(&mut self, i: usize, peer: u64, kind: ConfChangeType) -> Result<(), Stop> {
         let (add, learner) = (kind != ConfChangeType::RemoveNode, kind == ConfChangeType::AddLearnerNode);
         let Some(ConfState { voters, learners }) = self.nodes[i].host.as_ref().map(Host::conf_state) else {
@@ -391,7 +395,8 @@ impl World<'_> {
         self.nodes.get(peer as usize - 1).is_some_and(|node| !node.gone && !node.leaving)
     }
 
-    /// Peer `i` applied a membership change: who is out will be taken away, at once or when nobody else does it.
+    /// Schedules the destruction of removed peers after peer `i` has applied a membership change, either soon
+    /// or after a fallback delay.
     pub fn on_membership(&mut self, i: usize) {
         let conf_state = self.nodes[i].host.as_ref().map_or(ConfState::default(), Host::conf_state);
         let members = [conf_state.voters, conf_state.learners].concat();
@@ -409,7 +414,7 @@ impl World<'_> {
         }
     }
 
-    /// A removed peer is taken away, with its disk.
+    /// Destroys the removed peer `i` and its disk.
     pub fn on_destroy(&mut self, i: usize) -> Result<(), Stop> {
         if !self.nodes[i].gone {
             self.took(Step::Destroy { node: self.nodes[i].id });

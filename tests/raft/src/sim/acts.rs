@@ -1,4 +1,4 @@
-//! The three acts of the play (see [`harness::patience`]), as a group plays them.
+//! The three phases of a run (see [`harness::patience`]) for a Raft group.
 
 use harness::links::Weather;
 use harness::patience::{self, DOWN_MS, GRACE_US, Patience, WATCH_US};
@@ -17,54 +17,55 @@ use super::stop::Stop;
 use super::story::What;
 use crate::check::role_name;
 
-/// A leader that everybody follows is watched for so many election timeouts.
+/// Number of election timeouts for which an established leader must stay unchallenged.
 const WATCHED: u64 = 10;
 
-/// Where in the play we are.
+/// The current stage of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// First act.
+    /// First phase: faults are injected.
     Chaos,
-    /// Second act: everything works again, and the group must agree.
+    /// Second phase: the faults have ended, and the group must converge.
     Settle,
-    /// Everybody agrees, and must go on agreeing until then.
+    /// The group has converged, and must keep its leader until the time `until`.
     Watched { until: u64, term: u64, leader: u64, sent: u64 },
-    /// A client asks for something, `command` if it was taken.
+    /// A client proposes a command. `command` is its number once a leader has accepted it.
     Serve { command: Option<u64> },
-    /// Everybody agrees, and is asked for more.
+    /// The group has converged, and undergoes further fault-free checks.
     Calm(Calm),
-    /// Third act: the leader is dying, and will be back.
+    /// Third phase: the leader is about to crash, and will restart.
     Fall { leader: usize, life: u64 },
-    /// The curtain.
+    /// The run has finished.
     Over,
 }
 
-/// The director.
+/// The state of the phase driver, which moves a run through its phases.
 pub struct Acts {
     stage: Stage,
-    /// The last act has been played.
+    /// Whether the leader crash of the last phase has happened.
     fell: bool,
-    /// The group is not called settled before.
+    /// Earliest virtual time at which the group can count as converged.
     settles_at: u64,
     patience: Patience<Progress>,
-    /// Cuts of the plan that are in force.
+    /// The plan's active link cuts: each fault's position in the plan, and the links that it cuts.
     pub cuts: Vec<(usize, Vec<(u64, u64)>)>,
-    /// The group as of the highest index that anybody applied.
+    /// The membership as of the highest index that any peer has applied.
     members: Vec<u64>,
     members_at: u64,
-    /// Everybody that was ever a member.
+    /// Every peer that was ever a member.
     ever: Vec<u64>,
     election_us: u64,
 }
 
-/// How far the group is; any growth counts.
+/// The group's progress counters. An increase of any counter counts as progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Progress {
     applied: u64,
     committed: u64,
     term: u64,
     matched: u64,
-    /// Where the leader looks for agreement: going back step by step is progress too, though it may take long.
+    /// The leader's next indexes. Backing up to find a matching entry also counts as progress, although it
+    /// may take long.
     next: u64,
 }
 
@@ -76,7 +77,7 @@ impl patience::Progress for Progress {
             || (self.term == before.term && replicates)
     }
 
-    /// What a leader knows of others starts anew in each term.
+    /// A leader's view of its followers is reset in each term, so those counters restart too.
     fn best(&self, before: &Progress) -> Progress {
         let applied = self.applied.max(before.applied);
         let committed = self.committed.max(before.committed);
@@ -89,7 +90,7 @@ impl patience::Progress for Progress {
 }
 
 impl Acts {
-    /// Before the curtain rises.
+    /// Creates the phase driver for the start of a run.
     pub fn new(knobs: &Knobs) -> Acts {
         let members: Vec<u64> = (1..=knobs.nodes).collect();
         let election_us = u64::from(knobs.election_ticks) * TICK_US;
@@ -106,17 +107,17 @@ impl Acts {
         }
     }
 
-    /// The run has nothing more to show.
+    /// Returns whether the last phase has finished.
     pub fn is_over(&self) -> bool {
         self.stage == Stage::Over
     }
 
-    /// The faults are over.
+    /// Returns whether the fault phase has ended.
     pub fn healed(&self) -> bool {
         self.stage != Stage::Chaos
     }
 
-    /// A peer that has applied up to `index` sees these members, learners included.
+    /// Records the members, including learners, according to a peer that has applied up to `index`.
     pub fn note_members(&mut self, index: u64, members: &[u64]) {
         if index > self.members_at {
             self.members_at = index;
@@ -130,17 +131,17 @@ impl Acts {
         self.ever.contains(&id)
     }
 
-    /// Whether the group has these members now, as far as anybody knows.
+    /// Returns whether `members` is the newest membership that any peer has applied.
     pub fn is_newest(&self, members: &[u64]) -> bool {
         self.members == members
     }
 
-    /// What is going on has a time of its own.
+    /// Restarts the progress timeout, during a check that has its own deadline.
     pub fn be_patient(&mut self, now: u64) {
         self.patience.since = now;
     }
 
-    /// The group as far as anybody knows, learners included.
+    /// Returns the newest membership that any peer has applied, including learners.
     pub fn members(&self) -> &[u64] {
         &self.members
     }
@@ -152,7 +153,7 @@ impl Acts {
 }
 
 impl World<'_> {
-    /// The director looks at the group.
+    /// Inspects the group, and moves to the next stage when the current one is complete.
     pub fn on_watch(&mut self) -> Result<(), Stop> {
         self.queue.push(self.now + WATCH_US, Event::Watch);
         match self.acts.stage {
@@ -180,7 +181,7 @@ impl World<'_> {
         self.check_progress()
     }
 
-    /// Ends all faults: everything runs, at the speed it should, and every message arrives.
+    /// Ends all faults: every peer runs at normal speed, and every message arrives.
     fn heal(&mut self) -> Result<(), Stop> {
         self.told(usize::MAX, What::Heal);
         self.net.links.heal();
@@ -200,7 +201,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// What a calm group is asked for next; if nothing, its leader falls.
+    /// Starts the fault-free check `calm`, or the leader crash of the last phase if it is `None`.
     pub fn ask(&mut self, calm: Option<Calm>) -> Result<(), Stop> {
         if let Some(calm) = calm {
             self.enter(Stage::Calm(calm));
@@ -216,7 +217,7 @@ impl World<'_> {
         self.acts.patience.renew(self.now, progress);
     }
 
-    /// Everybody agrees: what comes next?
+    /// Chooses the next stage once the group has converged.
     fn settled(&mut self) {
         if !self.test.profile.proposals {
             let Some(status) = self.leader().and_then(|i| self.nodes[i].status()) else { return };
@@ -227,7 +228,7 @@ impl World<'_> {
         self.enter(Stage::Serve { command: None });
     }
 
-    /// A leader that everybody follows, and whose heartbeats arrive, is never challenged.
+    /// Checks that no peer challenges an established leader whose heartbeats arrive.
     fn watch_leader(&mut self, until: u64, term: u64, leader: u64) -> Result<(), Stop> {
         for status in self.members() {
             if self.layers.liveness && (status.term != term || status.leader_id != leader) {
@@ -252,7 +253,7 @@ impl World<'_> {
         self.begin_fall(leader as usize - 1)
     }
 
-    /// Calm: a command is proposed until one is taken, and then everybody must have applied it.
+    /// Proposes a command until a leader accepts one, then waits until every member has applied it.
     fn serve(&mut self, command: Option<u64>) -> Result<(), Stop> {
         let served = command.is_some_and(|number| self.clients.is_applied(number));
         if served && self.agrees() {
@@ -265,7 +266,7 @@ impl World<'_> {
         if served || !self.agrees() {
             return Ok(());
         }
-        // Nothing was taken yet, or what was taken went down with a leader that fell late.
+        // No command was accepted yet, or the accepted one was lost in a late change of leader.
         let Some(leader) = self.leader() else { return Ok(()) };
         let number = self.clients.next_number();
         let taken = self.propose(leader, 1)? == 1;
@@ -273,7 +274,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// The last commands are taken, the clients go idle, and the leader dies in the middle of its work.
+    /// Proposes the last commands, then arranges for the leader to crash while it processes them and the
+    /// clients are idle.
     fn begin_fall(&mut self, leader: usize) -> Result<(), Stop> {
         self.acts.fell = true;
         let life = self.nodes[leader].life;
@@ -286,7 +288,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// A fuse that did not burn down by itself is helped along.
+    /// Crashes the leader directly if its scheduled crash has not been triggered by its own I/O calls.
     fn fall(&mut self, leader: usize, life: u64) -> Result<(), Stop> {
         if self.nodes[leader].life == life && self.nodes[leader].is_up() {
             self.crash(leader, DOWN_MS)?;
@@ -300,13 +302,13 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Members that run.
+    /// Returns the status of each running member.
     fn members(&self) -> impl Iterator<Item = Status> + '_ {
         let here = self.nodes.iter().filter(|node| self.acts.members.contains(&node.id) && !node.gone);
         here.filter_map(|node| node.status())
     }
 
-    /// Everybody follows one leader and, where there is a log, has all of it applied.
+    /// Returns whether all members follow one leader and, in tests with a log, have applied all of it.
     fn agrees(&self) -> bool {
         let Some(leader) = self.leader() else { return false };
         let Some(leader) = self.nodes[leader].status() else { return false };
@@ -341,7 +343,7 @@ impl World<'_> {
         progress
     }
 
-    /// Something must move, or the group is stuck.
+    /// Fails the run if the group has made no progress for too long.
     fn check_progress(&mut self) -> Result<(), Stop> {
         let progress = self.progress();
         if !self.acts.patience.is_over(self.now, progress) {
@@ -355,7 +357,8 @@ impl World<'_> {
         Err(Violation { rule, node, seen }.into())
     }
 
-    /// Which promise a group breaks in which nothing moves any more.
+    /// Diagnoses a group that makes no progress. Returns the violated rule, the peer at fault and the failure
+    /// text.
     fn why_stuck(&self) -> (&'static Rule, u64, String) {
         let ms = self.acts.patience.most_ms();
         let state = self.members().map(|peer| describe(&peer)).collect::<Vec<_>>().join("; ");
@@ -405,7 +408,7 @@ impl World<'_> {
         (&laws::L4, leader.id, seen)
     }
 
-    /// The curtain has fallen: what remains to be judged.
+    /// Runs the checks that remain after the last phase.
     fn check_end(&self) -> Result<(), Stop> {
         if self.test.profile.proposals {
             self.check_log_growth()?;

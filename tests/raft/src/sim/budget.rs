@@ -1,4 +1,5 @@
-//! What a run may use up. A livelock, a storm or a leak becomes a clear verdict instead of a run without end.
+//! Resource limits of a run. They turn a livelock, a message storm or a leak into a clear failure instead of
+//! an endless run.
 
 use harness::budget::{Messages, over_events};
 use harness::rule::Violation;
@@ -9,23 +10,23 @@ use super::World;
 use super::laws;
 use super::stop::Stop;
 
-/// Rounds of ready and advance at one instant, without input and without an entry to apply.
+/// Maximum number of `ready`/`advance` rounds at one instant, without input and without an entry to apply.
 const READY_ROUNDS: u32 = 64;
-/// Entries beyond those that were asked for.
+/// Number of entries that a log may have beyond those explained by proposals and elections.
 const SPARE_ENTRIES: u64 = 16;
 
-/// What was used so far.
+/// The resources that a run has used so far.
 #[derive(Default)]
 pub struct Budget {
     messages: Messages,
-    /// Rounds that peer `node` had at this instant for nothing.
+    /// Number of rounds without progress that the current peer has had at this instant.
     rounds: u32,
-    /// What its last rounds held.
+    /// The kinds of work that the last of those rounds contained, for the failure text.
     held: Vec<&'static str>,
 }
 
 impl World<'_> {
-    /// Ends a run that goes on for ever.
+    /// Fails the run if it has exceeded its event limit.
     pub fn check_budget(&self) -> Result<(), Stop> {
         match over_events(self.cost.events, self.now, self.layers.liveness) {
             None => Ok(()),
@@ -33,7 +34,7 @@ impl World<'_> {
         }
     }
 
-    /// A message is sent.
+    /// Counts a sent message, and fails the run on a message storm.
     pub fn spend_message(&mut self, message: &Message) -> Result<(), Stop> {
         if message.msg_type() == MessageType::MsgAppendResponse {
             self.budget.messages.on_answer(message.from, (!message.reject).then_some(message.index));
@@ -45,7 +46,8 @@ impl World<'_> {
         }
     }
 
-    /// A round of ready and advance begins at peer `i`, the `round`th without input.
+    /// Counts a `ready`/`advance` round at peer `i`, the `round`th without input. Fails the run if there are
+    /// too many.
     pub fn spend_ready(&mut self, i: usize, round: u32, ready: &Ready) -> Result<(), Stop> {
         if round == 0 || !ready.committed_entries.is_empty() {
             self.budget.rounds = 0;
@@ -82,7 +84,7 @@ impl World<'_> {
         Err(Violation { rule: &laws::L5_READY, node, seen }.into())
     }
 
-    /// The log holds what was asked for and what elections add, not more.
+    /// Checks that no log has more entries than proposals and elections explain.
     pub fn check_log_growth(&self) -> Result<(), Stop> {
         let status =
             self.nodes.iter().filter_map(|node| node.status()).max_by_key(|status| status.last.index);

@@ -1,6 +1,7 @@
-//! What a calm group is asked for besides commands, one after the other: a read, silence, another leader.
+//! The fault-free checks that follow a successful proposal, in order: a read, an idle period and a leader
+//! transfer.
 //!
-//! Everybody agrees by then, and every message arrives, so that what takes long here takes long without a reason.
+//! The group has converged by then and every message arrives, so any long delay indicates a bug.
 
 use bytes::Bytes;
 use harness::plan::TICK_US;
@@ -12,28 +13,29 @@ use super::laws;
 use super::stop::Stop;
 use crate::core::{Face, Input};
 
-/// A read is confirmed within so many election timeouts.
+/// Number of election timeouts within which a read must be confirmed.
 const READ_ELECTIONS: u64 = 5;
-/// The group is left alone for so many heartbeat intervals.
+/// Length of the idle period, in heartbeat intervals.
 const QUIET_INTERVALS: u64 = 8;
-/// Messages for each follower and interval. A heartbeat and its answer are two.
+/// Maximum number of messages per follower and heartbeat interval in an idle group. A heartbeat and its
+/// response count as two.
 const QUIET_MESSAGES: u64 = 8;
 
-/// What a calm group is asked for.
+/// The fault-free check that is in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Calm {
-    /// Reads, until one is confirmed.
+    /// Reads are requested until one is confirmed.
     Read { until: u64, confirmed: u64 },
-    /// Nothing: so many messages were sent before.
+    /// The group is idle. `sent` is the number of messages sent before the idle period.
     Quiet { until: u64, sent: u64 },
-    /// That another peer leads.
+    /// Leadership is being transferred to peer `to`.
     HandOver { until: u64, to: u64 },
 }
 
 impl World<'_> {
-    /// Everybody has applied the first command of the calm group.
+    /// Starts the fault-free checks, once every member has applied the first command after the faults.
     pub fn enter_calm(&mut self) -> Result<(), Stop> {
-        // Who was removed, and does not know, may still campaign.
+        // A removed peer that does not know of its removal may still campaign.
         let strangers = self.nodes.iter().any(|node| !node.gone && !self.acts.members().contains(&node.id));
         if strangers || !self.layers.liveness {
             return self.ask(None);
@@ -50,9 +52,9 @@ impl World<'_> {
         self.ask(Some(Calm::Quiet { until, sent: self.net.count }))
     }
 
-    /// The director looks at a calm group.
+    /// Advances the fault-free check that is in progress.
     pub fn calm(&mut self, calm: Calm) -> Result<(), Stop> {
-        // Each of these has a time of its own.
+        // Each of these checks has its own deadline, which replaces the progress timeout.
         self.acts.be_patient(self.now);
         match calm {
             Calm::Read { confirmed, .. } if self.clients.reads > confirmed => self.enter_quiet(),
@@ -71,7 +73,7 @@ impl World<'_> {
         }
     }
 
-    /// A client asks the leader for a read. It may be dropped: then another one is asked for.
+    /// Requests a read from the leader. The leader may drop it, in which case the client retries.
     fn read(&mut self) -> Result<(), Stop> {
         let Some(leader) = self.leader() else { return Ok(()) };
         let context = Bytes::copy_from_slice(&self.now.to_be_bytes());
@@ -85,12 +87,12 @@ impl World<'_> {
         u64::from(self.plan.knobs.heartbeat_ticks) * TICK_US
     }
 
-    /// So many messages were sent in a time in which nobody asked for anything.
+    /// Checks that `sent` messages are within the budget for an idle period of `time_us` microseconds.
     pub fn check_quiet(&mut self, sent: u64, time_us: u64) -> Result<(), Stop> {
         let others = self.acts.members().len() as u64 - 1;
         self.cost.calm += Rate { spent: sent, units: others * time_us / TICK_US };
         let intervals = time_us / self.heartbeat_us();
-        // One interval more, as the time may begin and end with a heartbeat.
+        // Allow one extra interval, because the period may both start and end with a heartbeat.
         if sent <= QUIET_MESSAGES * (intervals + 1) * others {
             return Ok(());
         }
@@ -100,13 +102,14 @@ impl World<'_> {
         Err(Violation { rule: &laws::QUIET, node: 0, seen }.into())
     }
 
-    /// Another voter shall lead, where leaders are handed over at all.
+    /// Starts a leader transfer to another voter, if the test includes transfers.
     fn enter_hand_over(&mut self) -> Result<(), Stop> {
         let leader = self.leader().filter(|_| self.test.profile.transfers);
         let voters = leader.and_then(|i| self.nodes[i].host.as_ref()).map(|host| host.conf_state().voters);
         let to = voters.into_iter().flatten().find(|voter| Some(*voter as usize - 1) != leader);
         let (Some(leader), Some(to)) = (leader, to) else { return self.ask(None) };
-        // Three messages do it. With time to spare for one that is on its way, it is still less than any election timeout.
+        // A transfer takes three messages. The deadline also allows for one that is already in flight, but is
+        // shorter than any election timeout.
         let until = self.now + self.acts.election_us() / 2;
         self.ask(Some(Calm::HandOver { until, to }))?;
         self.transfer(leader, to)

@@ -1,4 +1,4 @@
-//! What clients asked for, and what became of it.
+//! The record of client commands and their outcomes.
 
 use proto::eraftpb::{Entry, EntryType};
 use raft::LogId;
@@ -10,19 +10,19 @@ use crate::check::Violation;
 /// All commands of a run, and the order in which they were applied.
 #[derive(Default)]
 pub struct Clients {
-    /// By number, from 1.
+    /// The commands, in the order of their numbers, which start at 1.
     commands: Vec<Command>,
-    /// What was applied at each index, from 1, by whoever applied it first.
+    /// The entry applied at each index, from index 1, according to the first peer that applied it.
     history: Vec<Applied>,
-    /// Membership changes that a leader took.
+    /// Number of membership changes that a leader has accepted.
     pub changes: u64,
-    /// Reads that were confirmed.
+    /// Number of confirmed reads.
     pub reads: u64,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Command {
-    /// Where the leader that took it put it; none if it was refused.
+    /// The leader that accepted the command and its log position, or `None` if no leader did.
     accepted: Option<Accepted>,
     applied_at: Option<u64>,
 }
@@ -36,43 +36,44 @@ struct Accepted {
 #[derive(Clone, Copy)]
 struct Applied {
     term: u64,
-    /// Number of the command; 0 for what leaders and membership changes add.
+    /// The command's number, or 0 for a leader's empty entry or a membership change.
     number: u64,
 }
 
 impl Clients {
-    /// Number that the next command will get.
+    /// Returns the number that the next command will get.
     pub fn next_number(&self) -> u64 {
         self.commands.len() as u64 + 1
     }
 
-    /// Makes the next command, and says its number.
+    /// Creates the next command and returns its number.
     pub fn next(&mut self) -> u64 {
         self.commands.push(Command::default());
         self.commands.len() as u64
     }
 
-    /// A leader took the command and put it at `id`.
+    /// Records that leader `node` accepted the command at log position `id`.
     pub fn accepted(&mut self, number: u64, node: u64, id: LogId) {
         self.commands[number as usize - 1].accepted = Some(Accepted { node, id });
     }
 
-    /// How many commands were taken so far.
+    /// Returns the number of commands accepted so far.
     pub fn taken(&self) -> u64 {
         self.commands.iter().filter(|command| command.accepted.is_some()).count() as u64
     }
 
-    /// Whether the command was applied by anybody.
+    /// Returns whether any peer has applied the command.
     pub fn is_applied(&self, number: u64) -> bool {
         self.commands[number as usize - 1].applied_at.is_some()
     }
 
-    /// How many commands were applied by anybody.
+    /// Returns the number of commands that at least one peer has applied.
     pub fn committed(&self) -> u64 {
         self.commands.iter().filter(|command| command.applied_at.is_some()).count() as u64
     }
 
-    /// A peer applied an entry.
+    /// Records that peer `node` applied `entry`. Fails if its command was never sent, was rejected, or is
+    /// applied twice.
     pub fn applied(&mut self, node: u64, entry: &Entry) -> Result<(), Violation> {
         let broken = |seen| Err(Violation { rule: &laws::ONCE, node, seen });
         let commanded = entry.entry_type() == EntryType::EntryNormal && !entry.data.is_empty();
@@ -88,7 +89,7 @@ impl Clients {
         };
         let next = self.history.len() as u64 + 1;
         if entry.index < next {
-            return Ok(()); // Whether it is the same entry is what the invariants compare.
+            return Ok(()); // The invariants check that it is the same entry.
         }
         self.history.resize(entry.index as usize, Applied { term: 0, number: 0 });
         self.history[entry.index as usize - 1] = Applied { term: entry.term, number };
@@ -112,7 +113,8 @@ impl Clients {
         Ok(())
     }
 
-    /// The run is over and everybody agrees: has every command that a leader took a fate that can be?
+    /// Checks, once the run has ended and converged, that every accepted command was committed or replaced by
+    /// a later leader.
     pub fn check_fates(&self) -> Result<(), Violation> {
         let newest = self.history.last().map_or(0, |applied| applied.term);
         for (nth, command) in self.commands.iter().enumerate() {

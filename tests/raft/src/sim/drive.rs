@@ -1,4 +1,4 @@
-//! One peer at its seams: it starts, takes input, has its `Ready`s carried out, and dies.
+//! Drives one simulated peer: starts it, passes it input, handles its `Ready`s and crashes it.
 
 use harness::links::Report;
 use harness::rng::{self, Stream};
@@ -13,9 +13,9 @@ use super::stop::Stop;
 use crate::core::{Face, Input};
 use crate::host::{CallResult, Host};
 
-/// Longest time that a slow disk or a slow state machine takes.
+/// Maximum delay of a slow sync or a slow apply, in microseconds.
 const SLOW_MOST_US: u64 = 30_000;
-/// How long after the event the transport tells of it.
+/// Maximum delay of a transport report, in microseconds.
 const REPORT_US: u64 = 3_000;
 
 impl World<'_> {
@@ -36,7 +36,7 @@ impl World<'_> {
             max_ready_bytes: knobs.max_ready_bytes,
             pre_vote: knobs.pre_vote,
             check_quorum: knobs.check_quorum,
-            // A store has both on.
+            // A real store enables both check-quorum and lazy commit.
             lazy_commit: knobs.check_quorum,
             read_mode: if knobs.lease_reads { ReadMode::Lease } else { ReadMode::Quorum },
             ..Config::new(id)
@@ -51,7 +51,7 @@ impl World<'_> {
         self.at(i, |world| world.drive(i))
     }
 
-    /// Peer `i` dies, and starts again `down_ms` later.
+    /// Crashes peer `i`, and restarts it `down_ms` milliseconds later.
     pub fn crash(&mut self, i: usize, down_ms: u64) -> Result<(), Stop> {
         let keep = self.draw_keep(i);
         self.took(Step::Crash { node: self.nodes[i].id, keep });
@@ -60,7 +60,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// The fuse of peer `i` has burnt down in the middle of an event.
+    /// Crashes peer `i` in the middle of an event, because its scheduled crash was triggered.
     pub fn die(&mut self, i: usize) -> Result<(), Stop> {
         let Some(fuse) = self.nodes[i].fuse else { return Ok(()) };
         let keep = fuse.keep.unwrap_or_else(|| self.draw_keep(i));
@@ -77,7 +77,7 @@ impl World<'_> {
         self.noise.below(Stream::Keep, node.id, node.life, unsynced + 1)
     }
 
-    /// Peer `i` dies; the first `keep` of its unsynced writes survive.
+    /// Crashes peer `i`. The first `keep` of its unsynced writes survive.
     pub fn crash_keeping(&mut self, i: usize, keep: usize) {
         let Some(host) = self.nodes[i].host.take() else { return };
         let lost = host.disk().unsynced().saturating_sub(keep);
@@ -88,7 +88,8 @@ impl World<'_> {
         node.applying.clear();
         node.apply_busy = false;
         for event in std::mem::take(&mut node.backlog) {
-            // What waited at a stopped process is lost with it, and its sender hears of it as of any loss.
+            // Messages queued at a paused process are lost with it. Their senders are notified as for any
+            // other loss.
             if let Event::Deliver { slot } = event {
                 let flying = self.net.take(slot);
                 self.lost(&flying);
@@ -98,7 +99,7 @@ impl World<'_> {
         self.fold_event(i, 2, keep as u64);
     }
 
-    /// Passes one input to peer `i`, and carries out what it answers with.
+    /// Passes one input to peer `i`, and returns the core's result.
     pub fn input(&mut self, i: usize, input: Input<'_>) -> Result<CallResult, Stop> {
         let (name, kind) = name_of(&input);
         let message = match input {
@@ -113,7 +114,7 @@ impl World<'_> {
         Ok(result)
     }
 
-    /// Carries out all that peer `i` has ready.
+    /// Handles the pending `Ready`s of peer `i`.
     pub fn drive(&mut self, i: usize) -> Result<(), Stop> {
         for round in 0.. {
             if self.nodes[i].ready.is_some() || !self.nodes[i].is_up() {
@@ -143,7 +144,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Syncs, sends, applies and advances.
+    /// Completes a written `ready` at peer `i`: syncs, sends its messages, applies its entries and advances.
     pub fn finish(&mut self, i: usize, mut ready: Ready) -> Result<(), Stop> {
         self.seam(i)?;
         if ready.must_sync {
@@ -169,7 +170,7 @@ impl World<'_> {
         self.apply_and_advance(i, ready)
     }
 
-    /// Applies before it advances, or later: both are legal.
+    /// Applies the committed entries of `ready` either before advancing or later. Both orders are legal.
     fn apply_and_advance(&mut self, i: usize, ready: Ready) -> Result<(), Stop> {
         let node = &mut self.nodes[i];
         node.applying.extend_from_slice(&ready.committed_entries);
@@ -191,7 +192,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Applies all that waits at peer `i`.
+    /// Applies all committed entries that are queued at peer `i`.
     pub fn apply_waiting(&mut self, i: usize) -> Result<(), Stop> {
         self.nodes[i].apply_busy = false;
         let entries = std::mem::take(&mut self.nodes[i].applying);
@@ -202,7 +203,7 @@ impl World<'_> {
         let id = self.nodes[i].id;
         for entry in &entries {
             let applied = self.clients.applied(id, entry);
-            // What lay on the disks at the start was sent by nobody.
+            // Entries that were on the disks at the start do not come from any client.
             if self.layers.liveness && self.plan.knobs.start_logs.is_empty() {
                 applied?;
             }
@@ -212,7 +213,8 @@ impl World<'_> {
         let host = self.nodes[i].host.as_mut().expect("a running peer");
         host.apply(&entries, &mut self.checker)?;
         if entries.iter().any(|entry| entry.entry_type() == EntryType::EntryConfChange) {
-            // A store syncs what it applied of the membership: it must not wake up in a group that is long gone.
+            // A store syncs after it applies a membership change, so that it never restarts with an outdated
+            // membership.
             self.host(i).sync();
             self.on_membership(i);
         }
@@ -233,7 +235,7 @@ impl World<'_> {
         self.compact_to(i, applied.saturating_sub(knobs.compact_keep))
     }
 
-    /// Peer `i` drops all of its log that is applied.
+    /// Compacts the log of peer `i` up to its applied index.
     pub fn compact_applied(&mut self, i: usize) -> Result<(), Stop> {
         let applied = self.host(i).disk().view().applied.index;
         self.at(i, |world| world.compact_to(i, applied))
@@ -250,7 +252,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// A call to the outside goes through, unless the fuse has burnt down.
+    /// Counts an I/O call of peer `i`, or stops the event if the peer's scheduled crash is due.
     fn seam(&mut self, i: usize) -> Result<(), Stop> {
         self.doing.seams += 1;
         let Some(fuse) = &mut self.nodes[i].fuse else { return Ok(()) };
@@ -287,7 +289,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// The transport of the sender notices, sometimes, that a message did not arrive; always if it was a snapshot.
+    /// Reports a lost message to its sender: always for a snapshot, and sometimes for other messages.
     pub fn lost(&mut self, flying: &Flying) {
         let snapshot = flying.message.msg_type() == MessageType::MsgSnapshot;
         let what = if snapshot { Report::SnapshotLost } else { Report::Unreachable };
@@ -297,7 +299,8 @@ impl World<'_> {
         }
     }
 
-    /// The sender will hear how its message fared. The bare core has no such calls.
+    /// Schedules a transport report to the message's sender. Does nothing without `RawNode`, which has the
+    /// reporting methods.
     pub fn report(&mut self, flying: &Flying, what: Report) {
         if self.test.face == Face::Bare {
             return;
@@ -343,7 +346,7 @@ impl World<'_> {
     }
 }
 
-/// Name of an input for reports, and its number in the trace hash.
+/// Returns an input's name for reports, and its code in the run hash.
 fn name_of(input: &Input<'_>) -> (&'static str, u64) {
     match input {
         Input::Start => ("new", 10),

@@ -1,13 +1,13 @@
-//! What happens in a world of Raft groups.
+//! The events of the Raft group simulation.
 
 use harness::links::Report;
 
-/// Something that is going to happen.
+/// A scheduled simulation event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A peer's timer ticks. One chain of ticks per peer, which goes on while the peer is down.
+    /// A peer's timer ticks. Each tick schedules the next, even while the peer is down.
     Tick {
-        /// Position of the peer.
+        /// Position of the peer in the list of nodes, which is its id minus one.
         node: usize,
     },
     /// A message arrives.
@@ -17,73 +17,73 @@ pub enum Event {
     },
     /// A slow sync is done.
     DiskDone {
-        /// Position of the peer.
+        /// Position of the peer in the list of nodes, which is its id minus one.
         node: usize,
-        /// Life of the peer that asked for it.
+        /// The incarnation of the peer that started the sync.
         life: u64,
     },
     /// A slow apply is done.
     ApplyDone {
-        /// Position of the peer.
+        /// Position of the peer in the list of nodes, which is its id minus one.
         node: usize,
-        /// Life of the peer that asked for it.
+        /// The incarnation of the peer that started the apply.
         life: u64,
     },
-    /// The transport tells a sender how a message fared.
+    /// The transport reports the outcome of a message to its sender.
     Report {
         /// Position of the sender.
         node: usize,
-        /// Life of the sender.
+        /// The incarnation of the sender that sent the message.
         life: u64,
-        /// Whom the message was for.
+        /// Id of the message's receiver.
         to: u64,
-        /// What became of it.
+        /// The message's outcome.
         what: Report,
     },
     /// A fault of the plan begins.
     Fault {
-        /// Its place in the plan.
+        /// The fault's position in the plan.
         index: usize,
     },
     /// A fault ends.
     End {
-        /// Which.
+        /// The fault that ends.
         what: End,
     },
     /// An operation of the plan is due, for the `attempt`th time.
     Operation {
-        /// Its place in the plan.
+        /// The operation's position in the plan.
         index: usize,
-        /// 0 at first.
+        /// Number of earlier attempts.
         attempt: u32,
     },
-    /// The acts look at the group.
+    /// The phase driver inspects the group.
     Watch,
-    /// A peer that was removed from the group is taken away.
+    /// A peer that was removed from the group is destroyed.
     Destroy {
-        /// Position of the peer.
+        /// Position of the peer in the list of nodes, which is its id minus one.
         node: usize,
     },
 }
 
-/// What ends.
+/// The end of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// A peer starts again.
+    /// A crashed peer restarts.
     Crash {
-        /// Position of the peer.
+        /// Position of the peer in the list of nodes, which is its id minus one.
         node: usize,
-        /// Life that ended in the crash.
+        /// The incarnation of the peer that crashed.
         life: u64,
     },
-    /// A stopped peer goes on.
+    /// A paused peer resumes.
     Pause {
-        /// Position of the peer.
+        /// Position of the peer in the list of nodes, which is its id minus one.
         node: usize,
     },
-    /// A cut of the plan is mended.
+    /// The links that a fault has cut are restored.
     Cut {
-        /// Place of the fault in the plan.
+        /// The fault's position in the plan.
         index: usize,
     },
 }

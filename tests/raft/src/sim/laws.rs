@@ -1,4 +1,5 @@
-//! What the simulated world itself demands: progress after faults, bounded work, commands applied once.
+//! The rules that the simulation itself enforces: progress after faults, bounded work, and at-most-once
+//! application of commands.
 
 use harness::rules;
 

@@ -1,18 +1,19 @@
-//! The simulated world: one seed decides a whole run of a group under faults, in virtual time.
+//! The deterministic simulation of a Raft group. One seed determines a whole run under faults, in virtual
+//! time.
 //!
-//! | file | what it tells |
+//! | file | contents |
 //! |---|---|
-//! | `profile.rs`, `swarm.rs` | what a test may meet, and how a seed becomes a plan |
-//! | `event.rs`, `actions.rs`, `stop.rs` | the events, what each does, and why a run stops early |
-//! | `node.rs`, `drive.rs` | one peer at its seams: input, `Ready`, disk, death |
-//! | `net.rs` | messages on their way |
-//! | `client.rs` | commands, and what became of each |
-//! | `acts.rs`, `calm.rs`, `laws.rs`, `budget.rs` | the three acts, and what is demanded of a healed group |
-//! | `schedule.rs` | runs told step by step |
-//! | `play.rs`, `story.rs` | from a run to a verdict, and to words |
+//! | `profile.rs`, `swarm.rs` | the features that each test exercises, and how a seed becomes a plan |
+//! | `event.rs`, `actions.rs`, `stop.rs` | the events, their handlers, and the reasons why an event stops early |
+//! | `node.rs`, `drive.rs` | one simulated peer: its input, `Ready`s, disk and crashes |
+//! | `net.rs` | in-flight messages |
+//! | `client.rs` | client commands and their outcomes |
+//! | `acts.rs`, `calm.rs`, `laws.rs`, `budget.rs` | the three phases, and the requirements once faults have ended |
+//! | `schedule.rs` | runs with an explicit schedule of steps |
+//! | `play.rs`, `story.rs` | the harness interface and the event log |
 //!
-//! This file has the state of a run and its event loop.
-//! What is not about Raft (chance, time, links, verdicts, shrinking) is in `harness`. Entry point: [`SimTest`] as a
+//! This file has the state of a run and its event loop. Everything that is independent of Raft (randomness,
+//! time, links, verdicts and shrinking) is in `harness`. The entry point is [`SimTest`], which implements
 //! [`Simulation`](harness::simulation::Simulation).
 
 mod actions;
@@ -53,46 +54,46 @@ use self::stop::{Doing, Stop};
 use crate::check::{Checker, Setup, Violation};
 use crate::disk::Disk;
 
-/// One run.
+/// The state of one simulation run.
 struct World<'a> {
     /// Test that the run belongs to.
     test: &'a SimTest,
-    /// What decides it.
+    /// The plan that determines the run.
     plan: &'a Plan,
-    /// Checks that are on.
+    /// The checks that are enabled.
     layers: Layers,
-    /// All chance.
+    /// The source of all random draws.
     noise: Noise,
-    /// Virtual time.
+    /// The current virtual time, in microseconds.
     now: u64,
-    /// What happens next.
+    /// The future events.
     queue: Queue<Event>,
-    /// Messages on their way.
+    /// The network and its in-flight messages.
     net: Net,
     /// Peers, by position: peer `id` is at `id - 1`.
     nodes: Vec<Node>,
-    /// The checks inside the calls.
+    /// The checker, which verifies every call to a peer.
     checker: Checker,
-    /// The commands.
+    /// The client commands and their outcomes.
     clients: Clients,
-    /// Where in the play we are.
+    /// The phase driver.
     acts: Acts,
-    /// What the run has used up.
+    /// The counters for the run's resource limits.
     budget: Budget,
     /// Digest of all events so far.
     hash: u64,
-    /// For the scorecard.
+    /// The run's resource usage, for the scorecard.
     cost: Cost,
-    /// Writes everything down, in runs that are to be told.
+    /// The event recorder, in runs that produce an event log or a trace.
     recorder: Option<Box<Recorder>>,
-    /// What is being done.
+    /// The call that is in progress.
     doing: Doing,
-    /// Disks and state machines are as fast as in the plan; otherwise never slow.
+    /// Whether syncs and applies can be slow, as the plan specifies. If false, they are never slow.
     slow_machines: bool,
 }
 
 impl<'a> World<'a> {
-    /// The world of a plan, before anything happened.
+    /// Creates the initial world of a plan.
     fn new(test: &'a SimTest, plan: &'a Plan, layers: Layers) -> World<'a> {
         let noise = Noise(plan.noise);
         let voters: Vec<u64> = (1..=plan.knobs.nodes).collect();
@@ -157,7 +158,7 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    /// Puts what the plan says into the queue.
+    /// Adds the plan's timed events to the queue.
     fn schedule_plan(&mut self) {
         for (index, fault) in self.plan.faults.iter().enumerate() {
             self.queue.push(fault.at_us, Event::Fault { index });
@@ -168,7 +169,8 @@ impl<'a> World<'a> {
         self.queue.push(self.plan.knobs.chaos_ms * 1_000, Event::Watch);
     }
 
-    /// A process for peer `id`, not yet started; its ticks run from now on. Ids come in order.
+    /// Creates the process for peer `id` and schedules its ticks, without starting it. Peers must be added in
+    /// id order.
     fn add_node(&mut self, id: u64) {
         let node = self.nodes.len();
         assert_eq!(id, node as u64 + 1, "peers are numbered in the order in which they are added");
@@ -203,7 +205,8 @@ impl<'a> World<'a> {
         }
     }
 
-    /// The paused peer that the event is for. Ticks do not wait: a stopped clock loses them.
+    /// Returns the position of the paused peer for which `event` must wait, if any. Ticks do not wait,
+    /// because a paused process misses them.
     fn meets_paused(&self, event: Event) -> Option<usize> {
         let node = match event {
             Event::Deliver { slot } => self.net.receiver(slot) as usize - 1,
@@ -213,7 +216,7 @@ impl<'a> World<'a> {
         self.nodes.get(node).is_some_and(|node| node.paused > 0).then_some(node)
     }
 
-    /// Goes through what arrived at a peer while it was paused.
+    /// Handles the events that were queued at peer `i` while it was paused.
     fn catch_up(&mut self, i: usize) -> Result<(), Stop> {
         for event in std::mem::take(&mut self.nodes[i].backlog) {
             self.dispatch(event)?;
@@ -221,7 +224,7 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    /// Does something at peer `i`, and lets it die if its fuse burns down on the way.
+    /// Runs `act` at peer `i`, and crashes the peer if its scheduled crash is triggered meanwhile.
     fn at(&mut self, i: usize, act: impl FnOnce(&mut Self) -> Result<(), Stop>) -> Result<(), Stop> {
         self.doing.seams = 0;
         match act(self) {
@@ -234,7 +237,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Folds an event and the state it left behind into the trace hash.
+    /// Folds an event and the resulting peer state into the run hash.
     fn fold_event(&mut self, i: usize, kind: u64, detail: u64) {
         let mut hash = rng::fold(self.hash, self.now);
         hash = rng::fold(hash, kind << 32 | i as u64);
@@ -248,7 +251,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Writes a step down, for schedules.
+    /// Records a step, so that the run can be converted into a schedule.
     fn took(&mut self, step: Step) {
         (self.doing.readies, self.doing.applies) = (0, 0);
         if let Some(recorder) = &mut self.recorder {
@@ -256,20 +259,22 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Writes a condition of the step at hand down.
+    /// Records a step that a schedule needs before the step in progress.
     fn took_before(&mut self, step: Step) {
         if let Some(recorder) = &mut self.recorder {
             recorder.took_before(step);
         }
     }
 
-    /// Position of the peer with the highest term among those that believe they lead; paused ones lead too.
+    /// Returns the position of the peer with the highest term among those whose role is leader, including
+    /// paused ones.
     fn leader(&self) -> Option<usize> {
         let leaders = self.nodes.iter().enumerate().filter(|(_, node)| node.leads());
         leaders.max_by_key(|(_, node)| node.status().map_or(0, |status| status.term)).map(|(i, _)| i)
     }
 
-    /// When a crash, a pause or a cut of the given length ends: never after the healing.
+    /// Schedules the end of a crash, pause or link cut in `for_ms` milliseconds, but no later than the end of
+    /// the fault phase.
     fn end_of(&mut self, for_ms: u64, what: End) {
         self.queue.push(self.now + for_ms * 1_000, Event::End { what });
     }

@@ -1,4 +1,4 @@
-//! The network between the peers: messages on their way.
+//! The simulated network between the peers.
 
 use std::collections::BTreeMap;
 
@@ -12,42 +12,43 @@ use proto::eraftpb::Message;
 use super::event::Event;
 use crate::disk::chain;
 
-/// A message on its way.
+/// An in-flight message.
 #[derive(Clone, Debug)]
 pub struct Flying {
-    /// What the receiver gets.
+    /// The message that the receiver gets.
     pub message: Message,
-    /// The sender; what the message itself says is checked elsewhere.
+    /// Id of the actual sender. The message's own `from` field is checked elsewhere.
     pub from: u64,
-    /// Names the message within the run, from 1; a copy bears the number of its original.
+    /// The message's number within the run, from 1. A duplicate has the number of its original.
     pub number: u64,
-    /// Life of the sender that sent it.
+    /// The incarnation of the sender that sent the message.
     pub life: u64,
 }
 
-/// Sender, receiver, kind.
+/// The key of the message pool: sender, receiver and message type.
 type PoolKey = (u64, u64, i32);
-/// Messages this far from what a step names differ in more than their commit index and the like.
+/// Distance at which a message differs from a schedule step in more than details such as its commit index.
 const ANOTHER: u64 = 256;
 
 /// The network.
 pub struct Net {
-    /// What becomes of messages.
+    /// The links, which decide each message's delay, loss and duplication.
     pub links: Links,
     flying: Slab<Flying>,
-    /// Messages sent so far.
+    /// Number of messages sent so far.
     pub count: u64,
     /// In a schedule: every message ever sent, and whether it was delivered.
     pool: BTreeMap<PoolKey, Vec<(Flying, bool)>>,
 }
 
 impl Net {
-    /// A network in the given weather.
+    /// Creates a network with the given delays and fault rates.
     pub fn new(noise: Noise, weather: Weather) -> Net {
         Net { links: Links::new(noise, weather), flying: Slab::default(), count: 0, pool: BTreeMap::new() }
     }
 
-    /// Sends a message at `now`. Loss, delay and a copy are decided here; a cut is met at both ends. Returns it if it is lost already.
+    /// Sends a message at time `now`, and decides its loss, delay and duplication. Link cuts apply both now
+    /// and on arrival. Returns the message if it is lost immediately.
     pub fn send(&mut self, now: u64, flying: Flying, queue: &mut Queue<Event>) -> Option<Flying> {
         let Fate::Arrives { after_us, copy_after_us } = self.links.fate(flying.from, flying.message.to)
         else {
@@ -68,8 +69,9 @@ impl Net {
         self.pool.entry((flying.from, to, msg_type)).or_default().push((flying, false));
     }
 
-    /// The message with these sender, receiver and kind that is nearest to what a step names: the very one, still on
-    /// its way or as another copy; or else one that is still on its way.
+    /// Finds the message with this sender, receiver and type that best matches a schedule step. Prefers the
+    /// step's own message, whether in flight or as a duplicate, and otherwise takes one that is still in
+    /// flight.
     pub fn find(&mut self, key: PoolKey, distance: impl Fn(&Message) -> u64) -> Option<Flying> {
         let alike = self.pool.get_mut(&key)?;
         let rank = |(flying, delivered): &(Flying, bool)| (distance(&flying.message), *delivered);
@@ -81,18 +83,18 @@ impl Net {
         Some(flying.clone())
     }
 
-    /// Takes a message off the wire.
+    /// Removes and returns the in-flight message in `slot`.
     pub fn take(&mut self, slot: usize) -> Flying {
         self.flying.take(slot)
     }
 
-    /// Whom the message is for.
+    /// Returns the receiver of the message in `slot`.
     pub fn receiver(&self, slot: usize) -> u64 {
         self.flying.get(slot).message.to
     }
 }
 
-/// A digest of all that a message says.
+/// Returns a digest of a message's contents.
 pub fn digest(message: &Message) -> u64 {
     let Message {
         msg_type,

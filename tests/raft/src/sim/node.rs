@@ -1,4 +1,4 @@
-//! One simulated process: a peer at its seams, and what it has in hand.
+//! One simulated process: a peer and its pending work.
 
 use bytes::Bytes;
 use proto::eraftpb::Entry;
@@ -8,61 +8,61 @@ use super::event::Event;
 use crate::disk::Disk;
 use crate::host::Host;
 
-/// A process that runs one peer, through all its lives.
+/// A simulated process that runs one peer, across all of its restarts.
 pub struct Node {
-    /// The peer.
+    /// The peer's id.
     pub id: u64,
     /// The running peer; none while it is down.
     pub host: Option<Host>,
-    /// What is left on disk; none while the peer runs (it owns its disk then).
+    /// The disk while the peer is down. It is `None` while the peer runs, because the peer then owns it.
     pub disk: Option<Disk>,
-    /// How often it was started.
+    /// The incarnation number: how many times the peer has been started.
     pub life: u64,
-    /// It was removed from the group and taken away, or it was never added.
+    /// Whether the peer was removed and destroyed, or was never added.
     pub gone: bool,
-    /// It is going to be taken away.
+    /// Whether the peer's destruction is scheduled.
     pub leaving: bool,
-    /// How many pauses hold it at the moment.
+    /// Number of pause faults that currently apply to the process.
     pub paused: u32,
-    /// What arrived while it was paused.
+    /// The events that arrived while the process was paused.
     pub backlog: Vec<Event>,
-    /// When it will die, if it is to die at a seam call.
+    /// The scheduled crash, if the process is set to crash at an I/O call.
     pub fuse: Option<Fuse>,
-    /// Work that is written and not yet synced.
+    /// The `Ready` that is written but not synced yet.
     pub ready: Option<Box<Ready>>,
     /// Committed entries that the state machine has not applied yet.
     pub applying: Vec<Entry>,
-    /// An apply is under way.
+    /// Whether a slow apply is in progress.
     pub apply_busy: bool,
-    /// In a schedule: after so many more writes, one will wait.
+    /// In a schedule, the number of writes that complete before one stalls.
     pub slow_disk_after: Option<u32>,
-    /// In a schedule: after so many more applies, one will wait.
+    /// In a schedule, the number of applies that complete before one stalls.
     pub slow_apply_after: Option<u32>,
-    /// Length of its ticks.
+    /// Length of the peer's ticks, in microseconds.
     pub tick_us: u64,
-    /// How many draws it has made for its disk, its applies, its ticks.
+    /// The counters of the peer's random draws.
     pub draws: Draws,
 }
 
-/// Counters of keyed draws.
+/// The number of keyed random draws that a peer has made for each purpose.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Draws {
-    /// Syncs.
+    /// Number of draws for syncs.
     pub disk: u64,
-    /// Applies.
+    /// Number of draws for applies.
     pub apply: u64,
-    /// Ticks.
+    /// Number of draws for ticks.
     pub ticks: u64,
 }
 
-/// A crash that waits for its moment.
+/// A scheduled crash that is triggered after a number of I/O calls (writes, syncs, sends and applies).
 #[derive(Clone, Copy, Debug)]
 pub struct Fuse {
-    /// Seam calls that still go through.
+    /// Number of I/O calls that still succeed before the crash.
     pub calls: u64,
-    /// For how long the process will be down.
+    /// Downtime after the crash, in virtual milliseconds.
     pub down_ms: u64,
-    /// How many unsynced writes survive; drawn if not given.
+    /// Number of unsynced writes that survive. It is drawn at random if `None`.
     pub keep: Option<u64>,
 }
 
@@ -94,18 +94,18 @@ impl Node {
         self.host.is_some()
     }
 
-    /// State of the peer, if it runs.
+    /// Returns the peer's status, if it is running.
     pub fn status(&self) -> Option<Status> {
         self.host.as_ref().map(Host::status)
     }
 
-    /// Whether it runs and believes that it leads.
+    /// Returns whether the peer is running and its role is leader.
     pub fn leads(&self) -> bool {
         self.status().is_some_and(|status| status.role == Role::Leader)
     }
 }
 
-/// The bytes of a command: its number, and some ballast so that commands differ in length.
+/// Encodes a command as its number plus padding, so that commands differ in length.
 pub fn command(number: u64) -> Bytes {
     let mut data = number.to_be_bytes().to_vec();
     data.resize(8 + (number % 5) as usize * 8, 0xC0);

@@ -1,4 +1,4 @@
-//! Plays plans in the simulated world of Raft groups.
+//! Implements the harness's simulation interface for Raft groups.
 
 use harness::plan::{CALMER, calm_knobs};
 use harness::rule::Violation;

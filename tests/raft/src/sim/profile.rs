@@ -1,4 +1,5 @@
-//! What a simulated test may do, part by part: no part meets what only a later part builds.
+//! The features that each part's simulations exercise. No part is tested with a feature that a later part
+//! introduces.
 
 use harness::simulation::Simulation;
 
@@ -9,42 +10,46 @@ use crate::core::Face;
 pub struct SimTest {
     /// Full name: part, `::`, name.
     pub name: &'static str,
-    /// Through which of the core's faces it is driven.
+    /// The API through which the core is driven.
     pub face: Face,
-    /// What may be in its plans.
+    /// The features that the test's plans may use.
     pub profile: Profile,
 }
 
-/// What may be in the plans of a test.
+/// The features that a test's plans may use.
 #[derive(Clone, Copy, Debug)]
 pub struct Profile {
     /// Group sizes to draw from.
     pub nodes: &'static [u64],
-    /// Clients propose commands. Without, the run is about elections only: nothing is asked of the log.
+    /// Whether clients propose commands. If not, the run tests only elections and requires nothing of the
+    /// log.
     pub proposals: bool,
     /// Logs are compacted, so that a peer which lags needs a snapshot.
     pub snapshots: bool,
-    /// Leadership is handed over on request.
+    /// Whether clients request leader transfers.
     pub transfers: bool,
     /// Peers are added and removed.
     pub membership: bool,
-    /// Some groups have pre-vote, check-quorum and lazy news of commits on, as in a store.
+    /// Whether some runs enable pre-vote, check-quorum and lazy commit, as a real store does.
     pub modes: bool,
-    /// Most groups have them on, and reads are asked for all the time. Never in a student's run.
+    /// Whether most runs enable pre-vote and check-quorum, and clients request reads continually. Never set
+    /// in a student's run.
     pub extensions: bool,
-    /// Reads are answered under leases, and the network holds messages back for long. Needs `extensions`.
+    /// Whether reads are served from leases while the network delays messages for a long time. Requires
+    /// `extensions`.
     pub leases: bool,
 }
 
 impl Profile {
-    /// Part 2aa: elections under faults. Nobody proposes; all that is judged is who votes for whom and who leads.
+    /// Part 2aa: elections under faults. There are no proposals, and only votes and leadership are checked.
     pub const ELECTION: Profile = Profile {
         nodes: &[3, 3, 5],
         proposals: false,
         snapshots: false,
         transfers: false,
         membership: false,
-        // A leader that nobody seems to answer steps down: the answers are handled by code of the next part.
+        // With check-quorum a leader steps down unless it handles responses, which students implement in the
+        // next part.
         modes: false,
         extensions: false,
         leases: false,
@@ -53,21 +58,22 @@ impl Profile {
     pub const REPLICATION: Profile = Profile { proposals: true, modes: true, ..Profile::ELECTION };
     /// Part 2c, the raft half: logs are compacted and snapshots sent.
     pub const SNAPSHOT: Profile = Profile { snapshots: true, ..Profile::REPLICATION };
-    /// Part 3a: leadership is handed over, peers come and go.
+    /// Part 3a: leader transfer and membership change.
     pub const MEMBERSHIP: Profile =
         Profile { nodes: &[3, 3, 4, 5], transfers: true, membership: true, ..Profile::SNAPSHOT };
-    /// What the reference does beyond the course.
+    /// The reference solution's features beyond the course.
     pub const EXTENSIONS: Profile = Profile { extensions: true, ..Profile::MEMBERSHIP };
-    /// Reads under leases: clocks differ by no more than a lease allows, and messages of other terms come late.
+    /// Lease reads, with clock skew within the lease's bound and with delayed messages from other terms.
     pub const LEASES: Profile = Profile { nodes: &[3, 3, 3, 5], leases: true, ..Profile::EXTENSIONS };
 
-    /// The same with one group size.
+    /// Returns this profile with the given group sizes.
     pub const fn of(self, nodes: &'static [u64]) -> Profile {
         Profile { nodes, ..self }
     }
 }
 
-/// A simulation of every profile of the course, and of what the reference does beyond: for measuring and for testing ourselves.
+/// One simulation for each profile, including those beyond the course. Used for benchmarks and the harness's
+/// own tests.
 pub const PROFILES: [SimTest; 7] = [
     SimTest { name: "soak::election", face: Face::Bare, profile: Profile::ELECTION },
     SimTest { name: "soak::replication", face: Face::Bare, profile: Profile::REPLICATION },
@@ -78,7 +84,7 @@ pub const PROFILES: [SimTest; 7] = [
     SimTest { name: "soak::leases", face: Face::Raw, profile: Profile::LEASES },
 ];
 
-/// Prints how fast groups of each profile are.
+/// Prints the simulation speed for each profile.
 pub fn bench(seeds: u64) {
     let sized = PROFILES.iter().map(|test| {
         [&[3u64] as &[u64], &[5]].map(|nodes| {

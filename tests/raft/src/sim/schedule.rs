@@ -1,8 +1,8 @@
-//! Plays an explicit schedule: nothing happens but its steps, in their order.
+//! Runs an explicit schedule, in which only the listed steps happen, in their order.
 //!
-//! A run under faults becomes one by writing down what happened ([`Recorder::steps`](harness::record::Recorder)). What no
-//! step delivers is lost, so that a schedule can be shrunk message by message: that is what brings a rare failure down to the few
-//! events that a person can follow.
+//! A run under faults is converted into a schedule by recording its steps
+//! ([`Recorder::steps`](harness::record::Recorder)). A message that no step delivers is lost, so a schedule
+//! can be shrunk message by message. That reduces a rare failure to a few events that a person can follow.
 
 use harness::links::Report;
 use proto::eraftpb::{ConfChangeType, Message};
@@ -39,7 +39,7 @@ impl World<'_> {
         let life = self.nodes[i].life;
         match *step {
             Step::Start { .. } => self.start(i),
-            // What is to happen to a peer can be said before it starts.
+            // These steps configure a peer, so they are valid before it has started.
             Step::SlowDisk { after, .. } => {
                 self.nodes[i].slow_disk_after = Some(after);
                 Ok(())
@@ -97,24 +97,24 @@ impl World<'_> {
         }
     }
 
-    /// The peer that takes a step.
+    /// Returns the position of the peer that takes `step`.
     fn runner_of(&self, step: &Step) -> Option<usize> {
         let node = *step.clone().peers().0;
         (node as usize).checked_sub(1).filter(|i| *i < self.nodes.len())
     }
 
-    /// In a schedule, a disk is slow when a step says so.
+    /// Returns a delay if a schedule step has made the next sync of peer `i` slow.
     pub fn scheduled_slow_disk(&mut self, i: usize) -> Option<u64> {
         count_down(&mut self.nodes[i].slow_disk_after)
     }
 
-    /// In a schedule, applying is slow when a step says so.
+    /// Returns a delay if a schedule step has made the next apply of peer `i` slow.
     pub fn scheduled_slow_apply(&mut self, i: usize) -> Option<u64> {
         count_down(&mut self.nodes[i].slow_apply_after)
     }
 }
 
-/// Whether the time has come: a delay, whose length means nothing in a schedule.
+/// Counts `after` down, and returns a delay once it is due. The delay's length is irrelevant in a schedule.
 fn count_down(after: &mut Option<u32>) -> Option<u64> {
     match after.as_mut() {
         Some(0) => {
@@ -129,8 +129,8 @@ fn count_down(after: &mut Option<u32>) -> Option<u64> {
     }
 }
 
-/// How far a message is from the one that a step names, apart from sender, receiver and kind: 0 if it is the same in all that
-/// the step says.
+/// Returns how much `message` differs from the one that `step` describes, ignoring sender, receiver and type.
+/// It is 0 if all of the step's fields match.
 fn distance(message: &Message, step: &Step) -> u64 {
     let Step::Deliver { term, index, entries, reject, detail: wanted, .. } = *step else { return u64::MAX };
     let other_kind = u64::from(message.reject != reject || message.entries.is_empty() != (entries == 0));
@@ -141,7 +141,7 @@ fn distance(message: &Message, step: &Step) -> u64 {
     (other_kind << 56) + (age << 40) + (place << 24) + (count.min(0xFFFF) << 8) + details
 }
 
-/// The step in which a message from a peer arrives.
+/// Returns the schedule step that delivers `message` from peer `from`.
 pub fn deliver(from: u64, message: &Message) -> Step {
     Step::Deliver {
         from,
@@ -155,7 +155,8 @@ pub fn deliver(from: u64, message: &Message) -> Step {
     }
 }
 
-/// What tells messages apart that are alike in all else: commit index, hint or index of the snapshot, whichever the kind has.
+/// Returns the field that distinguishes otherwise equal messages: the commit index, rejection hint or
+/// snapshot index, depending on the type.
 fn detail(message: &Message) -> u64 {
     let meta = message.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.as_ref());
     message.commit.max(message.reject_hint).max(meta.map_or(0, |meta| meta.index))

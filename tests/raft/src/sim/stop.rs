@@ -7,9 +7,9 @@ use crate::check::Violation;
 /// Why the world stopped in the middle of an event.
 #[derive(Debug)]
 pub enum Stop {
-    /// A promise was broken.
+    /// A rule was violated.
     Broken(Box<Violation>),
-    /// The fuse of the peer at hand burnt down: it dies here.
+    /// The current peer reached its scheduled crash.
     Died,
 }
 
@@ -19,21 +19,21 @@ impl From<Violation> for Stop {
     }
 }
 
-/// What is being done right now, for the report of a panic.
+/// The call that is in progress, for the report of a panic.
 #[derive(Clone, Debug, Default)]
 pub struct Doing {
     /// Peer whose code runs; 0 if none.
     pub node: u64,
-    /// Call, as in `step`.
+    /// The name of the call, such as `step`.
     pub call: &'static str,
-    /// The message, if it is a step.
+    /// The delivered message, if the call is `step`.
     pub message: Option<Box<Message>>,
-    /// Its number.
+    /// The delivered message's number within the run.
     pub number: u64,
-    /// Seam calls that went through within the event at hand.
+    /// Number of I/O calls completed during the current event.
     pub seams: u64,
-    /// `Ready`s within the event at hand, before this one.
+    /// Number of earlier `Ready`s during the current event.
     pub readies: u32,
-    /// Times that entries were applied within the event at hand, before this one.
+    /// Number of earlier apply batches during the current event.
     pub applies: u32,
 }

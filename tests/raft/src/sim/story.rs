@@ -1,6 +1,7 @@
-//! Tells a run: every event in words.
+//! Formats the events of a run for the event log and the trace.
 //!
-//! Nothing is written down while a run is merely judged. A run that is to be told is run again, with a [`Recorder`](harness::record::Recorder).
+//! A run that is only checked records nothing. To produce a report, the run is repeated with a
+//! [`Recorder`](harness::record::Recorder).
 
 use harness::links::Report;
 use harness::plan::fault_in_words;
@@ -11,14 +12,14 @@ use verdict::{Event, EventKind, Fault};
 use super::World;
 use crate::check::{describe_contents, role_name};
 
-/// Entries of a log that the picture shows.
+/// Maximum number of log entries that the trace viewer shows per peer.
 const LOG_SHOWN: u64 = 8;
-/// Something that happened, before it is put into words.
+/// An event to record, before it is formatted.
 #[derive(Clone, Copy, Debug)]
 pub enum What<'a> {
     /// A peer started.
     Start,
-    /// A peer died, and lost so many unsynced writes.
+    /// A peer crashed and lost `lost` unsynced writes.
     Crash { lost: usize },
     /// A tick.
     Tick,
@@ -32,11 +33,11 @@ pub enum What<'a> {
     Lose { number: u64, to: u64 },
     /// A client proposed.
     Propose { number: u64, accepted: bool },
-    /// A client wants another leader.
+    /// A client requested a leader transfer.
     Transfer { to: u64 },
-    /// A client wants another group.
+    /// A client requested a membership change.
     Change { peer: u64, add: bool, accepted: bool },
-    /// The transport told of a message's fate.
+    /// The transport reported the outcome of a message.
     Report { to: u64, what: Report },
     /// A Ready was written.
     Write(&'a Ready),
@@ -50,35 +51,35 @@ pub enum What<'a> {
     Fault(&'a Fault),
     /// A fault ended.
     Mended(&'a Fault),
-    /// A paused peer goes on.
+    /// A paused peer resumed.
     Resume,
-    /// A removed peer was taken away.
+    /// A removed peer was destroyed.
     Destroyed,
     /// All faults end.
     Heal,
 }
 
 impl World<'_> {
-    /// State of a peer before an input, if the run is written down.
+    /// Returns the status of peer `i` before an input, if the run is being recorded.
     pub fn before(&self, i: usize) -> Option<Status> {
         self.recorder.as_ref().and_then(|_| self.nodes[i].status())
     }
 
-    /// Writes an event down, if the run is written down. `usize::MAX` stands for the surroundings.
+    /// Records an event at peer `i`, if the run is being recorded. `usize::MAX` denotes the environment.
     pub fn told(&mut self, i: usize, what: What<'_>) {
         if self.recorder.is_some() {
             self.tell(i, what, None);
         }
     }
 
-    /// Writes an input down, with what it changed.
+    /// Records an input to peer `i` and its effect, if the run is being recorded.
     pub fn told_input(&mut self, i: usize, what: What<'_>, before: Option<Status>) {
         if self.recorder.is_some() {
             self.tell(i, what, before);
         }
     }
 
-    /// Writes the call that broke a promise, or panicked, down: it has no event of its own, as it never returned.
+    /// Records the call that violated a rule or panicked. That call never returned, so it has no event yet.
     pub fn tell_last(&mut self) {
         let doing = std::mem::take(&mut self.doing);
         let Some(i) = (doing.node as usize).checked_sub(1) else { return };
@@ -146,8 +147,8 @@ impl World<'_> {
     }
 }
 
-/// Index and term of the last entries of a running peer's log. The core is asked only if it has a log at all: part 2aa has
-/// not written that yet.
+/// Returns the index and term of the last entries of a running peer's log. Does not query an empty log,
+/// because the log is not implemented yet in part 2aa.
 fn last_entries(node: &super::node::Node, status: &Status) -> Vec<(u64, u64)> {
     let Some(host) = &node.host else { return Vec::new() };
     if status.last.index == 0 {
@@ -214,7 +215,8 @@ fn in_words(what: What<'_>, changed: bool) -> (EventKind, String, bool) {
     }
 }
 
-/// Messages that change what one cannot see: the votes and copies that a peer counts.
+/// Returns whether a message can change state that the status does not show, such as counted votes and
+/// acknowledgements.
 fn carries_weight(message: &Message) -> bool {
     match message.msg_type() {
         MessageType::MsgRequestVoteResponse | MessageType::MsgRequestPreVoteResponse => true,
@@ -241,7 +243,7 @@ fn name(message: &Message) -> String {
     message.msg_type().as_str_name().to_owned()
 }
 
-/// What an input changed, in words; empty if nothing that one can see.
+/// Describes the differences between two statuses. Returns an empty string if there are none to show.
 fn changes(before: &Status, after: &Status) -> String {
     let mut parts = Vec::new();
     if before.role != after.role || before.term != after.term {

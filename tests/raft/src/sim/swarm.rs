@@ -1,8 +1,8 @@
-//! Draws the plan of a run from its seed: sizes, knobs, faults, operations ("swarm testing").
+//! Generates a run's plan from its seed: group size, knobs, faults and operations (swarm testing).
 //!
-//! Half of the seeds have every kind of fault, the other half each kind with a chance of one half: a bug that needs long quiet
-//! stretches hides behind too many faults. The knobs matter more than the faults: one entry per message, ticks in
-//! step, an in-flight window of one are what found the rare bugs.
+//! Half of the seeds enable every kind of fault. The others enable each kind with probability 1/2, because
+//! too many faults hide bugs that need long quiet periods. The knobs matter more than the faults: the rare
+//! bugs were found with one entry per message, ticks in lockstep, or an in-flight window of one.
 
 use harness::plan::{PLAN_VERSION, calm_knobs};
 use harness::rng::{self, Dice, Noise, Stream};
@@ -10,12 +10,12 @@ use verdict::{Fault, Knobs, Operation, Plan, Timed};
 
 use super::profile::{Profile, SimTest};
 
-/// Kinds of faults that a plan can have on or off.
+/// Number of fault kinds, each of which a plan can enable or disable.
 const FAULT_KINDS: usize = 8;
-/// The kind that stops a process with its clock.
+/// The number of the fault kind that pauses a process and its clock.
 const PAUSE: u64 = 3;
 
-/// The plan of the given seed.
+/// Generates the plan of `test` for `seed`.
 pub fn draw_plan(test: &SimTest, seed: u64) -> Plan {
     let entity = rng::name(test.name);
     let mut dice = Dice::new(seed, entity);
@@ -28,7 +28,7 @@ pub fn draw_plan(test: &SimTest, seed: u64) -> Plan {
     let mut operations = draw_operations(&test.profile, &knobs, &mut dice);
     if test.profile.leases {
         if !everything {
-            // What a drill sets up is soon undone by other faults, and by changes of the group.
+            // Other faults and membership changes would disrupt the scripted lease scenarios.
             faults.clear();
             operations.retain(|timed| matches!(timed.what, Operation::Propose { .. } | Operation::ReadIndex));
         }
@@ -59,7 +59,8 @@ fn draw_knobs(profile: &Profile, dice: &mut Dice, everything: bool) -> Knobs {
         knobs.max_inflight_messages = dice.pick(&[1, 2, 3, 8, 64, 256]);
     }
     if knobs.max_message_bytes <= 100 {
-        // Hundreds of one-entry messages that overtake each other cost a pipelining leader a storm of resends. That is legal.
+        // Reordering hundreds of one-entry messages makes a pipelining leader resend heavily. That is legal,
+        // so limit the window.
         knobs.max_inflight_messages = knobs.max_inflight_messages.min(8);
     }
     if on(dice) {
@@ -71,7 +72,7 @@ fn draw_knobs(profile: &Profile, dice: &mut Dice, everything: bool) -> Knobs {
             (0..nodes).map(|_| dice.pick(&[50, 75, 90, 100, 100, 100, 110, 150, 200])).collect();
     }
     if knobs.aligned_ticks && dice.one_in(2) {
-        // Equal delays as well: only then does a timer that is not random tie in every election.
+        // Make the delays equal too. Only then does a timer that is not random tie in every election.
         knobs.delay_min_us = 1_000;
         knobs.delay_max_us = 1_000;
     }
@@ -103,13 +104,14 @@ fn draw_knobs(profile: &Profile, dice: &mut Dice, everything: bool) -> Knobs {
     knobs
 }
 
-/// Whether the group runs as in a store. The dice are other ones: what else is in a plan does not depend on it.
+/// Draws whether the group uses a real store's Raft options. It uses a separate RNG, so that the rest of the
+/// plan is unaffected.
 fn draw_modes(knobs: &mut Knobs, profile: &Profile, dice: &mut Dice) {
     knobs.check_quorum = dice.one_in(if profile.transfers { 2 } else { 3 });
     knobs.pre_vote = knobs.check_quorum && dice.one_in(2);
 }
 
-/// What makes leases hard to keep, within what they allow: no clock is more than a tenth faster than another, and messages of
+/// Draws knobs that stress leases within their assumptions: clocks differ by at most 10 %, and messages of
 /// earlier terms and rounds arrive late.
 fn draw_lease_knobs(knobs: &mut Knobs, dice: &mut Dice) {
     (knobs.check_quorum, knobs.lease_reads) = (true, true);
@@ -124,7 +126,7 @@ fn draw_faults(knobs: &Knobs, dice: &mut Dice, everything: bool) -> Vec<Timed<Fa
     let mut kinds: Vec<u64> = (0..FAULT_KINDS as u64).filter(|_| everything || dice.one_in(2)).collect();
     let gap_ms = if everything { 300 } else { dice.range(60, 900) };
     let mut faults = Vec::new();
-    // A lease counts ticks, which a stopped process misses: what is stopped must count by a clock.
+    // A lease counts ticks, which a paused process misses. Tolerating pauses would require a real clock.
     kinds.retain(|kind| !(knobs.lease_reads && *kind == PAUSE));
     if kinds.is_empty() {
         return faults;
@@ -135,7 +137,7 @@ fn draw_faults(knobs: &Knobs, dice: &mut Dice, everything: bool) -> Vec<Timed<Fa
         let kind = dice.pick(&kinds);
         let what = draw_fault(kind, knobs.nodes, dice);
         faults.push(Timed { at_us, what });
-        // Now and then two at once: a crash during a partition is another run than one after it.
+        // Sometimes overlap two faults, because a crash during a partition differs from one after it.
         at_ms += if dice.one_in(6) { 1 } else { 1 + dice.below(2 * gap_ms) };
     }
     faults
@@ -188,7 +190,7 @@ fn draw_operations(profile: &Profile, knobs: &Knobs, dice: &mut Dice) -> Vec<Tim
                 return Operation::AddNode { node: newest };
             }
             if newest > knobs.nodes && dice.one_in(3) {
-                // Whoever joined as a learner becomes a voter.
+                // Adding a learner again promotes it to voter.
                 return Operation::AddNode { node: dice.range(knobs.nodes + 1, newest) };
             }
             Operation::RemoveNode { node: dice.range(1, newest) }
@@ -202,12 +204,17 @@ fn draw_operations(profile: &Profile, knobs: &Knobs, dice: &mut Dice) -> Vec<Tim
     operations
 }
 
-/// Length of a drill, with what it leaves behind.
+/// Duration of one scripted lease scenario and its aftermath, in milliseconds.
 const DRILL_MS: u64 = 700;
 
-/// Adds, one after the other, what brings a lease into danger: a peer that led a moment ago and has messages on their way, a leader
-/// that it hears, and a third that does not hear the leader any more and campaigns again and again, until the leader hears nobody.
-/// Nothing is proposed meanwhile, so that the third could win. What comes when is drawn.
+/// Adds a series of scripted scenarios that endanger a lease, with random timing. Each involves three peers:
+///
+/// - a recently deposed leader whose messages are still in flight;
+/// - the current leader, which the deposed one can hear;
+/// - a third peer, which no longer hears the leader and campaigns repeatedly, until the leader is cut off
+///   from all peers.
+///
+/// Nothing is proposed meanwhile, so the third peer's log allows it to win.
 fn draw_drills(
     knobs: &Knobs,
     dice: &mut Dice,
@@ -244,7 +251,7 @@ fn draw_drills(
     operations.sort_by_key(|timed| timed.at_us);
 }
 
-/// Adds operations about every `gap_ms` until the first act ends.
+/// Adds an operation about every `gap_ms` milliseconds until the fault phase ends.
 fn draw_stream(
     operations: &mut Vec<Timed<Operation>>,
     knobs: &Knobs,

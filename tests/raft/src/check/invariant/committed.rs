@@ -1,8 +1,8 @@
-//! R5, State Machine Safety: what is committed at an index is the same everywhere, for ever (paper §5.4.3); and R12: it is
-//! durable on a majority.
+//! R5, State Machine Safety: the entry committed at an index is the same on all peers, forever (paper
+//! §5.4.3). R12: it is durable on a majority.
 //!
-//! An entry counts as committed for the group when somebody *relies* on it: when it is applied, or when a leader tells
-//! others. Before that, a group of one may still lose it in a crash, and nobody will know.
+//! An entry counts as committed for the group once a peer *relies* on it, by applying it or by announcing it
+//! as committed. Until then, a group of one may still lose it in a crash without any observable effect.
 
 use proto::eraftpb::{Message, MessageType};
 use raft::{Index, LogId, Term};
@@ -13,7 +13,7 @@ use super::{Ghost, Judge, Verdict, View};
 use crate::check::peers::Peers;
 use crate::disk::snapshot_id;
 
-/// Peer `id` has raised its commit index.
+/// Checks peer `id` after it has raised its commit index.
 pub fn on_commit(judge: &Judge, ghost: &Ghost, view: &View, id: u64) -> Verdict {
     let index = view.now.commit.min(ghost.commit());
     let Some(committed) = ghost.committed(index) else { return Ok(()) };
@@ -28,7 +28,7 @@ pub fn on_commit(judge: &Judge, ghost: &Ghost, view: &View, id: u64) -> Verdict 
     })
 }
 
-/// Peer `id` tells others that something is committed.
+/// Checks the commit index in a message that peer `id` sends.
 pub fn on_send(judge: &Judge, ghost: &mut Ghost, nodes: &[View], id: u64, message: &Message) -> Verdict {
     let index = match message.msg_type() {
         MessageType::MsgAppend | MessageType::MsgHeartbeat => message.commit,
@@ -40,7 +40,8 @@ pub fn on_send(judge: &Judge, ghost: &mut Ghost, nodes: &[View], id: u64, messag
     rely(judge, ghost, nodes, id, index, message.term)
 }
 
-/// Peer `id` applies the entry at `at`; `digest` sums up all it has applied, with that entry.
+/// Checks that peer `id` may apply the entry at `at`. `digest` covers all entries that it has applied,
+/// including this one.
 pub fn on_apply(
     judge: &Judge,
     ghost: &mut Ghost,
@@ -66,7 +67,7 @@ pub fn on_apply(
     })
 }
 
-/// From now on the log of peer `id` up to `index` counts as committed for the whole group.
+/// Records that the log of peer `id` up to `index` now counts as committed for the whole group.
 fn rely(
     judge: &Judge,
     ghost: &mut Ghost,

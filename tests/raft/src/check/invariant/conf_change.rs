@@ -1,4 +1,4 @@
-//! R23: membership changes come one at a time, and do what they say (thesis §4.1).
+//! R23: at most one membership change is pending, and each has exactly its stated effect (thesis §4.1).
 
 use proto::eraftpb::EntryType;
 use raft::Ready;
@@ -6,7 +6,8 @@ use raft::Ready;
 use super::super::rules::ONE_CONF_CHANGE;
 use super::{Judge, Verdict, View};
 
-/// Peer `id` hands out entries. Those of its own term it has appended itself.
+/// Checks the membership changes among the entries in a `Ready` of peer `id`. The peer appended those of its
+/// own term itself.
 pub fn on_ready(judge: &Judge, view: &View, id: u64, ready: &Ready) -> Verdict {
     if view.conf_changes.len() < 2 || !view.leads() {
         return Ok(());

@@ -1,7 +1,7 @@
-//! R9, R10, R11: a message goes out only when what it promises is on disk (paper, figure 2).
+//! R9, R10, R11: a message is sent only after the state that it depends on is durable (paper, figure 2).
 //!
-//! A peer that has gone on to a higher term, durably, may still send messages of the earlier one: it can never act in that
-//! term again, so that what it said there stays true.
+//! A peer that has persisted a higher term may still send messages of an earlier term. It can never act in
+//! that term again, so those messages stay true.
 
 use proto::eraftpb::{Message, MessageType};
 use raft::LogId;
@@ -10,7 +10,7 @@ use super::super::describe_message;
 use super::super::rules::{ENTRIES_DURABLE, TERM_DURABLE, VOTE_DURABLE};
 use super::{Judge, Verdict, View};
 
-/// Peer `id` sends `message` now.
+/// Checks that the state on which `message` depends is durable when peer `id` sends it.
 pub fn on_send(judge: &Judge, view: &View, id: u64, message: &Message) -> Verdict {
     use MessageType::*;
     let kind = message.msg_type();

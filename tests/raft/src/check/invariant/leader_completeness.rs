@@ -5,7 +5,7 @@
 use super::super::rules::LEADER_COMPLETENESS;
 use super::{Ghost, Judge, Verdict, View};
 
-/// Peer `id` has become leader.
+/// Checks that peer `id`, which has just become leader, has all entries committed in earlier terms.
 pub fn judge(judge: &Judge, ghost: &Ghost, view: &View, id: u64) -> Verdict {
     let index = ghost.commit_before(view.now.term);
     let Some(committed) = ghost.committed(index) else { return Ok(()) };

@@ -1,18 +1,19 @@
-//! What holds for the whole group, over time. One file for each promise.
+//! Invariants of the whole group over time, with one file per invariant.
 //!
 //! | file | rules |
 //! |---|---|
 //! | `one_leader` | R1 Election Safety |
 //! | `leader_completeness` | R4 Leader Completeness |
 //! | `committed` | R5 State Machine Safety, R12 committed means durable on a majority |
-//! | `restart` | R6 and R8: what a restart must bring back |
-//! | `durable` | R9, R10, R11: on disk before it is said |
+//! | `restart` | R6 and R8: the state that a restart must recover |
+//! | `durable` | R9, R10, R11: state is durable before messages that depend on it are sent |
 //! | `one_vote` | R14 one vote per term, restarts included |
 //! | `conf_change` | R23 one membership change at a time |
 //! | `read` | R41 reads are fresh |
 //! | `random_timer` | R43 election timeouts are random |
 //!
-//! R3, Log Matching, is checked where a log's contents come out: with the entries of a `Ready`.
+//! R3, Log Matching, is checked on the entries of each `Ready`, because only there are a log's contents
+//! visible.
 
 pub mod committed;
 pub mod conf_change;
@@ -30,7 +31,8 @@ use super::ghost::Ghost;
 use super::view::View;
 use super::{Judge, Verdict};
 
-/// After a legal call: `pre` is the peer before, `view.now` after it.
+/// Checks the invariants after a legal call. `pre` is the peer's status before the call, and `view.now` its
+/// status afterwards.
 pub fn after_call(judge: &Judge, ghost: &mut Ghost, view: &View, id: u64, pre: &Status) -> Verdict {
     let post = &view.now;
     if post.role == Role::Leader && (pre.role, pre.term) != (post.role, post.term) {

@@ -3,7 +3,7 @@
 use super::super::rules::ONE_LEADER;
 use super::{Ghost, Judge, Verdict, View};
 
-/// Peer `id` has become leader.
+/// Checks that no other peer has led the term in which peer `id` has just become leader.
 pub fn judge(judge: &Judge, ghost: &mut Ghost, view: &View, id: u64) -> Verdict {
     let term = view.now.term;
     let other = ghost.note_leader(term, id);

@@ -1,11 +1,11 @@
-//! R14: one vote per term, over a peer's whole life (paper §5.2).
+//! R14: a peer casts one vote per term, even across restarts (paper §5.2).
 
 use proto::eraftpb::{Message, MessageType};
 
 use super::super::rules::ONE_VOTE;
 use super::{Ghost, Judge, Verdict};
 
-/// Peer `id` sends `message` now. A leader's messages tell that it voted for itself.
+/// Checks the vote in a message that peer `id` sends. A leader's messages imply a vote for itself.
 pub fn on_send(judge: &Judge, ghost: &mut Ghost, id: u64, message: &Message) -> Verdict {
     use MessageType::*;
     let candidate = match message.msg_type() {

@@ -5,7 +5,8 @@ use raft::Role;
 use crate::check::relation::Case;
 use crate::core::Input;
 
-/// So many equal timeouts in a row happen by chance in fewer than one run in 10¹⁴, even if only eight are possible.
+/// Number of equal timeouts that prove a timer not random. Even with only eight possible values, that happens
+/// by chance in fewer than one run in 10¹⁴.
 const ENOUGH: u32 = 16;
 
 /// The election timeouts seen in one run.
@@ -17,7 +18,7 @@ pub struct Timeouts {
 }
 
 impl Timeouts {
-    /// Takes note of a timeout whose start is known for certain.
+    /// Records an election timeout if its start is known exactly.
     pub fn note(&mut self, case: &Case<'_>) {
         let timers = &case.view.timers;
         let ran_out = matches!(case.input, Input::Tick)
@@ -34,7 +35,7 @@ impl Timeouts {
         self.seen += 1;
     }
 
-    /// Whether the timeouts look random; if not, what was seen.
+    /// Returns whether the timeouts look random, and the failure text to use if they do not.
     pub fn verdict(&self) -> (bool, String) {
         let fixed = self.seen >= ENOUGH && self.all_equal;
         (

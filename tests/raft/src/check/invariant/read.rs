@@ -5,7 +5,7 @@ use raft::Ready;
 use super::super::rules::READ_FRESH;
 use super::{Judge, Verdict, View};
 
-/// Peer `id` hands out confirmed reads.
+/// Checks the confirmed reads in a `Ready` of peer `id`.
 pub fn on_ready(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdict {
     for state in &ready.read_states {
         let asked = view.reads.iter().position(|(context, _)| context.as_slice() == state.context.as_ref());

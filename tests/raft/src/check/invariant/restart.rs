@@ -1,4 +1,5 @@
-//! R8: a restarted peer is what its disk says; and R6: it is never in an earlier term than it has spoken in.
+//! R8: a restarted peer has the state that is on its disk. R6: its term is not below that of any message it
+//! has sent.
 
 use raft::{Role, Status};
 
@@ -8,7 +9,7 @@ use super::{Ghost, Judge, Verdict, View};
 use crate::check::peers::Group;
 use crate::core::Core;
 
-/// Peer `post.id` has started. The view shows its disk.
+/// Checks the status `post` of a peer that has just started against its disk, which `view` mirrors.
 pub fn judge(judge: &Judge, view: &View, ghost: &Ghost, post: &Status, core: &Core) -> Verdict {
     let id = post.id;
     let (disk, last) = (view.handed.hard_state, view.log.last());

@@ -1,4 +1,5 @@
-//! Good practice: never fails a run, and tells the probable cause when something else does.
+//! Checks of the `Should` rules. They never fail a run, but are reported as the probable cause of another
+//! failure.
 
 use proto::eraftpb::{Message, MessageType};
 use raft::{NONE, Role};
@@ -9,7 +10,7 @@ use crate::check::observe::Change;
 use crate::core::Input;
 use raft::LogId;
 
-/// Takes note of what could have been done better in this call.
+/// Adds the `Should` rules that this call violates to `findings`.
 pub fn give(case: &Case<'_>, findings: &mut Vec<Violation>) {
     if let Some(message) = case.message() {
         match message.msg_type() {
@@ -43,7 +44,7 @@ fn append(case: &Case<'_>, append: &Message, findings: &mut Vec<Violation>) {
     if append.term != case.post.term || case.leads() {
         return;
     }
-    // An append that begins below the commit index may be taken for old news.
+    // A follower may treat an append that starts below its commit index as stale.
     let held =
         append.index >= case.pre.commit && holds(case, LogId { term: append.log_term, index: append.index });
     if held

@@ -1,4 +1,4 @@
-//! Who may campaign, and who must.
+//! Checks of when a peer may campaign and when it must.
 
 use raft::{Role, Status};
 
@@ -7,7 +7,7 @@ use super::{Case, Judge, Verdict};
 use crate::check::view::CLEAN;
 use crate::core::Input;
 
-/// Judges the beginning of a campaign, and that there is one when the caller wants it.
+/// Checks that a campaign starts only when it is allowed, and that it does start when the caller requests it.
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let change = case.view.change_to_apply();
     judge.ensure(change.is_none() || !begins(case.pre, case.post), &rules::KNOWS_GROUP, case.id, || {
@@ -21,7 +21,8 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     })
 }
 
-/// Whether a campaign begins: a term is entered as its candidate, or pre-votes are asked for.
+/// Returns whether the peer started a campaign, by becoming a candidate in a new term or by requesting
+/// pre-votes.
 fn begins(pre: &Status, post: &Status) -> bool {
     match post.role {
         Role::Candidate | Role::Leader => post.term > pre.term,
@@ -30,8 +31,9 @@ fn begins(pre: &Status, post: &Status) -> bool {
     }
 }
 
-/// Whether something may keep the peer from campaigning: it has no vote, has just heard a leader that it has promised to elect
-/// nobody else, or has something to do that may hold a snapshot or a membership change.
+/// Returns whether the peer may decline to campaign. It may if it is not a voter, is bound by the lease of a
+/// leader that it recently heard from, or has pending work that may include a snapshot or a membership
+/// change.
 fn may_decline(judge: &Judge, case: &Case<'_>) -> bool {
     let view = case.view;
     let busy = view.handed.is_out || view.handed.snapshot.is_some() || view.handed.dirty.1 != CLEAN;

@@ -12,30 +12,31 @@ use crate::core::{Core, Input};
 
 /// One call to one peer.
 pub struct Case<'a> {
-    /// The peer.
+    /// The peer's id.
     pub id: u64,
     /// The call.
     pub input: Input<'a>,
-    /// The core answered with an error.
+    /// Whether the core returned an error.
     pub refused: bool,
-    /// The peer before.
+    /// The peer's status before the call.
     pub pre: &'a Status,
-    /// The peer after.
+    /// The peer's status after the call.
     pub post: &'a Status,
-    /// The core after.
+    /// The core after the call.
     pub core: &'a Core,
-    /// What is known of the peer: its log as before, what it heard including this call, its group as after.
+    /// The checker's view of the peer: its log before the call, its received messages including this one, and
+    /// its membership after the call.
     pub view: &'a View,
-    /// What is known of the group as a whole.
+    /// The checker's history of the whole group.
     pub ghost: &'a Ghost,
-    /// How its log changed.
+    /// The call's effect on the peer's log.
     pub change: Change,
-    /// Its group before.
+    /// The peer's membership before the call.
     pub pre_group: Group,
 }
 
 impl<'a> Case<'a> {
-    /// The message, if the call was one.
+    /// Returns the received message, if the call delivered one.
     pub fn message(&self) -> Option<&'a Message> {
         match self.input {
             Input::Step(message) => Some(message),
@@ -43,17 +44,17 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// The message, if it was of that kind and of the term that the peer is in afterwards.
+    /// Returns the received message if it has type `kind` and the term that the peer is in after the call.
     pub fn current(&self, kind: MessageType) -> Option<&'a Message> {
         self.message().filter(|message| message.msg_type() == kind && message.term == self.post.term)
     }
 
-    /// Term of the message; 0 if there was none.
+    /// Returns the received message's term, or 0 if the call delivered no message.
     pub fn message_term(&self) -> u64 {
         self.message().map_or(0, |message| message.term)
     }
 
-    /// The call and both sides of it, in words.
+    /// Formats the failure text `what`, followed by the call and the peer's status before and after it.
     pub fn tell(&self, what: &str) -> String {
         let call = match self.input {
             Input::Start => "start".to_owned(),
@@ -82,14 +83,15 @@ impl<'a> Case<'a> {
         )
     }
 
-    /// Whether the peer leads after the call, or led the same term until this very call.
+    /// Returns whether the peer is the leader after the call, or led the same term until this call.
     pub fn leads(&self) -> bool {
         let led = self.pre.role == Role::Leader && self.pre.term == self.post.term;
         led || self.post.role == Role::Leader
     }
 }
 
-/// Up to where the message of this call proves that the peer's log, after the call, is the leader's; `None` if it does not.
+/// Returns the index up to which the call's message proves that the peer's log, after the call, matches the
+/// leader's. Returns `None` if it proves nothing.
 pub fn proved(case: &Case<'_>) -> Option<Index> {
     if case.leads() {
         return None;
@@ -103,12 +105,13 @@ pub fn proved(case: &Case<'_>) -> Option<Index> {
     (restored || holds(case, id)).then_some(id.index)
 }
 
-/// Whether the log held `id` before the call, itself or below its start, or as something committed.
+/// Returns whether the log contained entry `id` before the call. Compacted and committed entries count as
+/// contained.
 pub fn holds(case: &Case<'_>, id: LogId) -> bool {
     id.index <= case.pre.commit || case.view.log.term(id.index) == Some(id.term)
 }
 
-/// As [`proved`], for an append.
+/// Returns the index up to which `append` proves that the logs match. See [`proved`].
 fn matched(case: &Case<'_>, append: &Message) -> Option<Index> {
     if !holds(case, LogId { term: append.log_term, index: append.index }) {
         return None;
@@ -121,7 +124,7 @@ fn matched(case: &Case<'_>, append: &Message) -> Option<Index> {
     })
 }
 
-/// Index of the first entry of `append` that the log, before the call, did not hold.
+/// Returns the index of the first entry of `append` that was not in the log before the call.
 pub fn conflict(case: &Case<'_>, append: &Message) -> Option<Index> {
     let new = |entry: &&proto::eraftpb::Entry| {
         entry.index > case.view.log.base() && case.view.log.term(entry.index) != Some(entry.term)

@@ -1,4 +1,4 @@
-//! How far a peer may commit.
+//! Checks of how far a peer may advance its commit index.
 
 use proto::eraftpb::MessageType;
 use raft::Role;
@@ -8,7 +8,7 @@ use super::{Case, Judge, Verdict, proved};
 use crate::check::peers::Peers;
 use crate::core::Input;
 
-/// Judges a raised commit index, and a leader's book-keeping on which it rests.
+/// Checks an increase of the commit index, and the leader's match indexes on which it depends.
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     progress(judge, case)?;
     if case.post.commit <= case.pre.commit {
@@ -19,7 +19,7 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
 
 fn leader(judge: &Judge, case: &Case<'_>) -> Verdict {
     let commit = case.post.commit;
-    // A peer that has become leader in this call has been told nothing yet.
+    // A peer that became leader in this call has no acknowledgements yet.
     let fresh = case.pre.role != Role::Leader || case.pre.term != case.post.term;
     let quorum = |voters: Peers| {
         let others = if fresh { Peers::default() } else { case.view.lead.acked.at_least(commit, voters) };
@@ -64,8 +64,8 @@ fn follower(judge: &Judge, case: &Case<'_>) -> Verdict {
     })
 }
 
-/// What a vote request, or an answer to one, says to be committed, if the peer held that very entry: it may take that over from
-/// anybody, as what is committed stays so.
+/// Returns the commit index in a vote request or response, if the peer had that exact entry. A peer may adopt
+/// that index from any sender, because committed entries stay committed.
 fn told_by_vote(case: &Case<'_>) -> Option<u64> {
     use MessageType::{MsgRequestPreVote, MsgRequestPreVoteResponse, MsgRequestVote, MsgRequestVoteResponse};
     let votes = [MsgRequestVote, MsgRequestVoteResponse, MsgRequestPreVote, MsgRequestPreVoteResponse];
@@ -74,7 +74,7 @@ fn told_by_vote(case: &Case<'_>) -> Option<u64> {
     holds.then_some(message.commit)
 }
 
-/// `matched` is what the peer has acknowledged in this term.
+/// Checks that a leader's `matched` for each peer is backed by that peer's acknowledgements in this term.
 fn progress(judge: &Judge, case: &Case<'_>) -> Verdict {
     if case.post.role != Role::Leader || case.pre.role != Role::Leader || case.pre.term != case.post.term {
         return Ok(());

@@ -1,4 +1,5 @@
-//! What a leader owes to its group: to know every member, to be heard by it, and to commit what a majority holds.
+//! Checks of a leader's duties: to track every member, to contact each regularly, and to commit what a
+//! majority has stored.
 
 use proto::eraftpb::MessageType;
 use raft::{Index, Ready, Role, Status};
@@ -9,7 +10,8 @@ use crate::check::peers::PEERS_MAX;
 use crate::check::view::View;
 use crate::core::{Core, Input};
 
-/// A leader keeps track of the members, and of nobody else: judged when it is elected, and when the group changes.
+/// Checks that a leader tracks exactly the group's members, when it is elected and when the membership
+/// changes.
 pub fn knows_members(judge: &Judge, case: &Case<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
     let elected = (pre.role, pre.term) != (post.role, post.term);
@@ -27,7 +29,7 @@ pub fn knows_members(judge: &Judge, case: &Case<'_>) -> Verdict {
     })
 }
 
-/// The messages of a `Ready` are signs of the leader to those that get them.
+/// Records which members the leader's messages in `ready` contact.
 pub fn on_ready(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdict {
     use MessageType::{MsgAppend, MsgHeartbeat, MsgSnapshot};
     for message in &ready.messages {
@@ -38,7 +40,8 @@ pub fn on_ready(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdi
     is_heard(judge, view, id)
 }
 
-/// The leader has nothing more to hand out.
+/// Checks a leader that has no pending `Ready`: it must have committed what it can, and contacted every
+/// member in time.
 pub fn at_rest(judge: &Judge, view: &View, id: u64, core: &Core, status: &Status) -> Verdict {
     if !view.leads() || view.handed.is_out {
         return Ok(());

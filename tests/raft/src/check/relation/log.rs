@@ -1,4 +1,4 @@
-//! How a log may change.
+//! Checks of how a log may change.
 
 use proto::eraftpb::{Message, MessageType};
 use raft::{Index, LogId, Role};
@@ -7,7 +7,7 @@ use super::super::rules;
 use super::{Case, Judge, Verdict, conflict, holds};
 use crate::check::observe::Change;
 
-/// Judges what became of the log.
+/// Checks a call's effect on the log.
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let Change::From(from) = case.change else { return Ok(()) };
     if case.post.role == Role::Leader {
@@ -44,7 +44,7 @@ fn follower(judge: &Judge, case: &Case<'_>, append: &Message, from: Index) -> Ve
     let prev = LogId { term: append.log_term, index: append.index };
     let last = case.post.last.index;
     if !holds(case, prev) {
-        // To delete an entry that contradicts the leader's is safe; to take entries behind it is not.
+        // Deleting an entry that conflicts with the leader's is safe, but accepting entries after it is not.
         let dropped = from == prev.index && last + 1 == from && from > case.pre.commit;
         return judge.ensure(dropped, &rules::LOG_OWNED, case.id, || {
             case.tell(&format!(

@@ -1,4 +1,4 @@
-//! What a peer may say: the messages of a `Ready`, against what the peer knows.
+//! Checks the messages in a `Ready` against the sender's state.
 
 use harness::rule::Rule;
 use proto::eraftpb::{Message, MessageType};
@@ -11,7 +11,7 @@ use crate::check::observe::{fingerprint, is_repeatable};
 use crate::check::view::View;
 use crate::disk::{chain, snapshot_digest, snapshot_id};
 
-/// Judges the messages of one Ready.
+/// Checks all messages of one `Ready`.
 pub fn judge(
     judge: &Judge,
     view: &View,
@@ -57,7 +57,7 @@ pub fn judge(
     Ok(())
 }
 
-/// One message of one peer.
+/// One outgoing message, with the context needed to check it.
 struct Says<'a> {
     judge: &'a Judge,
     view: &'a View,
@@ -75,7 +75,8 @@ impl Says<'_> {
         format!("{what}. Message: {}. Sender: {}", describe_message(message), describe_status(&view.now))
     }
 
-    /// Whether the message is of the sender's present term, and not a leftover of an earlier one.
+    /// Returns whether the message has the sender's current term, rather than being left over from an earlier
+    /// one.
     fn is_current(&self) -> bool {
         self.message.term == self.view.now.term
     }
@@ -94,7 +95,7 @@ impl Says<'_> {
         self.ensure(addressed, &rules::MESSAGE_FORM, || {
             "Sender or receiver of the message is wrong".to_owned()
         })?;
-        // Pre-votes are asked, and granted, for the next term; what is passed on may carry no term.
+        // Pre-vote requests and grants carry the next term, and a forwarded message may carry no term.
         let other_term = passed_on || matches!(kind, MsgRequestPreVote | MsgRequestPreVoteResponse);
         let was_in = message.term != 0 && (self.is_current() || view.note(message.term).is_some());
         self.ensure(other_term || was_in, &rules::MESSAGE_FORM, || {
@@ -112,7 +113,7 @@ impl Says<'_> {
     fn leads(&self) -> Verdict {
         let Message { term, .. } = *self.message;
         let leads = self.view.lead.term == term && term != 0;
-        // A leader of several terms within one Ready: its notes tell.
+        // A peer may have led several terms since the last `Ready`, so consult its per-term history.
         let led = || {
             self.view.note(term).is_some_and(|note| note.campaigned.is_some()) && self.view.now.term > term
         };

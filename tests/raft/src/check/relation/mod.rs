@@ -29,7 +29,7 @@ use case::{conflict, holds};
 
 pub use case::{Case, proved};
 
-/// Judges one call.
+/// Checks that one call is a legal transition.
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     if case.pre == case.post && case.change == Change::None && !must_act(case.input) {
         return Ok(());
@@ -48,7 +48,7 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     proposal(judge, case)
 }
 
-/// Whether doing nothing can be wrong.
+/// Returns whether a call with this input can be illegal even if it changes nothing.
 fn must_act(input: Input<'_>) -> bool {
     match input {
         Input::Step(message) => {
@@ -60,7 +60,7 @@ fn must_act(input: Input<'_>) -> bool {
                     | MessageType::MsgTransferLeader
             )
         }
-        // A hand-over that goes on is judged by how long it has taken.
+        // A tick can make a leader transfer exceed its timeout.
         Input::Tick => true,
         Input::Campaign
         | Input::TransferLeader(_)
@@ -83,7 +83,8 @@ fn stale(judge: &Judge, case: &Case<'_>) -> Verdict {
 fn conf_change(judge: &Judge, case: &Case<'_>) -> Verdict {
     let Input::ApplyConfChange(index, change) = case.input else { return Ok(()) };
     let (before, after) = (case.pre_group, case.view.group);
-    // A snapshot that came after the entry was handed out brought the group that all changes up to there have made.
+    // If a snapshot arrived after the entry was returned for applying, its membership already includes this
+    // change.
     let is_overtaken = index < case.pre.first_index;
     let holds = if is_overtaken { after == before } else { is_result(before, change, after) };
     judge.ensure(holds, &rules::ONE_CONF_CHANGE, case.id, || {
@@ -94,7 +95,7 @@ fn conf_change(judge: &Judge, case: &Case<'_>) -> Verdict {
     })
 }
 
-/// Whether `after` is what `change` makes of `before`.
+/// Returns whether applying `change` to the membership `before` may give `after`.
 fn is_result(before: Group, change: &ConfChange, after: Group) -> bool {
     let peer = change.node_id;
     let Group { voters, learners } = before;
@@ -110,7 +111,7 @@ fn is_result(before: Group, change: &ConfChange, after: Group) -> bool {
         }
         ConfChangeType::AddLearnerNode => {
             let demoted = Group { voters: voters.without(peer), learners: learners.with(peer) };
-            // Whether this demotes a voter is nowhere said.
+            // The handout does not specify whether this demotes a voter, so both outcomes are legal.
             after == demoted || (voters.has(peer) && after == before)
         }
     }
@@ -135,12 +136,13 @@ fn proposal(judge: &Judge, case: &Case<'_>) -> Verdict {
     })
 }
 
-/// Whether nothing entitles the peer to refuse what is proposed.
+/// Returns whether the peer has no legal reason to reject the proposal.
 fn must_accept(case: &Case<'_>) -> bool {
     let (pre, view) = (case.pre, case.view);
     let serves = pre.role == Role::Leader && pre.transferee == NONE && view.group.voters.has(case.id);
     let Input::ProposeConfChange(change) = case.input else { return serves };
-    // What is not handed out yet may hold another change. And a new leader may wait for an entry of its own.
+    // Entries that no `Ready` has returned yet may contain another change. A new leader may also wait until
+    // an entry of its own term is applied.
     let known = view.handed.dirty.1 == CLEAN && case.core.log_term(pre.applied) == Some(pre.term);
     let pending = view.conf_changes.iter().any(|&index| index > pre.applied);
     let demotes =

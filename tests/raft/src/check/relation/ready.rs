@@ -1,4 +1,4 @@
-//! The contract of `Ready`: everything once, in order, without a gap.
+//! Checks of the `Ready` contract: everything is returned once, in order and without gaps.
 
 use proto::eraftpb::{EntryType, HardState};
 use raft::{LogId, NONE, Ready, Role, SoftState, Status};
@@ -9,7 +9,7 @@ use crate::check::ghost::Ghost;
 use crate::check::view::{CLEAN, View};
 use crate::disk::{chain, snapshot_digest, snapshot_id};
 
-/// What the caller assumes before the first Ready.
+/// The soft state that the caller assumes before the first `Ready`.
 const START: SoftState = SoftState { leader_id: NONE, role: Role::Follower };
 
 fn hard_state(status: &Status) -> HardState {
@@ -24,7 +24,7 @@ fn ensure(judge: &Judge, holds: bool, id: u64, seen: impl FnOnce() -> String) ->
     judge.ensure(holds, &rules::READY, id, || format!("Peer {id}: {}", seen()))
 }
 
-/// `has_ready()` said no.
+/// Checks that no work is pending when `has_ready()` returns false.
 pub fn nothing(judge: &Judge, view: &View, id: u64, status: &Status) -> Verdict {
     let handed = &view.handed;
     if handed.is_out {
@@ -44,7 +44,7 @@ pub fn nothing(judge: &Judge, view: &View, id: u64, status: &Status) -> Verdict 
     ensure(judge, handed.dirty.1 == CLEAN, id, || {
         unsaid(&format!("entries from {} on are not written", handed.dirty.1))
     })?;
-    // A core may wait until what it handed out is applied.
+    // A core may hold back committed entries until the earlier ones are applied.
     let pending = status.commit > handed.committed && status.applied == handed.committed;
     ensure(judge, !pending, id, || {
         unsaid(&format!(
@@ -54,7 +54,7 @@ pub fn nothing(judge: &Judge, view: &View, id: u64, status: &Status) -> Verdict 
     })
 }
 
-/// Soft state, hard state, and whether to sync.
+/// Checks a `Ready`'s soft state, hard state and `must_sync`.
 pub fn states(
     judge: &Judge,
     view: &mut View,
@@ -104,7 +104,7 @@ pub fn states(
     ensure(judge, !idle, id, || "has_ready() is true, and the Ready is empty: the caller spins".to_owned())
 }
 
-/// The snapshot to install.
+/// Checks the snapshot in a `Ready`.
 pub fn snapshot(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdict {
     let expected = view.handed.snapshot.take();
     let said = ready.snapshot.as_ref().map(snapshot_id);
@@ -122,7 +122,7 @@ pub fn snapshot(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdi
     })
 }
 
-/// Entries to write.
+/// Checks the entries that a `Ready` asks the caller to persist.
 pub fn entries(judge: &Judge, view: &mut View, ghost: &mut Ghost, id: u64, ready: &Ready) -> Verdict {
     let (lowest, highest) = view.handed.dirty;
     let Some(first) = ready.entries.first() else {
@@ -169,7 +169,7 @@ fn told_new(from: u64) -> String {
     if from == CLEAN { "none".to_owned() } else { format!("those from {from} on") }
 }
 
-/// Committed entries to apply.
+/// Checks the committed entries in a `Ready`.
 pub fn committed(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdict {
     for entry in &ready.committed_entries {
         let next = view.handed.committed + 1;

@@ -1,4 +1,4 @@
-//! Changes of role, and who leads.
+//! Checks of role changes and of `leader_id`.
 
 use raft::{NONE, Role};
 
@@ -7,7 +7,7 @@ use super::{Case, Judge, Verdict};
 use crate::check::peers::Peers;
 use crate::core::Input;
 
-/// Judges the role and the known leader.
+/// Checks the peer's role and known leader after a call.
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
     if (pre.term, pre.role, pre.leader_id) == (post.term, post.role, post.leader_id) {
@@ -57,7 +57,7 @@ fn may_step_down(case: &Case<'_>) -> bool {
         return false;
     }
     let removed = !case.view.group.voters.has(case.id) || !case.pre_group.voters.has(case.id);
-    // On a tick it may find that a quorum has gone silent.
+    // On a tick, a leader may find that it has lost contact with a quorum.
     let by_itself = matches!(
         case.input,
         Input::Tick | Input::ApplyConfChange(..) | Input::Advance | Input::AdvanceApply(_)

@@ -1,4 +1,4 @@
-//! When a snapshot may replace the log.
+//! Checks of when a snapshot may replace the log.
 
 use proto::eraftpb::MessageType;
 
@@ -8,7 +8,7 @@ use crate::check::observe::Change;
 use crate::check::peers::Group;
 use crate::disk::snapshot_digest;
 
-/// Judges an installed snapshot.
+/// Checks a call in which the peer installed a snapshot.
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let Change::Restored(id) = case.change else { return Ok(()) };
     let ensure = |holds: bool, seen: &str| {

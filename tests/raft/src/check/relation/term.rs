@@ -1,4 +1,4 @@
-//! The term, and the marks in the log that only move up.
+//! Checks of the values that must never decrease: the term and the commit, applied and first indexes.
 
 use proto::eraftpb::MessageType;
 use raft::Role;
@@ -8,7 +8,7 @@ use super::{Case, Judge, Verdict};
 use crate::check::observe::Change;
 use crate::core::Input;
 
-/// Judges term, commit, applied and first index.
+/// Checks a call's effect on the term and on the commit, applied and first indexes.
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
     judge
@@ -36,7 +36,7 @@ fn rises_for_a_reason(case: &Case<'_>) -> bool {
     let campaigns = matches!(post.role, Role::Candidate | Role::Leader);
     if post.term == pre.term {
         let entered = post.role == Role::Candidate && pre.role != Role::Candidate;
-        // To campaign in a term that is not new is to ask for votes that may be given already.
+        // Campaigning without entering a new term would request votes that may already be used.
         return !entered;
     }
     let told = case.message_term();
@@ -56,7 +56,8 @@ fn applied(judge: &Judge, case: &Case<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
     let right = match case.input {
         Input::AdvanceApply(index) => post.applied == pre.applied.max(index),
-        // A snapshot is applied when it is installed: some cores know at once, others when told.
+        // Installing a snapshot applies it. Some cores update their applied index at once, and others wait
+        // for the caller's report.
         Input::Advance => true,
         _ => post.applied == pre.applied || matches!(case.change, Change::Restored(_)),
     };

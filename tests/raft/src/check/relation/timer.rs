@@ -1,4 +1,4 @@
-//! When a peer campaigns.
+//! Checks of the election timer.
 
 use proto::eraftpb::MessageType;
 use raft::{Role, Status};
@@ -8,10 +8,10 @@ use super::{Case, Judge, Verdict};
 use crate::check::view::View;
 use crate::core::Input;
 
-/// More ticks than any run has: the timer's start is not known.
+/// A tick count larger than any run's. It means that the timer's start is unknown.
 const LONG_AGO: u32 = u32::MAX / 2;
 
-/// Judges a tick of a peer that does not lead.
+/// Checks that a peer that is not the leader campaigns neither too early nor too late.
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
     if !matches!(case.input, Input::Tick) || pre.role == Role::Leader {
@@ -41,12 +41,12 @@ fn campaigned(pre: &Status, post: &Status) -> bool {
     post.role != Role::Follower && (pre.role, pre.term) != (post.role, post.term)
 }
 
-/// Whether nothing keeps the peer from campaigning.
+/// Returns whether nothing prevents the peer from campaigning.
 fn is_promotable(view: &View, status: &Status) -> bool {
     view.group.voters.has(status.id) && view.handed.snapshot.is_none() && status.applied == status.commit
 }
 
-/// Restarts the clocks, as the call demands or permits.
+/// Updates the checker's tick counters, according to whether the call must or may reset the election timer.
 pub fn update(view: &mut View, input: Input<'_>, pre: &Status, post: &Status) {
     let changed =
         (pre.term, pre.role, pre.leader_id, pre.vote) != (post.term, post.role, post.leader_id, post.vote);
@@ -54,7 +54,7 @@ pub fn update(view: &mut View, input: Input<'_>, pre: &Status, post: &Status) {
     let mut excuse = changed;
     match input {
         Input::Tick => reset = campaigned(pre, post),
-        // To ask for pre-votes because the caller wants it is no election: the timer may run on.
+        // A pre-vote that the caller requested is not an election, so the timer may keep running.
         Input::Campaign => reset = campaigned(pre, post) && post.role == Role::Candidate,
         Input::Step(message) => {
             let of_leader =
@@ -72,7 +72,7 @@ pub fn update(view: &mut View, input: Input<'_>, pre: &Status, post: &Status) {
                     reset = voted && post.vote == message.from;
                     excuse |= message.term == post.term && post.vote == message.from;
                 }
-                // A campaign whose ticks do not show.
+                // These messages can start a campaign without any tick.
                 MessageType::MsgTimeoutNow | MessageType::MsgRequestPreVoteResponse => excuse = true,
                 _ => excuse |= of_leader,
             }
@@ -83,7 +83,7 @@ pub fn update(view: &mut View, input: Input<'_>, pre: &Status, post: &Status) {
     if reset {
         timers.since_reset = 0;
     } else if pre.role == Role::Leader && post.role != Role::Leader {
-        // Leaders' election timers stand still, or count something else.
+        // A leader's election timer is stopped or serves another purpose.
         timers.since_reset = LONG_AGO;
     }
     if excuse || reset || !is_promotable(view, post) {

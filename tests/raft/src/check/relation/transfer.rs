@@ -1,4 +1,4 @@
-//! Handing over leadership.
+//! Checks of leader transfer.
 
 use proto::eraftpb::MessageType;
 use raft::{NONE, PeerId, Role};
@@ -7,7 +7,7 @@ use super::super::rules;
 use super::{Case, Judge, Verdict};
 use crate::core::Input;
 
-/// Judges a hand-over under way, how it began, and how it ended.
+/// Checks the start, progress and end of a leader transfer.
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
     let target = post.transferee;
@@ -36,7 +36,7 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     )
 }
 
-/// Judges whom a leader hands over to after the call, given whom it did before.
+/// Checks the transfer target after the call against the target before it.
 fn changes(judge: &Judge, case: &Case<'_>) -> Verdict {
     let (before, after) = (case.pre.transferee, case.post.transferee);
     let voters = case.view.group.voters;
@@ -57,7 +57,7 @@ fn changes(judge: &Judge, case: &Case<'_>) -> Verdict {
         && match case.input {
             Input::Tick => 2 * case.view.timers.handing_over >= judge.election_ticks,
             Input::ApplyConfChange(..) => !voters.has(before),
-            // To give up a peer that cannot be reached is sensible.
+            // A leader may abort a transfer to an unreachable peer.
             Input::ReportUnreachable(peer) => peer == before,
             _ => false,
         };
@@ -68,7 +68,7 @@ fn changes(judge: &Judge, case: &Case<'_>) -> Verdict {
     })
 }
 
-/// Who shall lead, if the call says so.
+/// Returns the requested transfer target, if the call is a transfer request.
 fn wish(case: &Case<'_>) -> Option<PeerId> {
     match case.input {
         Input::TransferLeader(target) => Some(target),

@@ -1,4 +1,4 @@
-//! Whom a peer votes for.
+//! Checks of the votes that a peer grants.
 
 use proto::eraftpb::MessageType;
 use raft::{LogId, NONE, Role};
@@ -6,7 +6,7 @@ use raft::{LogId, NONE, Role};
 use super::super::rules;
 use super::{Case, Judge, Verdict};
 
-/// Judges a changed vote.
+/// Checks a change of the peer's vote.
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let (pre, post) = (case.pre, case.post);
     if (pre.term, pre.vote) == (post.term, post.vote) {
@@ -49,7 +49,8 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     })
 }
 
-/// Some implementations note the leader as their vote when they follow it: harmless, as it has won already.
+/// Returns whether the peer recorded the leader that it follows as its vote. Some implementations do that,
+/// and it is harmless because that leader has already won.
 fn follows_winner(case: &Case<'_>) -> bool {
     case.post.vote != case.id && case.ghost.leader_of(case.post.term) == Some(case.post.vote)
 }
