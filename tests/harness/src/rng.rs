@@ -34,7 +34,8 @@ pub enum Stream {
     Report = 13,
     /// Whether the storage has no snapshot ready.
     Busy = 14,
-    /// Details of a crash or of a removed peer's destruction, such as the I/O call at which the leader crashes in the last phase.
+    /// Details of a crash or of a removed peer's destruction, such as the I/O call at which the leader
+    /// crashes in the last phase.
     Fuse = 16,
     /// The old message that is redelivered, and its delay.
     Stray = 17,

@@ -294,7 +294,8 @@ fn bare(kind: FailureKind, test: &str, title: &str, panic: &Panic) -> Failure {
         section: String::new(),
         promised: "No call makes the code panic.".to_owned(),
         seen: format!("panicked at {}: {}", panic.place, panic.message),
-        why: "Code that panics is down until it is restarted, and then meets the same input again.".to_owned(),
+        why: "Code that panics is down until it is restarted, and then meets the same input again."
+            .to_owned(),
         node: 0,
     };
     Failure::new(kind, finding)

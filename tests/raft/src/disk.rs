@@ -12,8 +12,8 @@ use raft::{Index, LogId, NONE, RaftState, Ready, Storage, StorageError, Term, li
 
 /// Everything that one peer keeps on disk: its log, its hard state, and its state machine.
 ///
-/// The state machine is a digest of all commands applied so far (see [`chain`]): two peers that applied the same
-/// commands have the same digest. A snapshot carries it as its data.
+/// The state machine is a digest of all commands applied so far (see [`chain`]): two peers that applied the
+/// same commands have the same digest. A snapshot carries it as its data.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Image {
     /// Term, vote and commit index.
@@ -109,7 +109,8 @@ impl Image {
 
     fn append(&mut self, entries: &[Entry]) -> Index {
         let Some(first) = entries.first() else { return Index::MAX };
-        // Rules check what a Ready hands out before it is written: these cases never get here with the checks on.
+        // Rules check what a Ready hands out before it is written: these cases never get here with the checks
+        // on.
         let keep = first.index.saturating_sub(self.base.index + 1) as usize;
         self.entries.truncate(keep);
         self.entries.extend(entries.iter().filter(|entry| entry.index > self.base.index).cloned());
@@ -157,7 +158,8 @@ impl Disk {
         Disk::with_conf_state(ConfState { voters: voters.to_vec(), learners: Vec::new() })
     }
 
-    /// The disk of a peer of a fresh group with the given members. A peer that joins later starts with an empty one.
+    /// The disk of a peer of a fresh group with the given members. A peer that joins later starts with an
+    /// empty one.
     pub fn with_conf_state(conf_state: ConfState) -> Disk {
         let image = Image { conf_state: Arc::new(conf_state), ..Image::default() };
         Disk::from_image(image)

@@ -82,7 +82,8 @@ impl Host {
         Ok(result)
     }
 
-    /// Takes the next `Ready`, if there is one. The one before must have been given back by [`Host::advance`].
+    /// Takes the next `Ready`, if there is one. The one before must have been given back by
+    /// [`Host::advance`].
     ///
     /// # Errors
     /// The rule that it breaks.
@@ -115,11 +116,12 @@ impl Host {
         messages.iter().try_for_each(|message| checker.on_send(self.id, message))
     }
 
-    /// Applies committed entries to the state machine, carries out the membership changes among them, and reports it to the
-    /// core. Entries that an installed snapshot covers are skipped.
+    /// Applies committed entries to the state machine, carries out the membership changes among them, and
+    /// reports it to the core. Entries that an installed snapshot covers are skipped.
     ///
     /// # Errors
-    /// The rule that is broken: two state machines apply different entries, or a membership change has the wrong effect.
+    /// The rule that is broken: two state machines apply different entries, or a membership change has the
+    /// wrong effect.
     pub fn apply(&mut self, entries: &[Entry], checker: &mut Checker) -> Result<(), Violation> {
         self.refresh(checker);
         let view = self.core.storage().view();

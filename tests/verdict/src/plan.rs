@@ -11,15 +11,17 @@ use crate::txn::TxnAct;
 /// The version of the plans that this release writes, and the highest that it reads.
 pub const PLAN_VERSION: u32 = 1;
 
-/// Everything that decides one simulated run. The same plan gives the same run, to the byte, for the same code.
+/// Everything that decides one simulated run. The same plan gives the same run, to the byte, for the same
+/// code.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
     /// Version of this format.
     pub version: u32,
     /// Test that the run belongs to.
     pub test: String,
-    /// Seed of delays, losses, duplicates and timeouts. Each draw is keyed by what it is for, so that removing a fault
-    /// from the plan leaves the rest of the run as undisturbed as the code under test allows.
+    /// Seed of delays, losses, duplicates and timeouts. Each draw is keyed by what it is for, so that
+    /// removing a fault from the plan leaves the rest of the run as undisturbed as the code under test
+    /// allows.
     pub noise: u64,
     /// Parameters of the group and its environment.
     pub knobs: Knobs,
@@ -34,7 +36,8 @@ pub struct Plan {
     pub schedule: Vec<Step>,
 }
 
-/// One step of an explicit schedule. A step that cannot be taken (the peer is down, no such message) is skipped.
+/// One step of an explicit schedule. A step that cannot be taken (the peer is down, no such message) is
+/// skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
     /// A peer ticks `times` times.

@@ -19,7 +19,7 @@ pub fn status(region: &Region, status: &Status) -> String {
     describe_status(&Status { id, vote, leader_id, ..*status })
 }
 
-/// A message: `MsgAppendResponse 3→1 (term 3, holds all up to 2)`.
+/// A message: `MsgAppendResponse 3→1 (term 3, matches up to 2)`.
 pub fn message(message: &RaftMessage) -> String {
     let store = |peer: &Option<Peer>| peer.as_ref().map_or(0, |peer| peer.store_id);
     let (from, to) = (store(&message.from_peer), store(&message.to_peer));

@@ -125,7 +125,7 @@ impl Core {
         ask!(self, core => core.propose(data))
     }
 
-    /// Calls `RawNode::propose_conf_change`. The bare core does not support this.
+    /// Calls `RawNode::propose_conf_change`, or its equivalent on the bare core.
     pub fn propose_conf_change(&mut self, change: &ConfChange) -> raft::Result<()> {
         ask!(self, core => core.propose_conf_change(change))
     }

@@ -12,7 +12,7 @@ const D: &[Term] = &[1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 7, 7];
 const E: &[Term] = &[1, 1, 1, 4, 4, 4, 4];
 const F: &[Term] = &[1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3];
 
-/// Initial states based on figure 7. Each combines the figure's leader with two of its followers.
+/// Initial states for searches: the leader of figure 7 with various pairs of its followers, and figure 8.
 pub const STARTS: [Start; 7] = [
     Start::Logs { term: 7, logs: &[LEADER, A, B] },
     Start::Logs { term: 7, logs: &[LEADER, C, A] },
@@ -23,6 +23,6 @@ pub const STARTS: [Start; 7] = [
     FIGURE_8,
 ];
 
-/// Figure 8 with three peers, between (b) and (c): peer 1 is about to lead again and to copy its entry of term 2 to peer 2,
-/// while peer 3 holds one of term 3 in the same place.
+/// Figure 8 with three peers, between (b) and (c): peer 1 is about to lead again and to copy its entry of
+/// term 2 to peer 2, while peer 3 holds one of term 3 in the same place.
 pub const FIGURE_8: Start = Start::Logs { term: 3, logs: &[&[1, 2], &[1], &[1, 3]] };

@@ -79,10 +79,12 @@ fn describe(world: &World, step: Step) -> String {
         Act::Wait(node) => format!("more than two election timeouts pass at peer {node}"),
         Act::Lag(node) => format!("the state machine of peer {node} begins to lag, or catches up"),
         Act::Propose(node) => format!("a client proposes a command to peer {node}"),
-        Act::Hold(node) => format!(
-            "the disk of peer {node} stalls: its writes stay unsynced and its messages unsent"
-        ),
-        Act::Release(node) => format!("the disk of peer {node} recovers: the peer syncs, sends its messages and continues"),
+        Act::Hold(node) => {
+            format!("the disk of peer {node} stalls: its writes stay unsynced and its messages unsent")
+        }
+        Act::Release(node) => {
+            format!("the disk of peer {node} recovers: the peer syncs, sends its messages and continues")
+        }
         Act::Crash { node, keep } => {
             format!("peer {node} crashes (at most {keep} unsynced writes survive) and restarts")
         }

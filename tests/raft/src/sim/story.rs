@@ -182,15 +182,19 @@ fn in_words(what: What<'_>, changed: bool) -> (EventKind, String, bool) {
             let taken = if accepted { "accepts" } else { "rejects" };
             (EventKind::Client, format!("{taken} command {number}"), accepted)
         }
-        What::Transfer { to } => (EventKind::Client, format!("is asked to transfer leadership to n{to}"), changed),
+        What::Transfer { to } => {
+            (EventKind::Client, format!("is asked to transfer leadership to n{to}"), changed)
+        }
         What::Change { peer, add, accepted } => {
             let (taken, verb) =
                 (if accepted { "accepts" } else { "rejects" }, if add { "add" } else { "remove" });
             (EventKind::Client, format!("{taken} the proposal to {verb} n{peer}"), accepted)
         }
-        What::Report { to, what } => {
-            (EventKind::Client, format!("gets a transport report about its message to n{to}: {what:?}"), changed)
-        }
+        What::Report { to, what } => (
+            EventKind::Client,
+            format!("gets a transport report about its message to n{to}: {what:?}"),
+            changed,
+        ),
         What::Write(ready) => (EventKind::Sync, written(ready), false),
         What::Sync => (EventKind::Sync, "syncs".to_owned(), false),
         What::Apply(entries) => {

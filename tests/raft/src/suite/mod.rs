@@ -19,7 +19,8 @@ pub static SUITES: Suites = Suites {
     limit_ms: 30_000,
 };
 
-/// Ungraded soak tests of pre-vote, check-quorum, read index and learners. They use the same faults and checks as the graded simulations.
+/// Ungraded soak tests of pre-vote, check-quorum, read index and learners. They use the same faults and
+/// checks as the graded simulations.
 #[rustfmt::skip]
 const BEYOND: &[Test] = &[
     simulated(SOAK, "extensions", 0, "2a-election.md#simulation", "pre-vote, check-quorum, read index and learners work despite faults", &SimTest { name: "soak::extensions", face: Face::Raw, profile: Profile::EXTENSIONS }, 300),

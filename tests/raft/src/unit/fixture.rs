@@ -414,7 +414,10 @@ impl Peer {
                 }
             }
         }
-        Err(SETTLES.broken(format!("peer {} and its followers still exchange messages after {STORM} rounds", self.id())))
+        Err(SETTLES.broken(format!(
+            "peer {} and its followers still exchange messages after {STORM} rounds",
+            self.id()
+        )))
     }
 
     /// Runs [`Peer::serves`] now and after each tick of the next `intervals` heartbeat intervals.

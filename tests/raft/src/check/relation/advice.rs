@@ -35,7 +35,9 @@ fn free_vote(case: &Case<'_>, request: &Message, findings: &mut Vec<Violation>) 
     let free = post.vote == NONE && post.leader_id == NONE;
     let up_to_date = (request.log_term, request.index) >= (pre.last.term, pre.last.index);
     if asked && free && up_to_date {
-        advise(findings, &rules::GIVE_FREE_VOTE, case.id, || case.tell("The peer could have granted its vote, but did not"));
+        advise(findings, &rules::GIVE_FREE_VOTE, case.id, || {
+            case.tell("The peer could have granted its vote, but did not")
+        });
     }
 }
 

@@ -12,7 +12,9 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     let change = case.view.change_to_apply();
     judge.ensure(change.is_none() || !begins(case.pre, case.post), &rules::KNOWS_GROUP, case.id, || {
         let index = change.unwrap_or_default();
-        case.tell(&format!("The peer campaigned before it applied the committed membership change at index {index}"))
+        case.tell(&format!(
+            "The peer campaigned before it applied the committed membership change at index {index}"
+        ))
     })?;
     let asked = matches!(case.input, Input::Campaign) && case.pre.role != Role::Leader;
     let stands = begins(case.pre, case.post) || case.post.role == Role::PreCandidate;

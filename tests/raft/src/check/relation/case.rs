@@ -70,7 +70,9 @@ impl<'a> Case<'a> {
             }
             Input::TransferLeader(target) => format!("transfer leadership to {target}"),
             Input::ReadIndex(_) => "read_index".to_owned(),
-            Input::ReportSnapshot(peer, status) => format!("report the status of the snapshot to {peer}: {status:?}"),
+            Input::ReportSnapshot(peer, status) => {
+                format!("report the status of the snapshot to {peer}: {status:?}")
+            }
             Input::ReportUnreachable(peer) => format!("report that {peer} is unreachable"),
             Input::Ready => "ready".to_owned(),
             Input::Advance => "advance".to_owned(),

@@ -53,14 +53,16 @@ fn follower(judge: &Judge, case: &Case<'_>) -> Verdict {
     } else {
         matched.unwrap_or(0)
     };
-    judge.ensure(commit <= bound, &rules::FOLLOWER_COMMIT, case.id, || match case.current(MessageType::MsgAppend) {
-        Some(append) => case.tell(&format!(
-            "The leader has committed {}, the append proves that the logs match up to {}, and the peer \
+    judge.ensure(commit <= bound, &rules::FOLLOWER_COMMIT, case.id, || {
+        match case.current(MessageType::MsgAppend) {
+            Some(append) => case.tell(&format!(
+                "The leader has committed {}, the append proves that the logs match up to {}, and the peer \
              committed {commit}",
-            append.commit,
-            matched.unwrap_or(0)
-        )),
-        None => case.tell(&format!("The commit index rose to {commit}, which no leader asked for")),
+                append.commit,
+                matched.unwrap_or(0)
+            )),
+            None => case.tell(&format!("The commit index rose to {commit}, which no leader asked for")),
+        }
     })
 }
 

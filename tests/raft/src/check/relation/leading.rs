@@ -23,8 +23,11 @@ pub fn knows_members(judge: &Judge, case: &Case<'_>) -> Verdict {
     let wrong = others.find(|&peer| case.core.progress(peer).is_some() != members.has(peer));
     judge.ensure(wrong.is_none(), &rules::MEMBERS_KNOWN, case.id, || {
         let peer = wrong.unwrap_or_default();
-        let what =
-            if members.has(peer) { "does not track the progress of" } else { "tracks the progress of the non-member" };
+        let what = if members.has(peer) {
+            "does not track the progress of"
+        } else {
+            "tracks the progress of the non-member"
+        };
         case.tell(&format!("The leader of the members {members} {what} {peer}"))
     })
 }

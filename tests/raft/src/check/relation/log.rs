@@ -55,7 +55,9 @@ fn follower(judge: &Judge, case: &Case<'_>, append: &Message, from: Index) -> Ve
     }
     let Some(first) = conflict(case, append) else {
         return judge.ensure(false, &rules::CONFLICT_ONLY, case.id, || {
-            case.tell(&format!("The log already had every entry of the append, but changed from index {from} on"))
+            case.tell(&format!(
+                "The log already had every entry of the append, but changed from index {from} on"
+            ))
         });
     };
     judge.ensure(first > case.pre.commit, &rules::STATE_MACHINE_SAFETY, case.id, || {

@@ -87,9 +87,7 @@ impl Says<'_> {
         let kind = message.msg_type();
         let local =
             matches!(kind, MsgHup | MsgBeat | MsgPropose | MsgUnreachable | MsgSnapStatus | MsgCheckQuorum);
-        self.ensure(!local, &rules::MESSAGE_FORM, || {
-            "The peer sent a local message type".to_owned()
-        })?;
+        self.ensure(!local, &rules::MESSAGE_FORM, || "The peer sent a local message type".to_owned())?;
         let passed_on = matches!(kind, MsgTransferLeader | MsgReadIndex);
         let addressed = message.to != 0 && message.to != id && (message.from == id || passed_on);
         self.ensure(addressed, &rules::MESSAGE_FORM, || {
@@ -106,7 +104,8 @@ impl Says<'_> {
         })?;
         let repeated = is_repeatable(kind) && view.handed.repeatable.contains(&fingerprint(message));
         self.ensure(!repeated, &rules::READY, || {
-            "The previous Ready already contained this message, and the peer has had no input since".to_owned()
+            "The previous Ready already contained this message, and the peer has had no input since"
+                .to_owned()
         })
     }
 
@@ -214,7 +213,10 @@ impl Says<'_> {
         }
         let vote = view.note(message.term).map_or(0, |note| note.vote);
         self.ensure(vote == message.to, &rules::ONE_VOTE, || {
-            format!("The message grants the vote of term {} to {}, but the peer voted for {vote}", message.term, message.to)
+            format!(
+                "The message grants the vote of term {} to {}, but the peer voted for {vote}",
+                message.term, message.to
+            )
         })
     }
 
@@ -235,7 +237,10 @@ impl Says<'_> {
     fn transfer(&self) -> Verdict {
         let Says { view, message, .. } = *self;
         self.ensure(view.wanted.has(message.from), &rules::TRANSFER, || {
-            format!("The forwarded transfer request has the target {}, but the requested targets were {}", message.from, view.wanted)
+            format!(
+                "The forwarded transfer request has the target {}, but the requested targets were {}",
+                message.from, view.wanted
+            )
         })
     }
 }

@@ -1,6 +1,8 @@
-//! The executable specification, as a relation: given a peer before and after one call, was that a legal step?
+//! The executable specification, as a relation: given a peer before and after one call, was that a legal
+//! step?
 //!
-//! The first illegal step is reported where it happens, which is usually long before anything else goes wrong.
+//! The first illegal step is reported where it happens, which is usually long before anything else goes
+//! wrong.
 
 pub mod advice;
 mod campaign;

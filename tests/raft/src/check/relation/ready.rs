@@ -63,7 +63,9 @@ pub fn states(
     findings: &mut Vec<Violation>,
 ) -> Verdict {
     let handed = &mut view.handed;
-    ensure(judge, !handed.is_out, id, || "two Readys are outstanding at once (a bug in the test harness)".to_owned())?;
+    ensure(judge, !handed.is_out, id, || {
+        "two Readys are outstanding at once (a bug in the test harness)".to_owned()
+    })?;
     let (hard, soft) = (hard_state(&view.now), soft_state(&view.now));
     let before = handed.hard_state;
     let vote_changed = (hard.term, hard.vote) != (before.term, before.vote);
@@ -112,7 +114,9 @@ pub fn snapshot(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdi
         (None, Some(at)) => {
             format!("the snapshot at {}@{} was accepted, but is not in the Ready", at.index, at.term)
         }
-        (Some(at), None) => format!("the Ready has a snapshot at {}@{}, although none is pending", at.index, at.term),
+        (Some(at), None) => {
+            format!("the Ready has a snapshot at {}@{}, although none is pending", at.index, at.term)
+        }
         _ => format!("the Ready has the snapshot {said:?}, but {expected:?} was accepted"),
     })?;
     let chain = view.log.chain(view.log.base());
@@ -151,7 +155,10 @@ pub fn entries(judge: &Judge, view: &mut View, ghost: &mut Ghost, id: u64, ready
             view.log.set_chain(index, after);
             let known = ghost.note_prefix(index, entry.term, after);
             judge.ensure(known, &rules::LOG_MATCHING, id, || {
-                format!("Peer {id} has an entry {index} of term {} that differs from another peer's", entry.term)
+                format!(
+                    "Peer {id} has an entry {index} of term {} that differs from another peer's",
+                    entry.term
+                )
             })?;
             digest = Some(after);
         }
@@ -180,7 +187,10 @@ pub fn committed(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verd
             )
         })?;
         judge.ensure(next <= view.now.commit, &rules::STATE_MACHINE_SAFETY, id, || {
-            format!("Peer {id} returns entry {next} as committed, but its commit index is {}", view.now.commit)
+            format!(
+                "Peer {id} returns entry {next} as committed, but its commit index is {}",
+                view.now.commit
+            )
         })?;
         let at = LogId { term: entry.term, index: entry.index };
         let before = view.log.chain(next - 1).or_else(|| view.log.chain(next).map(|_| 0));

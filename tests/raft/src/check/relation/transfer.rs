@@ -62,9 +62,7 @@ fn changes(judge: &Judge, case: &Case<'_>) -> Verdict {
             _ => false,
         };
     judge.ensure(before == after || ends, &rules::TRANSFER, case.id, || {
-        case.tell(&format!(
-            "The transfer target changed from {before} (0: none) to {after} without a reason"
-        ))
+        case.tell(&format!("The transfer target changed from {before} (0: none) to {after} without a reason"))
     })
 }
 

@@ -14,11 +14,8 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     }
     let given = pre.term == post.term && pre.vote != NONE;
     judge.ensure(!given, &rules::ONE_VOTE, case.id, || {
-        let whom = if post.vote == NONE {
-            "was withdrawn".to_owned()
-        } else {
-            format!("went to {} too", post.vote)
-        };
+        let whom =
+            if post.vote == NONE { "was withdrawn".to_owned() } else { format!("went to {} too", post.vote) };
         case.tell(&format!("The vote of term {}, which {} had, {whom}", post.term, pre.vote))
     })?;
     if post.vote == NONE || follows_winner(case) {

@@ -112,7 +112,11 @@ pub fn campaign_asks_everybody() -> Check {
         ensure!(CAMPAIGN, own_term, "candidate 1 of term 7 sent {}", msg::describe_all(&sent));
         let told: Vec<_> = sent.iter().map(|request| msg::at(request.commit, request.commit_term)).collect();
         let right = told.iter().all(|&committed| committed == snapshot);
-        ensure!(TELLS_COMMIT, right, "it has only a snapshot at {snapshot:?}; its requests reported {told:?} as committed");
+        ensure!(
+            TELLS_COMMIT,
+            right,
+            "it has only a snapshot at {snapshot:?}; its requests reported {told:?} as committed"
+        );
     }
     Ok(())
 }
@@ -167,7 +171,12 @@ pub fn single_peer_leads_at_once() -> Check {
     let leads = status.role == Role::Leader && (status.term, status.leader_id) == (1, 1);
     ensure!(ALONE, leads, "after its election timeout {}", peer.describe());
     let sent = peer.sends();
-    ensure!(ALONE, sent.is_empty(), "the group has no other member, yet it sent {}", msg::describe_all(&sent));
+    ensure!(
+        ALONE,
+        sent.is_empty(),
+        "the group has no other member, yet it sent {}",
+        msg::describe_all(&sent)
+    );
     Ok(())
 }
 

@@ -33,7 +33,11 @@ fn asks_in_vain(seed: u64) -> Check {
         peer.tick(1)?;
         if !peer.sends_kind(MsgRequestPreVote).is_empty() {
             let waited = now - std::mem::replace(&mut last_at, now);
-            ensure!(ROUNDS, waited >= ELECTION, "it requested pre-votes after {waited} ticks; election_ticks is {ELECTION}");
+            ensure!(
+                ROUNDS,
+                waited >= ELECTION,
+                "it requested pre-votes after {waited} ticks; election_ticks is {ELECTION}"
+            );
             rounds += 1;
         }
     }

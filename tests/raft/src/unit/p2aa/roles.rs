@@ -52,11 +52,8 @@ pub fn late_votes_do_not_depose() -> Check {
     Ok(())
 }
 
-const NO_SELF_RIVAL: Promise = Promise::new(
-    "§5.2",
-    "a leader ignores a request to campaign",
-    "it would depose itself unnecessarily",
-);
+const NO_SELF_RIVAL: Promise =
+    Promise::new("§5.2", "a leader ignores a request to campaign", "it would depose itself unnecessarily");
 
 /// Tells a leader to campaign.
 pub fn leader_does_not_campaign() -> Check {

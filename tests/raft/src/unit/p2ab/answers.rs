@@ -21,7 +21,12 @@ fn leader(voters: u64) -> Check<Peer> {
 
 fn known(promise: Promise, peer: &Peer, follower: PeerId) -> Check<ProgressStatus> {
     let progress = peer.progress(follower);
-    ensure!(promise, progress.is_some(), "{} is the leader, but has no progress entry for member {follower}", peer.id());
+    ensure!(
+        promise,
+        progress.is_some(),
+        "{} is the leader, but has no progress entry for member {follower}",
+        peer.id()
+    );
     Ok(progress.expect("just checked"))
 }
 
@@ -225,8 +230,10 @@ pub fn answers_in_any_order() -> Check {
             peer.hears(answer)?;
             let now = known(ANY_ORDER, &peer, 2)?;
             let ProgressStatus { matched, next, .. } = now;
-            let name =
-                format!("seed {seed}: it received {heard}; match {matched}, next {next}, {}", peer.describe());
+            let name = format!(
+                "seed {seed}: it received {heard}; match {matched}, next {next}, {}",
+                peer.describe()
+            );
             ensure!(ANY_ORDER, matched >= before.matched && peer.commit() >= commit, "{name}");
             ensure!(
                 ANY_ORDER,

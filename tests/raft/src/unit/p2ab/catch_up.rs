@@ -238,7 +238,12 @@ pub fn returning_follower_catches_up() -> Check {
         all[1].entries() == peer.disk_entries(),
         "23 entries; 4 heartbeat intervals later 3 holds {theirs}"
     );
-    ensure!(REJOINS, all[1].commit == 23, "all entries are committed; the commit index of follower 3 is {}", all[1].commit);
+    ensure!(
+        REJOINS,
+        all[1].commit == 23,
+        "all entries are committed; the commit index of follower 3 is {}",
+        all[1].commit
+    );
     ensure!(REJOINS, ids(&[1, 1]).iter().all(|id| peer.log().contains(id)), "the leader's log changed");
     Ok(())
 }

@@ -67,7 +67,9 @@ impl Line {
                 self.leader.hears(message)?;
             }
         }
-        Err(promise.broken(format!("a leader and its follower are still exchanging messages after {STORM} deliveries")))
+        Err(promise.broken(format!(
+            "a leader and its follower are still exchanging messages after {STORM} deliveries"
+        )))
     }
 
     /// Fails unless the follower has the whole log and the entries sent to it stayed within the budget.
@@ -98,7 +100,10 @@ pub fn late_answers_cost_no_copies() -> Check {
         let mut line = Line::busy(LATE_ANSWERS, together)?;
         line.leader.hears(msg::heartbeat_ok(2, 1, 1))?;
         line.settle(LATE_ANSWERS)?;
-        line.ensure_cheap(LATE_ANSWERS, &format!("{together} proposals came at once, and all responses late"))?;
+        line.ensure_cheap(
+            LATE_ANSWERS,
+            &format!("{together} proposals came at once, and all responses late"),
+        )?;
     }
     Ok(())
 }
@@ -181,6 +186,10 @@ pub fn calm_group_is_quiet() -> Check {
     net.beats(1, intervals)?;
     let sent = net.sent.messages - before;
     let quiet = sent <= 2 * 8 * intervals as usize;
-    ensure!(CALM, quiet, "an idle group with two followers sent {sent} messages in {intervals} heartbeat intervals");
+    ensure!(
+        CALM,
+        quiet,
+        "an idle group with two followers sent {sent} messages in {intervals} heartbeat intervals"
+    );
     Ok(())
 }

@@ -179,7 +179,12 @@ pub fn conflicting_entries_are_replaced() -> Check {
             "log {ours}, {sent} arrived; {:?}",
             peer.status()
         );
-        ensure!(REPLACES, !answer.reject, "log {ours}, {sent} arrived; it responded {}", msg::describe(&answer));
+        ensure!(
+            REPLACES,
+            !answer.reject,
+            "log {ours}, {sent} arrived; it responded {}",
+            msg::describe(&answer)
+        );
         let peer = peer.restarts()?;
         ensure!(
             REPLACES,
@@ -214,7 +219,11 @@ pub fn unwritten_conflicts_are_replaced() -> Check {
         let seen = describe_log(&peer.log());
         ensure!(REPLACES, peer.log() == expected, "log 1@1, it received {heard}; on disk: {seen}");
         let last = peer.status().last;
-        ensure!(REPLACES, last == expected[expected.len() - 1], "log 1@1, it received {heard}; last {last:?}");
+        ensure!(
+            REPLACES,
+            last == expected[expected.len() - 1],
+            "log 1@1, it received {heard}; last {last:?}"
+        );
         let peer = peer.restarts()?;
         let seen = describe_log(&peer.log());
         ensure!(REPLACES, peer.log() == expected, "log 1@1, it received {heard}; after a crash: {seen}");

@@ -52,7 +52,12 @@ pub fn written_entries_leave_the_tail() -> Check {
         peer.round()?;
         let tail = peer.core.unwritten();
         ensure!(LEAVES, tail.is_empty(), "all of it is written; the tail is {}", describe_log(&tail));
-        ensure!(LEAVES, peer.log() == ids(log), "it then received {came}; on disk: {}", describe_log(&peer.log()));
+        ensure!(
+            LEAVES,
+            peer.log() == ids(log),
+            "it then received {came}; on disk: {}",
+            describe_log(&peer.log())
+        );
     }
     Ok(())
 }

@@ -57,10 +57,18 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
             next(CONFIRMED, &mut peer, &format!("{name}: reads were confirmed, nothing else changed"))?;
         let told = reads(&ready);
         let right = told == [("a".to_owned(), 1), ("b".to_owned(), 1)];
-        ensure!(CONFIRMED, right, "{name}: the reads \"a\" and \"b\" were confirmed at index 1; the Ready has {told:?}");
+        ensure!(
+            CONFIRMED,
+            right,
+            "{name}: the reads \"a\" and \"b\" were confirmed at index 1; the Ready has {told:?}"
+        );
         finish(&mut peer, ready);
         let again = reads(&left_over(&mut peer));
-        ensure!(CONFIRMED, again.is_empty(), "{name}: one Ready had \"a\" and \"b\", and the next had {again:?}");
+        ensure!(
+            CONFIRMED,
+            again.is_empty(),
+            "{name}: one Ready had \"a\" and \"b\", and the next had {again:?}"
+        );
     }
     Ok(())
 }

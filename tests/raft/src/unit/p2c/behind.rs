@@ -36,7 +36,11 @@ pub fn old_snapshot_is_not_installed() -> Check {
         let before = (peer.status(), peer.log());
         peer.answer = peer.core.step(msg::snapshot(2, 1, 4, at(index, term), &[1, 2, 3]));
         let ready = peer.core.ready();
-        ensure!(OLD, ready.snapshot.is_none(), "commit 5, a snapshot at {index} arrived; it is to be installed");
+        ensure!(
+            OLD,
+            ready.snapshot.is_none(),
+            "commit 5, a snapshot at {index} arrived; it is to be installed"
+        );
         let told = ready.messages.iter().any(|message| {
             let within = (index..=5).contains(&message.index);
             msg::is(message, MsgAppendResponse) && message.to == 2 && !message.reject && within
@@ -145,7 +149,12 @@ pub fn snapshot_of_an_older_term_changes_nothing() -> Check {
     );
     let sent = peer.sends();
     let told = sent.iter().any(|message| message.to == 3 && message.term == 4);
-    ensure!(STALE, told, "in term 4 a snapshot of term 3 arrived from 3; it sent {}", msg::describe_all(&sent));
+    ensure!(
+        STALE,
+        told,
+        "in term 4 a snapshot of term 3 arrived from 3; it sent {}",
+        msg::describe_all(&sent)
+    );
     Ok(())
 }
 

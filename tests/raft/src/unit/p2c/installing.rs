@@ -113,7 +113,11 @@ pub fn snapshot_brings_the_members() -> Check {
         ensure!(MEMBERS, peer.role() == role, "members {voters:?}, {voter} granted; {}", peer.describe());
     }
     for member in [2, 5, 6, 7] {
-        ensure!(MEMBERS, peer.progress(member).is_some(), "the leader of {voters:?} has no progress entry for {member}");
+        ensure!(
+            MEMBERS,
+            peer.progress(member).is_some(),
+            "the leader of {voters:?} has no progress entry for {member}"
+        );
     }
     ensure!(MEMBERS, peer.progress(3).is_none(), "3 is not a member of {voters:?}, and is tracked");
     Ok(())

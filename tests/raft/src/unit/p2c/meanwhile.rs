@@ -106,7 +106,11 @@ pub fn late_answers_bring_no_second_snapshot() -> Check {
         let sent = beats(&mut peer, 1)?;
         let more = sent.iter().any(|message| msg::is(message, MsgSnapshot) || msg::is(message, MsgAppend));
         let all = msg::describe_all(&sent);
-        ensure!(NO_SECOND, !more, "a snapshot at 5 is in flight to 2; the leader received the delayed {heard}, and sent {all} to 2");
+        ensure!(
+            NO_SECOND,
+            !more,
+            "a snapshot at 5 is in flight to 2; the leader received the delayed {heard}, and sent {all} to 2"
+        );
     }
     Ok(())
 }

@@ -25,7 +25,11 @@ fn handing_over(promise: Promise, change: Option<&ConfChange>) -> Check<Peer> {
     }
     wants(&mut peer, 3)?;
     let transferee = peer.status().transferee;
-    ensure!(promise, transferee == 3, "3 lacks an entry, and is the transfer target; transferee {transferee}");
+    ensure!(
+        promise,
+        transferee == 3,
+        "3 lacks an entry, and is the transfer target; transferee {transferee}"
+    );
     Ok(peer)
 }
 
@@ -96,7 +100,9 @@ pub fn nothing_else_ends_a_hand_over() -> Check {
         ("the host repeats the request", |peer| wants(peer, 3)),
         ("the host wants the learner 5 to lead", |peer| wants(peer, 5)),
         ("the host wants the non-member 9 to lead", |peer| wants(peer, 9)),
-        ("a follower forwards a request to transfer to the learner 5", |peer| peer.hears(msg::transfer(5, 1, 1))),
+        ("a follower forwards a request to transfer to the learner 5", |peer| {
+            peer.hears(msg::transfer(5, 1, 1))
+        }),
         ("the others acknowledge the entry", applies),
         ("3 acknowledges an earlier append", |peer| peer.hears(msg::append_ok(3, 1, 1, 1))),
         ("3 rejects an append", |peer| peer.hears(msg::append_reject(3, 1, 1, 1, at(0, 0)))),

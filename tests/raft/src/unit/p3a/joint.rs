@@ -140,9 +140,19 @@ pub fn learner_gets_the_log_and_does_not_count() -> Check {
     peer.core.transfer_leader(4);
     peer.round()?;
     let told = peer.sends_kind(MessageType::MsgTimeoutNow);
-    ensure!(LEARNS, told.is_empty(), "the learner 4 is the transfer target; sent: {}", msg::describe_all(&told));
+    ensure!(
+        LEARNS,
+        told.is_empty(),
+        "the learner 4 is the transfer target; sent: {}",
+        msg::describe_all(&told)
+    );
     peer.proposes("a")?;
-    ensure!(LEARNS, peer.answer.is_ok(), "the learner 4 was the transfer target; then a proposal: {:?}", peer.answer);
+    ensure!(
+        LEARNS,
+        peer.answer.is_ok(),
+        "the learner 4 was the transfer target; then a proposal: {:?}",
+        peer.answer
+    );
     peer.hears(msg::append_ok(4, 1, 1, 3))?;
     ensure!(
         LEARNS,

@@ -34,7 +34,12 @@ pub fn caught_up_target_is_told_at_once() -> Check {
         }
         let told = peer.sends_kind(MsgTimeoutNow);
         let right = !told.is_empty() && told.iter().all(|order| (order.to, order.term) == (3, 1));
-        ensure!(AT_ONCE, right, "3 holds the whole log, and is the transfer target; sent: {}", msg::describe_all(&told));
+        ensure!(
+            AT_ONCE,
+            right,
+            "3 holds the whole log, and is the transfer target; sent: {}",
+            msg::describe_all(&told)
+        );
         let waits = peer.role() == Role::Leader && peer.term() == 1;
         ensure!(AT_ONCE, waits, "3 has not answered yet; {}", peer.describe());
     }
@@ -152,7 +157,12 @@ pub fn transfer_to_self_or_stranger_does_nothing() -> Check {
         let mut peer = leader(3)?;
         transfer(&mut peer, target)?;
         let told = peer.sends_kind(MsgTimeoutNow);
-        ensure!(NOTHING_TO_DO, told.is_empty(), "{target} is the transfer target; sent: {}", msg::describe_all(&told));
+        ensure!(
+            NOTHING_TO_DO,
+            told.is_empty(),
+            "{target} is the transfer target; sent: {}",
+            msg::describe_all(&told)
+        );
         peer.proposes("a")?;
         ensure!(
             NOTHING_TO_DO,
@@ -160,7 +170,12 @@ pub fn transfer_to_self_or_stranger_does_nothing() -> Check {
             "{target} was the transfer target; then a proposal: {:?}",
             peer.answer
         );
-        ensure!(NOTHING_TO_DO, peer.role() == Role::Leader, "{target} was the transfer target; {}", peer.describe());
+        ensure!(
+            NOTHING_TO_DO,
+            peer.role() == Role::Leader,
+            "{target} was the transfer target; {}",
+            peer.describe()
+        );
     }
     Ok(())
 }

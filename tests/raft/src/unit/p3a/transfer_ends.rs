@@ -70,7 +70,8 @@ pub fn hand_over_has_its_full_time() -> Check {
         peer.round()?;
         peer.tick(ELECTION / 2)?;
         let transferee = peer.status().transferee;
-        let name = format!("a transfer to 3 was requested {late} ticks into the term; {} ticks later", ELECTION / 2);
+        let name =
+            format!("a transfer to 3 was requested {late} ticks into the term; {} ticks later", ELECTION / 2);
         ensure!(FULL_TIME, transferee == 3, "{name} transferee {transferee}");
         peer.proposes("b")?;
         ensure!(FULL_TIME, peer.answer.is_err(), "{name} a proposal: {:?}", peer.answer);
@@ -101,7 +102,9 @@ pub fn repeated_request_prolongs_nothing() -> Check {
             given_up |= peer.status().transferee == NONE;
         }
         let ticks = 2 * ELECTION;
-        let name = format!("3 does not respond, and a transfer to it was requested every {interval} ticks for {ticks} ticks");
+        let name = format!(
+            "3 does not respond, and a transfer to it was requested every {interval} ticks for {ticks} ticks"
+        );
         ensure!(NO_LONGER, given_up, "{name}; the transfer never ended");
     }
     Ok(())
@@ -120,7 +123,11 @@ pub fn transfer_ends_when_the_target_is_removed() -> Check {
     peer.core.transfer_leader(3);
     peer.round()?;
     let transferee = peer.status().transferee;
-    ensure!(TARGET_GONE, transferee == 3, "3 is still a member, and is the transfer target; transferee {transferee}");
+    ensure!(
+        TARGET_GONE,
+        transferee == 3,
+        "3 is still a member, and is the transfer target; transferee {transferee}"
+    );
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
     let (transferee, members) = (peer.status().transferee, peer.core.conf_state().voters);
     ensure!(
@@ -176,11 +183,20 @@ fn leadership_moves_in(mode: Mode) -> Check {
         net.peer(from).round()?;
         net.settle()?;
         let moved = net.leaders() == [to] && net.peer(to).term() == term + 1;
-        ensure!(WORKS, moved, "mode {mode:?}: {from} led term {term}, {to} was the transfer target; {}", net.describe());
+        ensure!(
+            WORKS,
+            moved,
+            "mode {mode:?}: {from} led term {term}, {to} was the transfer target; {}",
+            net.describe()
+        );
         net.propose(to, "b")?;
         net.beats(to, 1)?;
         let transferee = net.peer(to).status().transferee;
-        ensure!(WORKS, transferee == NONE, "{to} is the leader, and is transferring leadership to {transferee}");
+        ensure!(
+            WORKS,
+            transferee == NONE,
+            "{to} is the leader, and is transferring leadership to {transferee}"
+        );
     }
     net.isolate(3);
     net.propose(2, "c")?;
