@@ -14,7 +14,7 @@ use crate::core::{Core, Face, Input};
 use crate::disk::Disk;
 
 /// Test fixture: one peer of the group {1, 2, 3} and its checker.
-struct Scene {
+struct Fixture {
     core: Core,
     checker: Checker,
 }
@@ -26,18 +26,18 @@ fn setup() -> Setup {
     Setup { voters: vec![1, 2, 3], election_ticks, heartbeat_ticks, check_quorum, face: Face::Raw }
 }
 
-impl Scene {
-    fn new() -> Scene {
-        Scene::on(Disk::new(&[1, 2, 3]))
+impl Fixture {
+    fn new() -> Fixture {
+        Fixture::on(Disk::new(&[1, 2, 3]))
     }
 
-    fn on(disk: Disk) -> Scene {
+    fn on(disk: Disk) -> Fixture {
         let mut checker = Checker::new(setup(), Layers::ALL);
         let config = Config::new(ME);
         checker.before_boot(ME, &disk, &config);
         let core = Core::start(Face::Raw, &config, disk).expect("a good disk");
         checker.after_boot(ME, &core).expect("a good start");
-        Scene { core, checker }
+        Fixture { core, checker }
     }
 
     /// Delivers `seen` to the core, but tells the checker that `told` was delivered.
@@ -85,22 +85,22 @@ impl Scene {
     }
 
     /// Returns peer 1 as the leader of term 1, with its first `Ready` handled.
-    fn leader() -> Scene {
-        let mut scene = Scene::new();
-        scene.campaign();
-        scene.honest(&message(2, 1, MessageType::MsgRequestVoteResponse));
-        scene.settle();
-        scene
+    fn leader() -> Fixture {
+        let mut fixture = Fixture::new();
+        fixture.campaign();
+        fixture.honest(&message(2, 1, MessageType::MsgRequestVoteResponse));
+        fixture.settle();
+        fixture
     }
 
     /// Returns peer 1 as a follower of peer 2 in term 1, with `count` entries.
-    fn follower(count: u64) -> Scene {
-        let mut scene = Scene::new();
+    fn follower(count: u64) -> Fixture {
+        let mut fixture = Fixture::new();
         // The checks must know that there is such a leader.
-        scene.checker.ghost.note_leader(1, 2);
-        scene.honest(&append(1, (0, 0), 1, count, 0));
-        scene.settle();
-        scene
+        fixture.checker.ghost.note_leader(1, 2);
+        fixture.honest(&append(1, (0, 0), 1, count, 0));
+        fixture.settle();
+        fixture
     }
 }
 
@@ -133,101 +133,101 @@ fn trips<T: std::fmt::Debug>(result: Result<T, Violation>, rule: &harness::rule:
 
 #[test]
 fn a_leader_without_votes() {
-    let mut scene = Scene::new();
-    scene.campaign();
+    let mut fixture = Fixture::new();
+    fixture.campaign();
     let granted = message(2, 1, MessageType::MsgRequestVoteResponse);
     let refused = Message { reject: true, ..granted.clone() };
-    trips(scene.step(&granted, &refused), &rules::MAJORITY);
+    trips(fixture.step(&granted, &refused), &rules::MAJORITY);
 }
 
 #[test]
 fn a_vote_that_nobody_asked_for() {
-    let mut scene = Scene::new();
-    trips(scene.step(&vote_request(2, 1), &vote_request(3, 1)), &rules::VOTE_ASKED);
+    let mut fixture = Fixture::new();
+    trips(fixture.step(&vote_request(2, 1), &vote_request(3, 1)), &rules::VOTE_ASKED);
 }
 
 #[test]
 fn a_vote_for_a_log_that_is_behind() {
-    let mut scene = Scene::follower(2);
+    let mut fixture = Fixture::follower(2);
     let asked = Message { index: 2, log_term: 1, ..vote_request(3, 2) };
-    trips(scene.step(&asked, &vote_request(3, 2)), &rules::UP_TO_DATE_VOTE);
+    trips(fixture.step(&asked, &vote_request(3, 2)), &rules::UP_TO_DATE_VOTE);
 }
 
 #[test]
 fn a_stale_message_that_counts() {
-    let mut scene = Scene::follower(1);
-    scene.honest(&vote_request(3, 5));
-    scene.settle();
-    trips(scene.step(&vote_request(3, 6), &vote_request(3, 4)), &rules::TERM_STEP);
-    let mut scene = Scene::follower(1);
-    scene.honest(&vote_request(3, 5));
-    scene.checker.ghost.note_leader(5, 2);
-    trips(scene.step(&append(5, (1, 1), 1, 1, 0), &append(4, (1, 1), 1, 1, 0)), &rules::STALE_IGNORED);
+    let mut fixture = Fixture::follower(1);
+    fixture.honest(&vote_request(3, 5));
+    fixture.settle();
+    trips(fixture.step(&vote_request(3, 6), &vote_request(3, 4)), &rules::TERM_STEP);
+    let mut fixture = Fixture::follower(1);
+    fixture.honest(&vote_request(3, 5));
+    fixture.checker.ghost.note_leader(5, 2);
+    trips(fixture.step(&append(5, (1, 1), 1, 1, 0), &append(4, (1, 1), 1, 1, 0)), &rules::STALE_IGNORED);
 }
 
 #[test]
 fn entries_behind_one_that_is_not_held() {
-    let mut scene = Scene::follower(2);
-    trips(scene.step(&append(1, (2, 1), 1, 1, 0), &append(1, (3, 1), 1, 1, 0)), &rules::LOG_OWNED);
+    let mut fixture = Fixture::follower(2);
+    trips(fixture.step(&append(1, (2, 1), 1, 1, 0), &append(1, (3, 1), 1, 1, 0)), &rules::LOG_OWNED);
 }
 
 #[test]
 fn a_truncation_without_a_conflict() {
-    let mut scene = Scene::follower(3);
-    scene.honest(&vote_request(3, 2));
-    scene.checker.ghost.note_leader(2, 2);
+    let mut fixture = Fixture::follower(3);
+    fixture.honest(&vote_request(3, 2));
+    fixture.checker.ghost.note_leader(2, 2);
     // The core replaces entry 2, but the checker sees an append whose entries the peer already had.
-    trips(scene.step(&append(2, (1, 1), 2, 1, 0), &append(2, (1, 1), 1, 1, 0)), &rules::CONFLICT_ONLY);
+    trips(fixture.step(&append(2, (1, 1), 2, 1, 0), &append(2, (1, 1), 1, 1, 0)), &rules::CONFLICT_ONLY);
 }
 
 #[test]
 fn a_commit_beyond_what_is_proved() {
-    let mut scene = Scene::follower(3);
-    trips(scene.step(&append(1, (3, 1), 1, 0, 3), &append(1, (1, 1), 1, 0, 3)), &rules::FOLLOWER_COMMIT);
+    let mut fixture = Fixture::follower(3);
+    trips(fixture.step(&append(1, (3, 1), 1, 0, 3), &append(1, (1, 1), 1, 0, 3)), &rules::FOLLOWER_COMMIT);
 }
 
 #[test]
 fn a_commit_without_a_quorum() {
-    let mut scene = Scene::leader();
+    let mut fixture = Fixture::leader();
     let ack = Message { index: 1, ..message(2, 1, MessageType::MsgAppendResponse) };
     let refusal = Message { reject: true, ..ack.clone() };
-    let result = scene.step(&ack, &refusal);
+    let result = fixture.step(&ack, &refusal);
     let id = result.expect_err("a rule must trip").rule.id;
     assert!([rules::COMMIT_QUORUM.id, rules::PROGRESS.id].contains(&id), "{id}");
 }
 
 #[test]
 fn an_acknowledgement_of_a_leftover() {
-    let mut scene = Scene::follower(1);
-    scene.honest(&append(1, (1, 1), 1, 0, 0));
-    let forged = scene.ready(|ready| ready.messages[0].index = 2);
+    let mut fixture = Fixture::follower(1);
+    fixture.honest(&append(1, (1, 1), 1, 0, 0));
+    let forged = fixture.ready(|ready| ready.messages[0].index = 2);
     trips(forged, &rules::ACK_PROVED);
 }
 
 #[test]
 fn a_message_of_term_0() {
-    let mut scene = Scene::follower(1);
-    scene.honest(&append(1, (1, 1), 1, 0, 0));
-    trips(scene.ready(|ready| ready.messages[0].term = 0), &rules::MESSAGE_FORM);
+    let mut fixture = Fixture::follower(1);
+    fixture.honest(&append(1, (1, 1), 1, 0, 0));
+    trips(fixture.ready(|ready| ready.messages[0].term = 0), &rules::MESSAGE_FORM);
 }
 
 #[test]
 fn an_append_from_a_follower() {
-    let mut scene = Scene::follower(1);
-    scene.honest(&append(1, (1, 1), 1, 0, 0));
-    trips(scene.ready(|ready| ready.messages[0].set_msg_type(MessageType::MsgAppend)), &rules::LEADER_ONLY);
+    let mut fixture = Fixture::follower(1);
+    fixture.honest(&append(1, (1, 1), 1, 0, 0));
+    trips(fixture.ready(|ready| ready.messages[0].set_msg_type(MessageType::MsgAppend)), &rules::LEADER_ONLY);
 }
 
 #[test]
 fn entries_that_the_leader_does_not_have() {
-    let mut scene = Scene::leader();
-    scene.propose();
-    let first = scene.step(
+    let mut fixture = Fixture::leader();
+    fixture.propose();
+    let first = fixture.step(
         &Message { index: 1, ..message(2, 1, MessageType::MsgAppendResponse) },
         &Message { index: 1, ..message(2, 1, MessageType::MsgAppendResponse) },
     );
     first.expect("a legal step");
-    let forged = scene.ready(|ready| {
+    let forged = fixture.ready(|ready| {
         let append =
             ready.messages.iter_mut().find(|message| !message.entries.is_empty()).expect("an append");
         append.entries[0].data = Bytes::from_static(b"other");
@@ -237,9 +237,9 @@ fn entries_that_the_leader_does_not_have() {
 
 #[test]
 fn a_candidate_that_boasts() {
-    let mut scene = Scene::new();
-    scene.campaign();
-    trips(scene.ready(|ready| ready.messages[0].index = 7), &rules::REQUEST_HONEST);
+    let mut fixture = Fixture::new();
+    fixture.campaign();
+    trips(fixture.ready(|ready| ready.messages[0].index = 7), &rules::REQUEST_HONEST);
 }
 
 #[test]
@@ -251,71 +251,71 @@ fn a_ready_that_leaves_something_out() {
         |ready| ready.hard_state.iter_mut().for_each(|hard_state| hard_state.vote = NONE),
     ];
     for spoil in spoils {
-        let mut scene = Scene::new();
-        scene.campaign();
-        scene.honest(&message(2, 1, MessageType::MsgRequestVoteResponse));
-        trips(scene.ready(spoil), &rules::READY);
+        let mut fixture = Fixture::new();
+        fixture.campaign();
+        fixture.honest(&message(2, 1, MessageType::MsgRequestVoteResponse));
+        trips(fixture.ready(spoil), &rules::READY);
     }
 }
 
 #[test]
 fn a_ready_without_a_sync() {
-    let mut scene = Scene::new();
-    scene.campaign();
-    trips(scene.ready(|ready| ready.must_sync = false), &rules::MUST_SYNC);
+    let mut fixture = Fixture::new();
+    fixture.campaign();
+    trips(fixture.ready(|ready| ready.must_sync = false), &rules::MUST_SYNC);
 }
 
 #[test]
 fn entries_handed_out_twice() {
-    let mut scene = Scene::follower(2);
-    scene.honest(&append(1, (2, 1), 1, 1, 0));
+    let mut fixture = Fixture::follower(2);
+    fixture.honest(&append(1, (2, 1), 1, 1, 0));
     let again = Entry { index: 2, term: 1, ..Entry::default() };
-    trips(scene.ready(|ready| ready.entries.insert(0, again)), &rules::READY);
+    trips(fixture.ready(|ready| ready.entries.insert(0, again)), &rules::READY);
 }
 
 #[test]
 fn committed_entries_with_a_gap() {
-    let mut scene = Scene::follower(2);
-    scene.honest(&append(1, (2, 1), 1, 0, 2));
-    trips(scene.ready(|ready| drop(ready.committed_entries.remove(0))), &rules::READY);
+    let mut fixture = Fixture::follower(2);
+    fixture.honest(&append(1, (2, 1), 1, 0, 2));
+    trips(fixture.ready(|ready| drop(ready.committed_entries.remove(0))), &rules::READY);
 }
 
 #[test]
 fn two_leaders_of_one_term() {
-    let mut scene = Scene::new();
-    scene.checker.ghost.note_leader(1, 3);
-    scene.campaign();
+    let mut fixture = Fixture::new();
+    fixture.checker.ghost.note_leader(1, 3);
+    fixture.campaign();
     let granted = message(2, 1, MessageType::MsgRequestVoteResponse);
-    trips(scene.step(&granted, &granted), &rules::ONE_LEADER);
+    trips(fixture.step(&granted, &granted), &rules::ONE_LEADER);
 }
 
 #[test]
 fn a_message_before_its_promise_is_durable() {
-    let mut scene = Scene::new();
-    scene.honest(&vote_request(2, 1));
-    let ready = scene.ready(|_| ()).expect("a legal Ready");
-    let disk = scene.core.storage().durable().clone();
-    scene.checker.on_durable(ME, &disk, 0);
-    trips(scene.checker.on_send(ME, &ready.messages[0]), &rules::TERM_DURABLE);
+    let mut fixture = Fixture::new();
+    fixture.honest(&vote_request(2, 1));
+    let ready = fixture.ready(|_| ()).expect("a legal Ready");
+    let disk = fixture.core.storage().durable().clone();
+    fixture.checker.on_durable(ME, &disk, 0);
+    trips(fixture.checker.on_send(ME, &ready.messages[0]), &rules::TERM_DURABLE);
     let mut disk = disk;
     disk.hard_state = HardState { term: 1, vote: NONE, commit: 0 };
-    scene.checker.on_durable(ME, &disk, 0);
-    trips(scene.checker.on_send(ME, &ready.messages[0]), &rules::VOTE_DURABLE);
+    fixture.checker.on_durable(ME, &disk, 0);
+    trips(fixture.checker.on_send(ME, &ready.messages[0]), &rules::VOTE_DURABLE);
     disk.hard_state.vote = 2;
-    scene.checker.on_durable(ME, &disk, 0);
-    scene.checker.on_send(ME, &ready.messages[0]).expect("it is durable now");
+    fixture.checker.on_durable(ME, &disk, 0);
+    fixture.checker.on_send(ME, &ready.messages[0]).expect("it is durable now");
 }
 
 #[test]
 fn an_acknowledgement_before_the_entries_are_durable() {
-    let mut scene = Scene::new();
-    scene.checker.ghost.note_leader(1, 2);
-    scene.honest(&append(1, (0, 0), 1, 2, 0));
-    let ready = scene.ready(|_| ()).expect("a legal Ready");
-    let mut disk = scene.core.storage().durable().clone();
+    let mut fixture = Fixture::new();
+    fixture.checker.ghost.note_leader(1, 2);
+    fixture.honest(&append(1, (0, 0), 1, 2, 0));
+    let ready = fixture.ready(|_| ()).expect("a legal Ready");
+    let mut disk = fixture.core.storage().durable().clone();
     disk.hard_state = HardState { term: 1, vote: NONE, commit: 0 };
-    scene.checker.on_durable(ME, &disk, 0);
-    trips(scene.checker.on_send(ME, &ready.messages[0]), &rules::ENTRIES_DURABLE);
+    fixture.checker.on_durable(ME, &disk, 0);
+    trips(fixture.checker.on_send(ME, &ready.messages[0]), &rules::ENTRIES_DURABLE);
 }
 
 #[test]
@@ -332,39 +332,39 @@ fn a_restart_that_forgets() {
 
 #[test]
 fn a_campaign_with_a_change_to_apply() {
-    let mut scene = Scene::follower(3);
-    scene.honest(&append(1, (3, 1), 1, 0, 3));
-    scene.checker.nodes[ME as usize].conf_changes.push(2);
-    let result = scene.core.campaign();
-    trips(scene.checker.after_call(ME, Input::Campaign, &result, &scene.core), &rules::KNOWS_GROUP);
+    let mut fixture = Fixture::follower(3);
+    fixture.honest(&append(1, (3, 1), 1, 0, 3));
+    fixture.checker.nodes[ME as usize].conf_changes.push(2);
+    let result = fixture.core.campaign();
+    trips(fixture.checker.after_call(ME, Input::Campaign, &result, &fixture.core), &rules::KNOWS_GROUP);
 }
 
 #[test]
 fn a_campaign_that_does_not_begin() {
-    let mut scene = Scene::new();
-    trips(scene.checker.after_call(ME, Input::Campaign, &Ok(()), &scene.core), &rules::CAMPAIGNS);
+    let mut fixture = Fixture::new();
+    trips(fixture.checker.after_call(ME, Input::Campaign, &Ok(()), &fixture.core), &rules::CAMPAIGNS);
 }
 
 #[test]
 fn a_leader_that_does_not_know_a_learner() {
-    let mut scene = Scene::new();
-    scene.campaign();
-    scene.checker.nodes[ME as usize].group.learners = Peers::of(&[4]);
+    let mut fixture = Fixture::new();
+    fixture.campaign();
+    fixture.checker.nodes[ME as usize].group.learners = Peers::of(&[4]);
     let granted = message(2, 1, MessageType::MsgRequestVoteResponse);
-    trips(scene.step(&granted, &granted), &rules::MEMBERS_KNOWN);
+    trips(fixture.step(&granted, &granted), &rules::MEMBERS_KNOWN);
 }
 
 #[test]
 fn a_member_that_hears_nothing() {
-    let mut scene = Scene::leader();
+    let mut fixture = Fixture::leader();
     let mut beats = |forge: fn(&mut Ready)| {
         for _ in 0..2 {
-            scene.core.tick();
-            scene.checker.after_call(ME, Input::Tick, &Ok(()), &scene.core).expect("a legal tick");
+            fixture.core.tick();
+            fixture.checker.after_call(ME, Input::Tick, &Ok(()), &fixture.core).expect("a legal tick");
         }
-        let ready = scene.ready(forge)?;
-        scene.core.advance(ready);
-        scene.checker.after_call(ME, Input::Advance, &Ok(()), &scene.core)
+        let ready = fixture.ready(forge)?;
+        fixture.core.advance(ready);
+        fixture.checker.after_call(ME, Input::Advance, &Ok(()), &fixture.core)
     };
     beats(|_| ()).expect("heartbeats to all");
     beats(|ready| ready.messages.retain(|message| message.to != 3)).expect("it may have come a moment ago");
@@ -373,40 +373,40 @@ fn a_member_that_hears_nothing() {
 
 #[test]
 fn a_leader_that_does_not_commit() {
-    let mut scene = Scene::leader();
-    scene.checker.nothing_ready(ME, &scene.core).expect("nobody has answered");
-    scene.checker.nodes[ME as usize].group.voters = Peers::of(&[ME]);
-    trips(scene.checker.nothing_ready(ME, &scene.core), &rules::COMMITS);
+    let mut fixture = Fixture::leader();
+    fixture.checker.nothing_ready(ME, &fixture.core).expect("nobody has answered");
+    fixture.checker.nodes[ME as usize].group.voters = Peers::of(&[ME]);
+    trips(fixture.checker.nothing_ready(ME, &fixture.core), &rules::COMMITS);
 }
 
 #[test]
 fn a_proposal_that_is_refused_without_a_reason() {
-    let mut scene = Scene::leader();
+    let mut fixture = Fixture::leader();
     let (data, refused) = (Bytes::from_static(b"x"), Err(Error::ProposalDropped));
-    trips(scene.checker.after_call(ME, Input::Propose(&data), &refused, &scene.core), &rules::PROPOSAL);
+    trips(fixture.checker.after_call(ME, Input::Propose(&data), &refused, &fixture.core), &rules::PROPOSAL);
 }
 
 #[test]
 fn a_hand_over_to_whom_nobody_wished_for() {
-    let mut scene = Scene::leader();
-    scene.core.transfer_leader(2);
-    trips(scene.checker.after_call(ME, Input::TransferLeader(3), &Ok(()), &scene.core), &rules::TRANSFER);
-    let mut scene = Scene::leader();
-    scene.core.transfer_leader(2);
-    scene.checker.after_call(ME, Input::TransferLeader(2), &Ok(()), &scene.core).expect("a legal wish");
-    scene.core.transfer_leader(ME);
+    let mut fixture = Fixture::leader();
+    fixture.core.transfer_leader(2);
+    trips(fixture.checker.after_call(ME, Input::TransferLeader(3), &Ok(()), &fixture.core), &rules::TRANSFER);
+    let mut fixture = Fixture::leader();
+    fixture.core.transfer_leader(2);
+    fixture.checker.after_call(ME, Input::TransferLeader(2), &Ok(()), &fixture.core).expect("a legal wish");
+    fixture.core.transfer_leader(ME);
     let answer = message(2, 1, MessageType::MsgHeartbeatResponse);
-    trips(scene.checker.after_call(ME, Input::Step(&answer), &Ok(()), &scene.core), &rules::TRANSFER);
+    trips(fixture.checker.after_call(ME, Input::Step(&answer), &Ok(()), &fixture.core), &rules::TRANSFER);
 }
 
 #[test]
 fn a_switched_off_layer_is_silent() {
-    let mut scene = Scene::new();
-    scene.checker.judge.layers.relation = false;
-    scene.campaign();
+    let mut fixture = Fixture::new();
+    fixture.checker.judge.layers.relation = false;
+    fixture.campaign();
     let granted = message(2, 1, MessageType::MsgRequestVoteResponse);
     let refused = Message { reject: true, ..granted.clone() };
-    scene.step(&granted, &refused).expect("nobody judges");
+    fixture.step(&granted, &refused).expect("nobody judges");
 }
 
 #[test]
