@@ -1,5 +1,5 @@
-//! The apply side of a region's replica: its state, and what one round of applying gathers. What it does stands in
-//! [`super::operation`].
+//! The state of an apply FSM, and the writes and responses that one round of applying collects.
+//! [`super::operation`] implements the apply FSM's behavior.
 
 use std::sync::Arc;
 
@@ -16,41 +16,41 @@ use super::msg::{ApplyRes, Callback, CmdResult, ExecResult, PeerMsg, Registratio
 use super::proposals::PendingProposals;
 use crate::engine::{Cf, WriteBatch};
 
-/// One region's data on this store, as its apply FSM owns it.
+/// The state of an apply FSM, which applies one region's committed entries to this store's data.
 pub struct Apply {
-    // ---- who it is ----
-    /// Its region, as of the entry applied last. Persisted in kvdb, by the commands that change it.
+    // ---- identity ----
+    /// The region as of the last applied entry. The commands that change it also persist it in kvdb.
     region: Arc<metapb::Region>,
-    /// Raft id of its peer.
+    /// Raft id of the peer that this apply FSM belongs to.
     peer_id: u64,
-    /// How it is named in logs.
+    /// The prefix that identifies this apply FSM in log messages.
     tag: String,
 
-    // ---- how far it is ----
+    // ---- progress ----
     /// Applied index and truncated state. Persisted in kvdb, in the same batch as the data.
     apply_state: RaftApplyState,
-    /// Term of the entry applied last. Volatile: the log knows it.
+    /// Term of the last applied entry. It is not persisted, because it can be read from the Raft log.
     applied_term: u64,
-    /// Who knows that.
+    /// Whether the latest apply state has been added to a write batch and reported to the peer.
     stage: Stage,
-    /// Raft term of the peer when it last handed entries over.
+    /// The peer's Raft term when it last sent committed entries.
     term: u64,
 
     // ---- commands ----
-    /// Those that wait for their entries.
+    /// The callbacks of proposed commands whose entries have not been applied yet.
     pub(super) proposals: PendingProposals,
 
     // ---- since the last report to the peer ----
-    /// What the peer must follow up.
+    /// The results of admin commands that the peer must act on.
     results: Vec<ExecResult>,
-    /// Bytes put into batches.
+    /// Bytes that were added to write batches.
     written_bytes: u64,
-    /// Whether the peer waits to hear of it. Otherwise it hears of it when it is next awake: to wake it up after each round would
-    /// cost as much as the round.
+    /// Whether the next report must wake the peer up. Otherwise the peer reads the report when it is next
+    /// polled, because waking it after every round would cost as much as the round itself.
     is_urgent: bool,
 }
 
-/// Who knows how far the data is.
+/// How far the latest apply state has got on its way to the write batch and then to the peer.
 ///
 /// ```text
 ///              set_applied                 put_apply_state
@@ -64,18 +64,18 @@ pub struct Apply {
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// The peer.
+    /// The latest apply state has been reported to the peer.
     Reported,
-    /// Nobody else: the apply state is not in a batch yet.
+    /// Entries were applied, but the new apply state is not in a write batch yet.
     Applied,
-    /// The round's batch, or the engine; the peer is to be told once it is written.
+    /// The apply state is in the round's batch or in the engine. It is reported after the batch is written.
     Put,
-    /// The peer goes away, and wants to know nothing more.
+    /// The peer is being destroyed or halted, and receives no further reports.
     Destroyed,
 }
 
 impl Apply {
-    /// The apply side of a peer, where the peer says that it stands.
+    /// Creates the state of an apply FSM from the state that its peer has registered.
     pub fn new(registration: Registration) -> Apply {
         let Registration { peer_id, region, apply_state, applied_term, term } = registration;
         Apply {
@@ -93,24 +93,25 @@ impl Apply {
         }
     }
 
-    /// Starts from another place. Commands wait on.
+    /// Resets the state to `registration`, but keeps the pending proposals.
     pub fn restart(&mut self, registration: Registration) {
         let proposals = std::mem::take(&mut self.proposals);
         *self = Apply { proposals, ..Apply::new(registration) };
     }
 
-    /// Its region, as of the entry applied last.
+    /// Returns the region as of the last applied entry.
     pub fn region(&self) -> &Arc<metapb::Region> {
         &self.region
     }
 
-    /// Its region's id.
+    /// Returns the id of the region.
     pub fn region_id(&self) -> RegionId {
         self.region.id
     }
 
-    /// The entry at hand changes the region: its state goes into the batch, and becomes durable before anybody hears of it. A region
-    /// that does not have this peer any more leaves a tombstone.
+    /// Replaces the region's metadata as part of the entry that is being applied. Adds the new
+    /// `RegionLocalState` to the batch, which is then fsynced before any response or report is sent. If
+    /// `region` no longer contains this peer, writes a tombstone instead.
     pub fn set_region(&mut self, ctx: &mut ApplyContext, region: Arc<metapb::Region>) {
         let own = find_peer_by_id(&self.region, self.peer_id).copied();
         self.region = region;
@@ -128,48 +129,49 @@ impl Apply {
         ctx.must_sync = true;
     }
 
-    /// Whether the region does not have this peer any more. What follows in the log is for the others.
+    /// Returns whether this peer has been removed from the region. A removed peer does not apply later
+    /// entries.
     pub fn is_removed(&self) -> bool {
         !self.region.peers.is_empty() && find_peer_by_id(&self.region, self.peer_id).is_none()
     }
 
-    /// How it is named in logs.
+    /// Returns the prefix that identifies this apply FSM in log messages.
     pub fn tag(&self) -> &str {
         &self.tag
     }
 
-    /// Applied index and truncated state.
+    /// Returns the applied index and the truncated state.
     pub fn apply_state(&self) -> &RaftApplyState {
         &self.apply_state
     }
 
-    /// Index of the entry applied last.
+    /// Returns the index of the last applied entry.
     pub fn applied_index(&self) -> u64 {
         self.apply_state.applied_index
     }
 
-    /// Term of the entry applied last.
+    /// Returns the term of the last applied entry.
     pub fn applied_term(&self) -> u64 {
         self.applied_term
     }
 
-    /// Raft term of the peer when it last handed entries over.
+    /// Returns the peer's Raft term when it last sent committed entries.
     pub fn term(&self) -> u64 {
         self.term
     }
 
-    /// The peer hands entries over in this term.
+    /// Records the Raft term in which the peer sent the latest committed entries.
     pub fn set_term(&mut self, term: u64) {
         self.term = term;
     }
 
-    /// The answer that refuses a command, in the current term.
+    /// Builds the result that rejects a command with `error`. Its header carries the current term.
     pub fn refuse(&self, error: &Error) -> CmdResult {
         cmd_resp::new_error(error, self.term).into()
     }
 
-    /// The entry at `index`, of `term`, has been applied: the apply state moves to it, to be put into the batch that holds its data,
-    /// and to be reported.
+    /// Advances the applied index to the entry at `index` with `term`. The new apply state is later added to
+    /// the batch that holds the entry's changes, and is then reported to the peer.
     pub fn set_applied(&mut self, index: u64, term: u64) {
         let applied = self.apply_state.applied_index;
         assert!(index > applied, "{}: applied index regression {applied} → {index}", self.tag);
@@ -181,34 +183,36 @@ impl Apply {
         self.stage = Stage::Applied;
     }
 
-    /// The log begins behind `truncated` from now on. Part of what the entry at hand does.
+    /// Sets the truncated state, so that the log starts after `truncated`. It is persisted together with the
+    /// entry that is being applied.
     pub fn set_truncated(&mut self, truncated: RaftTruncatedState) {
         self.apply_state.truncated_state = Some(truncated);
     }
 
-    /// The peer must follow this up. Part of what the entry at hand does.
+    /// Queues `result` of the entry that is being applied for the next report, which wakes the peer up.
     pub fn follow_up(&mut self, result: ExecResult) {
         self.results.push(result);
         self.is_urgent = true;
     }
 
-    /// The peer waits to hear what has been applied.
+    /// Makes the current round wake the peer up, because it is waiting for the applied index to advance.
     pub fn hurry(&mut self) {
         self.is_urgent = true;
     }
 
-    /// So many bytes have been put into the batch.
+    /// Records that `bytes` bytes were added to the write batch.
     pub fn count_written(&mut self, bytes: u64) {
         self.written_bytes += bytes;
     }
 
-    /// Bytes put into batches since the last report.
+    /// Returns the bytes that were added to write batches since the last report to the peer.
     pub fn written_bytes(&self) -> u64 {
         self.written_bytes
     }
 
-    /// Makes what has been applied so far part of the round's batch: without this, a batch that is written would hold data
-    /// whose apply state is still to come, and a restart would apply it twice.
+    /// Adds the current apply state to the round's batch, if it has changed. This must precede every write of
+    /// the batch. Otherwise data would be stored without its applied index, and a restart would apply the
+    /// same entries again.
     pub fn put_apply_state(&mut self, ctx: &mut ApplyContext) {
         if self.stage == Stage::Applied {
             ctx.batch.put_msg(Cf::Raft, keys::apply_state_key(self.region_id()), &self.apply_state);
@@ -216,25 +220,26 @@ impl Apply {
         }
     }
 
-    /// Writes what has been applied so far, so that a read of the engine sees it.
+    /// Writes the batch with the current apply state, so that reads from the engine see all applied entries.
     pub fn flush(&mut self, ctx: &mut ApplyContext) {
         self.put_apply_state(ctx);
         ctx.write();
     }
 
-    /// Ends this region's part in a round: its apply state goes into the batch, its report waits for the write.
+    /// Finishes the round for this region: adds its apply state to the batch, and queues a report that is
+    /// sent to the peer after the batch is written.
     pub fn finish_round(&mut self, ctx: &mut ApplyContext) {
         self.put_apply_state(ctx);
         let is_urgent = std::mem::take(&mut self.is_urgent);
         match self.take_report() {
             Some(report) => ctx.report(self.region_id(), report, is_urgent),
-            // The last report may still lie unread.
+            // The previous report may still be unread in the peer's mailbox.
             None if is_urgent => ctx.wake(self.region_id()),
             None => {}
         }
     }
 
-    /// Takes what the peer is to be told, if there is anything.
+    /// Takes the next report for the peer, or returns `None` if no new apply state has been added to a batch.
     fn take_report(&mut self) -> Option<ApplyRes> {
         if self.stage != Stage::Put {
             return None;
@@ -248,40 +253,43 @@ impl Apply {
         })
     }
 
-    /// The peer goes away. What was applied in this round is the last that it hears of.
+    /// Stops the apply FSM. The peer receives a last report for this round, followed by
+    /// `ApplyRes::Destroyed`.
     pub fn end(&mut self, ctx: &mut ApplyContext) {
         self.finish_round(ctx);
         self.stage = Stage::Destroyed;
         ctx.report(self.region_id(), ApplyRes::Destroyed, true);
     }
 
-    /// Whether it has ended.
+    /// Returns whether the apply FSM has been stopped by [`Apply::end`].
     pub fn is_destroyed(&self) -> bool {
         self.stage == Stage::Destroyed
     }
 }
 
-/// What one round of applying gathers, over all regions in it: one batch, and the answers that wait until it is written.
+/// The output of one round of an apply poller, for all regions in the round: one write batch, and the
+/// responses and reports that are sent after the batch is written.
 pub struct ApplyContext {
     pub(super) store: Arc<StoreContext>,
-    /// Data and apply states.
+    /// The round's writes to kvdb: user data, apply states and region states.
     pub(super) batch: WriteBatch,
-    /// Whether the batch changes a region, and must be durable before anybody hears of it.
+    /// Whether the batch changes a region's metadata, and must be fsynced before any response or report is
+    /// sent.
     pub(super) must_sync: bool,
     answers: Vec<(Callback, CmdResult)>,
     reports: Vec<Report>,
 }
 
-/// What a peer is told once the batch is written.
+/// A message that is sent to a peer after the batch is written.
 struct Report {
     region_id: RegionId,
     message: PeerMsg,
-    /// Whether it is woken up for that.
+    /// Whether the message wakes the peer up.
     is_urgent: bool,
 }
 
 impl ApplyContext {
-    /// An empty round.
+    /// Creates a context with an empty batch.
     pub fn new(store: Arc<StoreContext>) -> ApplyContext {
         ApplyContext {
             store,
@@ -292,33 +300,36 @@ impl ApplyContext {
         }
     }
 
-    /// Answers a command once everything gathered so far is written.
+    /// Queues the response to a command. It is delivered after the current batch is written.
     pub fn answer(&mut self, callback: Callback, result: CmdResult) {
         self.answers.push((callback, result));
     }
 
-    /// Tells a peer what was applied, once everything gathered so far is written. Wakes it up if that `is_urgent`.
+    /// Queues a report for the region's peer. It is delivered after the current batch is written, and wakes
+    /// the peer up if `is_urgent` is set.
     pub fn report(&mut self, region_id: RegionId, report: ApplyRes, is_urgent: bool) {
         let message = PeerMsg::ApplyRes(Box::new(report));
         self.reports.push(Report { region_id, message, is_urgent });
     }
 
-    /// Wakes a peer up, once everything gathered so far is written.
+    /// Queues a message that wakes the region's peer up after the current batch is written.
     pub fn wake(&mut self, region_id: RegionId) {
         self.reports.push(Report { region_id, message: PeerMsg::Noop, is_urgent: true });
     }
 
-    /// Writes the batch, then gives the answers, then tells the peers.
+    /// Writes the batch to kvdb, then delivers the queued responses, then sends the queued reports to the
+    /// peers.
     ///
-    /// The batch is not synced. Each region's data and its apply state are in one batch, so that a crash takes away both or
-    /// neither; what it takes away is applied again from the Raft log, which is synced before entries are handed over, and
-    /// which is not shortened before kvdb is synced. So an answer that was given stays true.
+    /// Most batches are not fsynced. A region's data and its apply state are in the same batch, so a crash
+    /// loses both or neither. Lost entries are applied again from the Raft log: it is fsynced before its
+    /// entries are applied, and entries are deleted only after kvdb has been fsynced. So an acknowledged
+    /// write survives a crash.
     ///
-    /// A batch that changes a region is synced, though. New peers come of it, which are to keep their promises, and old ones go, which
-    /// must not come back.
+    /// A batch with a split or a membership change is fsynced. It creates peers that must not forget their
+    /// votes and entries, or removes peers that must not return after a crash.
     ///
-    /// After a failed write nothing is answered or told: the store stops. In a store that has stopped nothing is written either, as
-    /// an entry may have been left half done.
+    /// If the write fails, the store stops, and no response or report is delivered. A store that has already
+    /// stopped writes nothing, because the batch may hold a partly applied entry.
     pub fn write(&mut self) {
         let batch = std::mem::take(&mut self.batch);
         self.store.disk.on_written(batch.bytes() as u64);
@@ -346,7 +357,7 @@ impl ApplyContext {
                 mailboxes.leave_for_peer(region_id, message)
             };
             if told.is_err() {
-                log::debug!("[region {region_id}] applied entries, but its peer is gone");
+                log::debug!("[region {region_id}] applied entries, but its peer no longer exists");
             }
         }
     }

@@ -1,14 +1,14 @@
-//! The first steps of a store and of a cluster, each of which may be stopped anywhere and taken again.
+//! Initializes a new store and a new cluster. Each step is idempotent, so it can be repeated after a crash.
 //!
 //! ```text
-//! bootstrap_store            the store has an identity: its ids, and the format of its data
-//! prepare_bootstrap          it has a first region
-//! clear_prepare_bootstrap    and the cluster knows of it
+//! bootstrap_store            writes the store's identity (cluster id, store id) and format version
+//! prepare_bootstrap          writes the first region, and marks it as unconfirmed
+//! clear_prepare_bootstrap    removes the mark, after the cluster has accepted the region
 //! ```
 //!
-//! Who gives out ids and the first region is the scheduler's business, and the server's to ask it. All stores that begin a
-//! cluster together get the same region, with a peer for each, at index and term [`super::RAFT_INIT_LOG_INDEX`]: to Raft they
-//! look like peers that have a common log up to there.
+//! The scheduler allocates the ids and the first region, and the server requests them. All stores that start
+//! a cluster together get the same region, with one peer per store, at the index and term
+//! [`super::RAFT_INIT_LOG_INDEX`]. To Raft, they look like peers whose logs agree up to that index.
 
 use std::ops::Bound;
 
@@ -25,11 +25,13 @@ use crate::engine::{self, AFTER_DAMAGE, Cf, Engine, Engines, Read, WriteBatch};
 /// [`super::restore_guard`], which upgrades a store of version 1 when it starts.
 pub const FORMAT_VERSION: u32 = 2;
 
-/// Who this store is; `None` if its databases are empty.
+/// Loads and validates the store's cluster id and store id. Returns `None` if both databases are empty.
 ///
 /// # Errors
-/// [`Error::Corrupt`] if the databases belong to different stores or hold data without an identity, or if one of
-/// them is gone; [`engine::Error::NewerFormat`] if a newer release wrote them; the engine's.
+/// - [`Error::Corrupt`] if the two databases belong to different stores or hold data without an identity, or
+///   if one of them has been lost.
+/// - [`engine::Error::NewerFormat`] if a newer release wrote them.
+/// - Any error of the storage engine.
 pub fn check_store_ident(engines: &Engines) -> Result<Option<StoreIdent>> {
     let in_raftdb = load_ident(&*engines.raft, "raftdb", &[Cf::Raft])?;
     let in_kvdb = load_ident(&*engines.kv, "kvdb", &Cf::ALL)?;
@@ -37,26 +39,27 @@ pub fn check_store_ident(engines: &Engines) -> Result<Option<StoreIdent>> {
         (Some(raft), Some(kv)) if raft != kv => {
             Err(Error::Corrupt(format!("raftdb is of {}, kvdb of {}", named(&raft), named(&kv))))
         }
-        // raftdb gets it first, so this one has lost its votes and its log since.
+        // The identity is written to raftdb first, so this store has since lost its votes and its log.
         (None, Some(kv)) => {
             Err(Error::Corrupt(format!("kvdb is of {}, but raftdb is empty; {AFTER_DAMAGE}", named(&kv))))
         }
         (Some(raft), None) if has_more_than_ident(&*engines.raft)? => {
             Err(Error::Corrupt(format!("raftdb is of {}, but kvdb is empty; {AFTER_DAMAGE}", named(&raft))))
         }
-        // Without kvdb, the bootstrap was stopped in between.
+        // If only raftdb has the identity, the bootstrap was interrupted between its two writes.
         (raft, _) => Ok(raft),
     }
 }
 
-/// Gives the store its identity. Does nothing if it has this identity already.
+/// Writes the store's cluster id and store id to both databases. Does nothing if they are already there.
 ///
 /// # Crash
-/// raftdb first, then kvdb, each synced. If only raftdb has the identity after a crash, [`check_store_ident`] still tells it, and
-/// the same call completes it.
+/// Writes and fsyncs raftdb first, then kvdb. If a crash leaves the identity only in raftdb,
+/// [`check_store_ident`] still returns it, and repeating this call completes the bootstrap.
 ///
 /// # Errors
-/// [`Error::Corrupt`] if the store is another one, or its databases are not empty; the engine's.
+/// [`Error::Corrupt`] if the databases have another identity, or hold data without one. Also fails if the
+/// storage engine fails.
 pub fn bootstrap_store(engines: &Engines, cluster_id: u64, store_id: StoreId) -> Result<()> {
     let ident = StoreIdent { cluster_id, store_id };
     if let Some(found) = check_store_ident(engines)?
@@ -75,16 +78,16 @@ pub fn bootstrap_store(engines: &Engines, cluster_id: u64, store_id: StoreId) ->
     Ok(())
 }
 
-/// Gives the store its first region, with the first state of its log and its data. Does nothing if the region is here already:
-/// it may have been at work for long. [`states::load_prepare_bootstrap`] tells the region until
-/// [`clear_prepare_bootstrap`].
+/// Writes the store's first region with its initial Raft state and apply state. Does nothing if the region
+/// already exists here, because it may have been serving for a long time. [`states::load_prepare_bootstrap`]
+/// returns the region until [`clear_prepare_bootstrap`] is called.
 ///
 /// # Crash
-/// raftdb first, then kvdb, each synced. A region exists once kvdb says so, and by then all that it needs is there; a raft state
-/// without a region means nothing, and is written anew.
+/// Writes and fsyncs raftdb first, then kvdb. The region exists only once kvdb has its state, and by then its
+/// Raft state is durable. A Raft state without a region is ignored, and the next call overwrites it.
 ///
 /// # Errors
-/// The engine's.
+/// Fails if the storage engine fails.
 pub fn prepare_bootstrap(engines: &Engines, region: &Region) -> Result<()> {
     if states::load_region_state(&*engines.kv, region.id)?.is_some() {
         return Ok(());
@@ -105,24 +108,24 @@ pub fn prepare_bootstrap(engines: &Engines, region: &Region) -> Result<()> {
     Ok(write_and_sync(&*engines.kv, kv)?)
 }
 
-/// The cluster has taken the region of [`prepare_bootstrap`].
+/// Records that the cluster has accepted the region that [`prepare_bootstrap`] wrote.
 ///
 /// # Errors
-/// The engine's.
+/// Fails if the storage engine fails.
 pub fn clear_prepare_bootstrap(engines: &Engines) -> Result<()> {
     let mut kv = WriteBatch::new();
     kv.delete(Cf::Raft, keys::prepare_bootstrap_key());
     Ok(write_and_sync(&*engines.kv, kv)?)
 }
 
-/// The cluster has not taken the region of [`prepare_bootstrap`], as another store was first: takes it back. Only before the
-/// store has started with it.
+/// Deletes the region that [`prepare_bootstrap`] wrote, because another store bootstrapped the cluster first.
+/// Must be called before the store is started with that region.
 ///
 /// # Crash
-/// kvdb first: without its region state, what raftdb still holds of the region means nothing.
+/// Writes kvdb first. Once the region state is deleted, the region's remaining keys in raftdb are ignored.
 ///
 /// # Errors
-/// The engine's.
+/// Fails if the storage engine fails.
 pub fn undo_prepare_bootstrap(engines: &Engines, region_id: RegionId) -> Result<()> {
     let mut writes = RoundWrites::default();
     clear_meta(engines, region_id, &mut writes)?;
@@ -147,7 +150,7 @@ fn load_ident(db: &dyn Engine, name: &str, cfs: &[Cf]) -> Result<Option<StoreIde
     }
 }
 
-/// Returns whether the store has ever gone beyond [`bootstrap_store`].
+/// Returns whether raftdb holds any key besides those that [`bootstrap_store`] writes.
 fn has_more_than_ident(raftdb: &dyn Read) -> engine::Result<bool> {
     for pair in raftdb.range(Cf::Raft, Bound::Unbounded, Bound::Unbounded)? {
         if ![keys::store_ident_key(), keys::format_version_key()].contains(&pair?.0) {

@@ -1,12 +1,13 @@
-//! Memory for the ends of all logs of a store.
+//! The memory limit that the entry caches of all regions on a store share.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Bytes that the entry caches of a store may hold together. A clone is the same budget.
+/// The number of bytes that all entry caches of a store may hold together. Clones share the same budget.
 ///
-/// Half of it is for whoever comes first, and the other half is divided among the logs: one whose follower is away, and whose
-/// entries stay, does not take it all. A log that is alone may use all of it.
+/// Half of the budget is first come, first served, and the other half is divided equally among the caches. So
+/// a region that keeps many entries for an offline follower cannot use up the whole budget. If there is only
+/// one cache, it may use all of it.
 #[derive(Clone, Debug)]
 pub struct CacheBudget(Arc<Account>);
 
@@ -14,42 +15,42 @@ pub struct CacheBudget(Arc<Account>);
 struct Account {
     bytes_max: u64,
     used: AtomicU64,
-    /// How many caches share it.
+    /// Number of caches that share the budget.
     caches: AtomicU64,
 }
 
 impl CacheBudget {
-    /// A budget of `bytes_max` bytes.
+    /// Creates a budget of `bytes_max` bytes.
     pub fn new(bytes_max: u64) -> CacheBudget {
         CacheBudget(Arc::new(Account { bytes_max, used: AtomicU64::new(0), caches: AtomicU64::new(0) }))
     }
 
-    /// Bytes in use.
+    /// Returns the bytes that all caches currently hold.
     pub fn used(&self) -> u64 {
         self.0.used.load(Ordering::Relaxed)
     }
 
-    /// One more cache shares it.
+    /// Registers a new cache that shares the budget.
     pub(super) fn join(&self) {
         self.0.caches.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A cache that has released all its bytes goes away.
+    /// Unregisters a cache, which must have released all its bytes.
     pub(super) fn leave(&self) {
         self.0.caches.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// A cache holds so many bytes more.
+    /// Records that a cache has grown by `bytes`.
     pub(super) fn charge(&self, bytes: u64) {
         self.0.used.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// A cache holds so many bytes less.
+    /// Records that a cache has shrunk by `bytes`.
     pub(super) fn release(&self, bytes: u64) {
         self.0.used.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Whether a cache that holds so many bytes, which are charged already, must forget some.
+    /// Returns whether a cache of size `bytes` must evict entries. The bytes must already have been charged.
     pub(super) fn is_exceeded_by(&self, bytes: u64) -> bool {
         let (max, caches) = (self.0.bytes_max, self.0.caches.load(Ordering::Relaxed));
         if caches <= 1 {

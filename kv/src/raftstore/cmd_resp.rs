@@ -1,4 +1,4 @@
-//! Answers to commands.
+//! Helpers that build the responses to commands.
 
 use proto::errorpb;
 use proto::raft_cmdpb::{
@@ -8,14 +8,14 @@ use proto::raft_cmdpb::{
 use super::error::Error;
 use super::msg::CmdResult;
 
-/// Tells the client in which term it was answered; 0, which is not told, means that nobody knows.
+/// Sets the current Raft term in the header of `response`. Does nothing if `term` is 0, which means unknown.
 pub fn bind_term(response: &mut RaftCmdResponse, term: u64) {
     if term != 0 {
         header(response).current_term = term;
     }
 }
 
-/// A refusal.
+/// Builds a response that rejects a command with `error`, and carries `term` in its header.
 pub fn new_error(error: &Error, term: u64) -> RaftCmdResponse {
     let mut response = RaftCmdResponse::default();
     header(&mut response).error = Some(errorpb::Error::from(error));
@@ -23,7 +23,7 @@ pub fn new_error(error: &Error, term: u64) -> RaftCmdResponse {
     response
 }
 
-/// An answer without data, in a term.
+/// Builds a successful response from one `Response` per request, with `term` in its header.
 pub fn new_response(responses: Vec<Response>, term: u64) -> RaftCmdResponse {
     let mut response = RaftCmdResponse { responses, ..RaftCmdResponse::default() };
     header(&mut response);
@@ -31,22 +31,22 @@ pub fn new_response(responses: Vec<Response>, term: u64) -> RaftCmdResponse {
     response
 }
 
-/// The answer to an administrative command.
+/// Builds the successful response to an admin command, with `term` in its header.
 pub fn new_admin_response(admin: AdminResponse, term: u64) -> RaftCmdResponse {
     RaftCmdResponse { admin_response: Some(admin), ..new_response(Vec::new(), term) }
 }
 
-/// An empty answer to one request of a command.
+/// Builds a response without a payload to one request of type `cmd_type`.
 pub fn empty(cmd_type: CmdType) -> Response {
     Response { cmd_type: cmd_type as i32, ..Response::default() }
 }
 
-/// An empty answer to an administrative command.
+/// Builds a response without a payload to an admin command of type `cmd_type`.
 pub fn empty_admin(cmd_type: AdminCmdType) -> AdminResponse {
     AdminResponse { cmd_type: cmd_type as i32, ..AdminResponse::default() }
 }
 
-/// The error that an answer carries, if it is a refusal.
+/// Returns the error in the header of `response`, or `None` if the command succeeded.
 pub fn error_of(response: &RaftCmdResponse) -> Option<&errorpb::Error> {
     response.header.as_ref().and_then(|header| header.error.as_ref())
 }

@@ -1,10 +1,11 @@
-//! Commands: what is asked of a region.
+//! Commands, which are the validated requests that a region executes.
 //!
-//! A command is made once, at the edge: of a client's request by [`Command::new`], of the bytes of a log entry by
-//! [`Command::parse`]. What has become a [`Command`] has all its parts, and keys that an engine takes. Whether it suits a region,
-//! now, is another question: see [`super::operation::check`].
+//! A command is validated once, when it is built: by [`Command::new`] from a client's request, or by
+//! [`Command::parse`] from a log entry. So a [`Command`] has all required fields, and only keys that the
+//! storage engine accepts. Whether it matches the region's current epoch and range is checked separately, in
+//! [`super::operation::check`].
 //!
-//! In the log, and wherever else it is bytes, a command is kvproto's `RaftCmdRequest`.
+//! In the Raft log and in any other serialized form, a command is kvproto's `RaftCmdRequest`.
 
 mod admin;
 mod check;
@@ -25,72 +26,76 @@ use super::error::{Error, Result};
 use crate::engine::Cf;
 use crate::modify::Modify;
 
-/// What is asked of a region, and by whom.
+/// A validated request to a region: a read, a write, an admin command or a status query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// For whom it is meant.
+    /// The region and the peer that the command is addressed to.
     pub header: CommandHeader,
-    /// Checked by [`Command::new`], and made nowhere else.
+    /// The requested operation. It is not public, so that [`Command::new`] has always validated it.
     pub(in crate::raftstore) body: CommandBody,
 }
 
-/// For whom a command is meant, and what its sender believes of the region.
+/// The target of a command, with the region epoch and the Raft term that its sender knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CommandHeader {
-    /// Region. Never 0.
+    /// Id of the target region. Never 0.
     pub region_id: RegionId,
-    /// Its peer that is to take the command.
+    /// The peer that should handle the command.
     pub peer: Peer,
-    /// The region as the sender knows it. May be zero in a command that does not depend on it ([`EpochParts::NONE`]).
+    /// The region epoch that the sender knows. It may be zero if the command does not depend on the epoch
+    /// ([`EpochParts::NONE`]).
     pub epoch: RegionEpoch,
     /// Raft term that the sender knows; 0 if it knows none.
     pub term: u64,
-    /// Names the command in the log for those who watch it; empty for all others.
+    /// An optional id by which observers can recognize the command in the log. Usually empty.
     pub uuid: Bytes,
 }
 
-/// What is asked.
+/// The operation that a command requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CommandBody {
-    /// Changes nothing. Never empty.
+    /// One or more reads.
     Read(Vec<ReadOp>),
-    /// Changes data: all of it, in this order, or nothing. Never empty.
+    /// One or more writes, which are applied atomically and in order.
     Write(Vec<Modify>),
-    /// Changes how the region is kept.
+    /// An admin command, such as a split, a membership change or a log compaction.
     Admin(AdminCommand),
-    /// Is answered by the peer that is asked, leader or not. Never an entry.
+    /// A status query. Any peer, leader or not, responds to it directly, without a log entry.
     Status(StatusQuestion),
 }
 
-/// One question about the data.
+/// A single read within a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadOp {
-    /// The value of a key.
+    /// Reads the value of a key.
     Get {
-        /// Where.
+        /// The column family to read from.
         cf: Cf,
-        /// Key.
+        /// The key to read.
         key: Bytes,
     },
-    /// A view of all data of the region.
+    /// Takes a consistent view (an engine snapshot) of all data of the region.
     Snap,
 }
 
-/// A question that a peer answers by itself.
+/// A status query, which a peer responds to from its local state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatusQuestion {
-    /// Who leads?
+    /// Asks for the region's leader.
     RegionLeader,
-    /// What is the region?
+    /// Asks for the region's metadata and its leader.
     RegionDetail,
 }
 
 impl Command {
-    /// A command, if it makes sense for some region.
+    /// Builds a command, with the checks that do not depend on the state of a region.
     ///
     /// # Errors
-    /// `RegionNotFound` for region 0. `Invalid` if the header names no peer, or no epoch although the command depends on it; if
-    /// nothing is asked; for a key that no engine takes; for a log that is to be compacted up to an entry without a term.
+    /// `RegionNotFound` if the region id is 0. `Invalid` in these cases:
+    /// - The header has no peer, or has no epoch although the command depends on it.
+    /// - The command contains no request.
+    /// - The storage engine would reject a key, or the column family does not hold user data.
+    /// - An admin command has invalid arguments, such as a log compaction with term 0.
     pub fn new(header: RaftRequestHeader, body: CommandBody) -> Result<Command> {
         check_body(&body)?;
         let RaftRequestHeader { region_id, peer, region_epoch, term, uuid, .. } = header;
@@ -107,10 +112,11 @@ impl Command {
         Ok(Command { header: CommandHeader { region_id, peer, epoch, term, uuid }, body })
     }
 
-    /// The command that a `RaftCmdRequest` stands for.
+    /// Converts a `RaftCmdRequest` to a command, and validates it.
     ///
     /// # Errors
-    /// As [`Command::new`]; `Invalid` for what is incomplete, mixed, or of no kind that is built.
+    /// The errors of [`Command::new`]. Also `Invalid` if the request is incomplete, has an unsupported type,
+    /// or mixes reads, writes, admin requests and status requests.
     pub fn parse(request: RaftCmdRequest) -> Result<Command> {
         let RaftCmdRequest { header, requests, admin_request, status_request } = request;
         let header = header.ok_or_else(|| invalid("the command has no header"))?;
@@ -123,17 +129,17 @@ impl Command {
         Command::new(header, body)
     }
 
-    /// What is asked.
+    /// Returns the operation that the command requests.
     pub fn body(&self) -> &CommandBody {
         &self.body
     }
 
-    /// The command as it stands in the log.
+    /// Serializes the command as the data of a log entry.
     pub fn encode(&self) -> Vec<u8> {
         self.to_request().encode_to_vec()
     }
 
-    /// The `RaftCmdRequest` that stands for this command. Keys and values are shared, not copied.
+    /// Converts the command to a `RaftCmdRequest`. Keys and values are shared, not copied.
     pub fn to_request(&self) -> RaftCmdRequest {
         let CommandHeader { region_id, peer, epoch, term, uuid } = &self.header;
         let needs_epoch = self.body.epoch_parts() != EpochParts::NONE || *epoch != RegionEpoch::default();
@@ -158,11 +164,12 @@ impl Command {
     }
 }
 
-/// What a command takes in memory beside what it asks for, in bytes: header, and who waits for the answer.
+/// The estimated memory use of a command's header and callback, in bytes.
 const OVERHEAD_BYTES: u64 = 256;
 
 impl CommandBody {
-    /// About how many bytes of its client's data the command holds in memory. 0 for what the store asks itself.
+    /// Returns the approximate memory use of a read or write command in bytes, or 0 for admin and status
+    /// commands.
     pub fn bytes(&self) -> u64 {
         match self {
             CommandBody::Read(reads) => OVERHEAD_BYTES * reads.len() as u64,
@@ -171,8 +178,11 @@ impl CommandBody {
         }
     }
 
-    /// A command may take effect only on the region that its sender meant: reads and writes depend on the range, a membership change
-    /// on the members, a leader transfer and a split on both, log compaction, checksums and questions on neither.
+    /// Returns the parts of the region epoch that must match for the command to take effect:
+    /// - Reads and writes depend on the range (`version`).
+    /// - A membership change depends on the members (`conf_ver`).
+    /// - A leader transfer and a split depend on both.
+    /// - Log compaction, consistency checks and status queries depend on neither.
     pub fn epoch_parts(&self) -> EpochParts {
         match self {
             CommandBody::Read(_) | CommandBody::Write(_) => EpochParts::RANGE,
@@ -210,7 +220,7 @@ fn check_body(body: &CommandBody) -> Result<()> {
     }
 }
 
-/// The states of regions are no data.
+/// Checks that `cf` holds user data. Commands must not access the column family that stores region states.
 fn check_cf(cf: Cf) -> Result<()> {
     if Cf::DATA.contains(&cf) { Ok(()) } else { Err(no_family(cf.name())) }
 }

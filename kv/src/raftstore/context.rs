@@ -1,4 +1,5 @@
-//! What a store is given to work with.
+//! The dependencies of a store (network, scheduler, mailboxes, observer), and the context that its FSMs
+//! share.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -20,23 +21,25 @@ use crate::engine::Engines;
 use crate::snap::SnapManager;
 use crate::worker::Scheduler;
 
-/// The network between stores. Sending never waits and never fails visibly: a message that cannot be sent is lost, and the
-/// transport reports that to the sending peer as a [`super::msg::SignificantMsg`].
+/// The network between stores. Sending never blocks and returns no error. If a message cannot be sent, the
+/// transport drops it and reports that to the sending peer as a [`super::msg::SignificantMsg`].
 pub trait Transport: Send + Sync {
-    /// Sends a message to the store of its `to_peer`. A snapshot message takes its file along, on a connection of its own.
+    /// Sends a message to the store of its `to_peer`. For a snapshot message, the transport also sends the
+    /// snapshot file, on a separate connection.
     fn send(&self, message: RaftMessage);
 }
 
-/// Where commands go.
+/// The interface through which the storage layer submits commands to the raftstore.
 pub trait Commands: Send + Sync {
-    /// Brings a command to the peer of the region that its header names, or answers it.
+    /// Delivers a command to the local peer of the region in its header, or responds to the command directly.
     fn send_command(&self, command: RaftCommand);
 
-    /// A region that is about to be written, as far as this store knows at once; `None` if it does not know. What it says may be
-    /// over by the time that a command arrives, and is only there to send away at once what would be sent away later.
+    /// Returns a region that is about to be written to, from the store's in-memory metadata, or `None` if the
+    /// store cannot tell. The result may be stale by the time a command arrives. It serves only to reject
+    /// early a write that the peer would reject later.
     ///
     /// # Errors
-    /// `NotLeader`, `EpochNotMatch`.
+    /// `NotLeader` if the local peer is not the leader, or `EpochNotMatch` if the region's range has changed.
     fn writable_region(
         &self,
         _region_id: RegionId,
@@ -46,17 +49,20 @@ pub trait Commands: Send + Sync {
     }
 }
 
-/// The scheduler, as a store sees it. Asking never waits, and what is asked may get lost: it is asked again. Answers come back as
-/// commands, or as messages to the peer.
+/// A store's interface to the scheduler (the placement driver in TiKV). Requests never block and may be lost,
+/// so the store repeats them. Responses arrive later, as commands or as messages to the peer.
 pub trait Placement: Send + Sync {
-    /// `region`, which `leader` leads on this store, should be cut at these keys: what is new needs ids
-    /// ([`super::router::RaftRouter::split_region`]).
+    /// Asks the scheduler for the new ids that are needed to split `region` at `split_keys`. `leader` is the
+    /// region's leader on this store. The response arrives through
+    /// [`super::router::RaftRouter::split_region`].
     fn ask_split(&self, region: Arc<metapb::Region>, leader: metapb::Peer, split_keys: Vec<Bytes>);
-    /// `peer` has heard no leader of its region for long: is it a member at all ([`super::router::RaftRouter::report_gone`])?
+    /// Asks the scheduler whether `peer`, which has not heard from a leader for a long time, is still a
+    /// member of `region`. If it is not, the response arrives through
+    /// [`super::router::RaftRouter::report_gone`].
     fn validate_peer(&self, region: Arc<metapb::Region>, peer: metapb::Peer);
 }
 
-/// For stores that have no scheduler: nothing is ever answered.
+/// A [`Placement`] that ignores all requests, for stores that run without a scheduler.
 pub struct NoPlacement;
 
 impl Placement for NoPlacement {
@@ -65,28 +71,31 @@ impl Placement for NoPlacement {
     fn validate_peer(&self, _: Arc<metapb::Region>, _: metapb::Peer) {}
 }
 
-/// The mailboxes of a store.
+/// The interface for sending messages to the FSMs of a store.
 pub trait Mailboxes: Send + Sync {
-    /// To a peer, unless its mailbox is full.
+    /// Sends a message to a region's peer FSM. Fails if its mailbox is full or does not exist.
     fn send_peer(&self, region_id: RegionId, message: PeerMsg) -> Result<(), SendError<PeerMsg>>;
-    /// To a peer, even if its mailbox is full: for what must not be lost.
+    /// Sends a message to a region's peer FSM even if its mailbox is full. Used for messages that must not be
+    /// lost.
     fn force_send_peer(&self, region_id: RegionId, message: PeerMsg) -> Result<(), SendError<PeerMsg>>;
-    /// To a peer, which reads it when it is next awake, at the next tick at the latest.
+    /// Queues a message for a region's peer FSM without waking it. The peer reads the message when it is next
+    /// polled, at the next tick at the latest.
     fn leave_for_peer(&self, region_id: RegionId, message: PeerMsg) -> Result<(), SendError<PeerMsg>> {
         self.force_send_peer(region_id, message)
     }
-    /// To an apply FSM, even if its mailbox is full.
+    /// Sends a message to a region's apply FSM even if its mailbox is full.
     fn force_send_apply(&self, region_id: RegionId, message: ApplyMsg) -> Result<(), SendError<ApplyMsg>>;
-    /// To the store FSM.
+    /// Sends a message to the store FSM. Fails if its mailbox is full or closed.
     fn send_store(&self, message: StoreMsg) -> Result<(), SendError<StoreMsg>>;
-    /// To the store FSM, even if its mailbox is full.
+    /// Sends a message to the store FSM even if its mailbox is full.
     fn force_send_store(&self, message: StoreMsg) -> Result<(), SendError<StoreMsg>> {
         self.send_store(message)
     }
-    /// Brings a peer of `region` to life, from what is on disk. Only the store FSM does that, so that no peer is created twice.
+    /// Creates and starts a peer of `region` from its state on disk. While the store runs, only the store FSM
+    /// calls this, so that no peer is created twice.
     ///
     /// # Errors
-    /// As [`super::peer::Peer::new`].
+    /// The errors of [`super::peer::Peer::new`].
     fn create_peer(
         &self,
         ctx: &StoreContext,
@@ -95,133 +104,140 @@ pub trait Mailboxes: Send + Sync {
     ) -> super::Result<()>;
 }
 
-/// What a peer looks like from outside: for the status page, for traces, and for the checks of the simulation.
+/// A peer's externally visible state, for the status page, for traces and for the simulation's checkers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeerStatus {
-    /// Its region.
+    /// The peer's region, as of its applied index.
     pub region: Arc<metapb::Region>,
-    /// Itself.
+    /// The peer's id, store and role.
     pub peer: metapb::Peer,
-    /// Its Raft state.
+    /// The status of the peer's Raft node.
     pub raft: raft::Status,
-    /// What it has applied and compacted, as far as the peer FSM knows.
+    /// The applied index and the truncated state, as last reported by the apply FSM.
     pub apply_state: RaftApplyState,
-    /// Whether it is installing a snapshot.
+    /// Whether the peer is installing a snapshot.
     pub applying_snapshot: bool,
-    /// Raft ids of members that still wait for data which the log has no more. Only the leader knows.
+    /// Raft ids of the members that need a snapshot, because the entries that they lack were compacted. Empty
+    /// unless this peer is the leader.
     pub pending: Vec<u64>,
-    /// Raft ids of members that have been silent for `peer_down_ticks`. Only the leader knows.
+    /// Raft ids of the members that have sent no message for `peer_down_ticks`. Empty unless this peer is the
+    /// leader.
     pub down: Vec<u64>,
-    /// About how many bytes of keys and values the region holds; 0 if nobody has looked. Only its leader does.
+    /// Approximate size of the region's keys and values in bytes, or 0 if it has not been measured. Only the
+    /// leader measures it.
     pub approximate_bytes: u64,
 }
 
-/// Something worth telling.
+/// An event that a store reports to its [`Observer`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum StoreEvent {
     /// A peer started.
     PeerStarted {
-        /// Region.
+        /// Id of the peer's region.
         region_id: RegionId,
-        /// Peer.
+        /// Raft id of the peer.
         peer_id: u64,
     },
-    /// A peer has gone, and its data is being deleted.
+    /// A peer was destroyed. Its data is being deleted in the background.
     PeerDestroyed {
-        /// Region.
+        /// Id of the peer's region.
         region_id: RegionId,
-        /// Peer.
+        /// Raft id of the peer.
         peer_id: u64,
     },
     /// A replica's data differs from that of a majority of the voters. The replica has halted and is durably
     /// marked.
     ReplicaDiffers {
-        /// Region.
+        /// Id of the replica's region.
         region_id: RegionId,
-        /// Peer.
+        /// Raft id of the halted peer.
         peer_id: u64,
-        /// As of this entry.
+        /// The log index at which the checksums differed.
         index: u64,
     },
-    /// Nobody has led a region for long: whoever waits for what was proposed here hears that its outcome is unknown.
+    /// A region has had no leader for a long time. The commands that were proposed on this store and are
+    /// still pending are completed with *outcome unknown*.
     Deserted {
-        /// Region.
+        /// Id of the region without a leader.
         region_id: RegionId,
     },
     /// A region was split on this store.
     RegionSplit {
-        /// The old region.
+        /// Id of the region that was split.
         region_id: RegionId,
-        /// All parts, by their keys.
+        /// All regions after the split, in key order.
         parts: Vec<Arc<metapb::Region>>,
     },
     /// A peer became leader, candidate or follower, or learnt of another leader.
     RoleChanged {
-        /// Region.
+        /// Id of the peer's region.
         region_id: RegionId,
-        /// Peer.
+        /// Raft id of the peer.
         peer_id: u64,
-        /// Its term.
+        /// The peer's current term.
         term: u64,
-        /// Its role.
+        /// The peer's current Raft role.
         role: raft::Role,
-        /// Leader that it knows of; 0 none.
+        /// Raft id of the leader that the peer knows, or 0 if it knows none.
         leader_id: u64,
     },
     /// A snapshot was generated.
     SnapshotGenerated {
-        /// Region.
+        /// Id of the snapshot's region.
         region_id: RegionId,
-        /// Last entry in it.
+        /// Index of the last entry that the snapshot covers.
         index: u64,
     },
     /// A snapshot was installed.
     SnapshotInstalled {
-        /// Region.
+        /// Id of the snapshot's region.
         region_id: RegionId,
-        /// Last entry in it.
+        /// Index of the last entry that the snapshot covers.
         index: u64,
     },
     /// Entries were deleted from the log, up to and including `index`.
     LogCompacted {
-        /// Region.
+        /// Id of the region whose log was compacted.
         region_id: RegionId,
-        /// Last entry deleted.
+        /// Index of the last deleted entry.
         index: u64,
     },
-    /// The store cannot go on: a write or sync failed, or the data on disk is corrupt. Nothing follows.
+    /// The store has stopped, because a write or an fsync failed or its data is corrupt. This is the last
+    /// event.
     Fatal {
-        /// Why.
+        /// A description of the failure.
         reason: String,
     },
 }
 
-/// Told what happens in a store. Must not wait, and must not call back.
+/// A listener for the events of a store. Its methods must not block, and must not call back into the store.
 pub trait Observer: Send + Sync {
-    /// Something worth telling.
+    /// Receives an event of the store.
     fn on_event(&self, event: StoreEvent);
-    /// A peer's state after a round that may have changed it.
+    /// Receives a peer's status after a round in which it may have changed.
     fn on_peer(&self, status: PeerStatus);
-    /// A write has come to a place where a crash is worth a test. Named as in TiKV.
+    /// Called at each fail point: a step of a write at which tests can inject a crash. The names are those of
+    /// TiKV.
     fn on_fail_point(&self, _name: &'static str) {}
     /// A leader has shown that this store lacks entries that it had acknowledged. The store should stop.
     fn on_entries_lost(&self, _evidence: &str) {}
 }
 
-/// Stops a store for good. After a write or a sync has failed, nobody knows what is on disk, and whatever the store still said
-/// could be a lie: no message leaves it any more, no command is answered, and only a restart from the disk helps.
+/// The switch that stops a store until it is restarted. After a failed write or fsync, the state on disk is
+/// unknown, so any further message or response could be wrong. A stopped store sends no messages and returns
+/// no results.
 pub struct Fatal {
     stopped: AtomicBool,
     observer: Arc<dyn Observer>,
 }
 
 impl Fatal {
-    /// A store that runs.
+    /// Creates the switch for a running store. A stop is reported to `observer`.
     pub fn new(observer: Arc<dyn Observer>) -> Fatal {
         Fatal { stopped: AtomicBool::new(false), observer }
     }
 
-    /// Stops the store, and tells the observer why; the first reason counts.
+    /// Stops the store and reports `reason` to the observer. Only the first call has an effect.
     pub fn stop(&self, reason: impl Into<String>) {
         if !self.stopped.swap(true, Ordering::SeqCst) {
             let reason = reason.into();
@@ -230,13 +246,14 @@ impl Fatal {
         }
     }
 
-    /// Whether the store has been stopped. To be asked after each write, and before anything is told to anybody.
+    /// Returns whether the store has been stopped. Check it after each write, and before sending a message or
+    /// a response.
     pub fn is_stopped(&self) -> bool {
         self.stopped.load(Ordering::SeqCst)
     }
 }
 
-/// How busy a store is.
+/// Counters for a store's load and its consistency checks.
 #[derive(Debug, Default)]
 pub struct StoreStats {
     rounds: AtomicU64,
@@ -246,7 +263,7 @@ pub struct StoreStats {
 }
 
 impl StoreStats {
-    /// A round of a raft poller has ended; it was slow if it lasted an election timeout or more.
+    /// Counts a round of a raft poller. `was_slow` means that the round took at least an election timeout.
     pub fn on_round(&self, was_slow: bool) {
         self.rounds.fetch_add(1, Ordering::Relaxed);
         if was_slow {
@@ -255,12 +272,12 @@ impl StoreStats {
         }
     }
 
-    /// Rounds of the raft pollers so far.
+    /// Returns the number of rounds that the raft pollers have completed.
     pub fn rounds(&self) -> u64 {
         self.rounds.load(Ordering::Relaxed)
     }
 
-    /// Those of them that were slow.
+    /// Returns the number of raft poller rounds that took at least an election timeout.
     pub fn slow_rounds(&self) -> u64 {
         self.slow_rounds.load(Ordering::Relaxed)
     }
@@ -276,59 +293,61 @@ impl StoreStats {
         self.unresolved_mismatches.load(Ordering::Relaxed)
     }
 
-    /// Whether there was a slow round since this was last asked: what the scheduler is told with each heartbeat.
+    /// Returns whether there was a slow round since the last call. The store reports this to the scheduler in
+    /// each heartbeat.
     pub fn take_busy(&self) -> bool {
         self.is_busy.swap(false, Ordering::Relaxed)
     }
 }
 
-/// What a store is given; shared by its FSMs.
+/// The configuration, dependencies and state that all FSMs of a store share.
 pub struct StoreContext {
-    /// Options.
+    /// The raftstore's configuration.
     pub config: RaftStoreConfig,
-    /// This store.
+    /// Id of this store.
     pub store_id: StoreId,
-    /// Its two databases.
+    /// The store's two databases, raftdb and kvdb.
     pub engines: Engines,
-    /// Its network.
+    /// The transport that sends Raft messages to other stores.
     pub transport: Arc<dyn Transport>,
-    /// Its mailboxes.
+    /// The mailboxes of the store's FSMs.
     pub mailboxes: Arc<dyn Mailboxes>,
-    /// The scheduler.
+    /// The interface to the scheduler.
     pub placement: Arc<dyn Placement>,
-    /// Its clock.
+    /// The store's clock, which is real or simulated.
     pub clock: Arc<dyn Clock>,
-    /// Who wants to know.
+    /// The listener for the store's events.
     pub observer: Arc<dyn Observer>,
-    /// Counters.
+    /// Counters for the store's load and its consistency checks.
     pub stats: Arc<StoreStats>,
     /// Stops the store when its disk fails.
     pub fatal: Arc<Fatal>,
-    /// Which region holds which keys on this store. Locked for a moment only, and never together with anything else.
+    /// The metadata of all regions on this store, including their key ranges. Hold the lock only briefly, and
+    /// never together with another lock.
     pub store_meta: Arc<Mutex<StoreMeta>>,
-    /// Its snapshot files.
+    /// The manager of the store's snapshot files.
     pub snap_manager: SnapManager,
-    /// Its disk.
+    /// The monitor of the store's free disk space.
     pub disk: Arc<Disk>,
-    /// Memory for the ends of its logs.
+    /// The memory budget that the entry caches of all regions share.
     pub entry_cache: CacheBudget,
-    /// Its workers.
+    /// The task queues of the store's background workers.
     pub schedulers: Schedulers,
 }
 
-/// The workers of a store, to be given tasks.
+/// The task queues of a store's background workers. They are unrelated to the cluster's scheduler.
 #[derive(Clone)]
 pub struct Schedulers {
-    /// Snapshots to be made.
+    /// The queue of the snapshot worker, which generates snapshots and scans regions.
     pub snapshot: Scheduler<SnapshotTask>,
-    /// Snapshots to be installed, and ranges to be cleared.
+    /// The queue of the region worker, which installs snapshots and deletes key ranges.
     pub region: Scheduler<RegionTask>,
-    /// Log entries to be deleted.
+    /// The queue of the raftlog-gc worker, which deletes compacted log entries.
     pub raftlog_gc: Scheduler<RaftLogGcTask>,
 }
 
 impl StoreContext {
-    /// Locks what is known about all regions.
+    /// Locks and returns the metadata of all regions on this store.
     pub fn lock_meta(&self) -> MutexGuard<'_, StoreMeta> {
         self.store_meta.lock().expect("nothing panics while it holds this lock")
     }

@@ -1,22 +1,24 @@
-//! Room on the disk of a store, and on those of its peers' mates.
+//! Tracks the free disk space of this store, and of the stores that hold the other peers.
 //!
-//! A write that finds the disk full stops a store for good, so a store sees to it that none does. What is left of its disk has
-//! two marks, and each message tells on which side of them its sender is (`disk_usage` of kvproto's `RaftMessage`):
+//! A write that fails on a full disk stops the store, so a store avoids filling its disk. There are two
+//! thresholds of free space. Each Raft message reports its sender's level (`disk_usage` in kvproto's
+//! `RaftMessage`):
 //!
-//! | usage | bytes that are free | what the store does |
+//! | usage | free bytes | behavior of the store |
 //! |---|---|---|
-//! | `Normal` | `disk_reserve_bytes` and more | everything |
-//! | `AlmostFull` | less | takes no writes as a leader, makes no snapshots, and hands over to a peer with room; goes on as a follower |
-//! | `AlreadyFull` | less than half of that | takes neither entries nor snapshots from a leader, as if those got lost; is still heard, and votes |
+//! | `Normal` | at least `disk_reserve_bytes` | no restrictions |
+//! | `AlmostFull` | less than `disk_reserve_bytes` | as a leader, rejects writes, generates no snapshots and transfers leadership to a peer with free space; keeps working as a follower |
+//! | `AlreadyFull` | less than half of `disk_reserve_bytes` | drops entries and snapshots from leaders, as if they were lost; still responds to heartbeats and votes |
 //!
-//! Snapshots stay above the lower mark, on their way in as well as while they are made.
+//! Receiving or generating a snapshot never takes the free space below the lower threshold.
 //!
-//! Above the lower mark there is room for what had been proposed before the leader heard of the upper one; below it, for what
-//! had been committed, and for the engines' own files.
+//! The space between the thresholds is for entries that were proposed before the leader learned of
+//! `AlmostFull`. The space below the lower threshold is for applying committed entries, and for the engines'
+//! own files.
 //!
-//! A leader takes writes only while a majority has room ([`super::peer::Peer`] asks [`MateDisks`]). So full disks of a minority
-//! stop nobody: such a peer stays behind, and catches up when there is room. Full disks of a majority stop writes, in words,
-//! and nothing else.
+//! A leader accepts writes only while a majority has free space ([`super::peer::Peer`] checks [`MateDisks`]).
+//! So full disks on a minority do not block the region: those peers lag, and catch up when they have space
+//! again. If a majority has full disks, writes are rejected with an error, and everything else keeps working.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,21 +28,21 @@ use proto::disk_usage::DiskUsage;
 
 use crate::snap::SnapFiles;
 
-/// A disk is looked at again when so much of its reserve, as one part of this number, may have been written.
+/// The free space is measured again each time that `1 / LOOKS_PER_RESERVE` of the reserve has been written.
 const LOOKS_PER_RESERVE: u64 = 32;
 
-/// The disk of a store: where its databases and its snapshot files are.
+/// The monitor of the free space on the disk that holds a store's databases and snapshot files.
 pub struct Disk {
-    /// Whoever keeps snapshot files knows how much room there is.
+    /// The snapshot directory, through which the free space is queried. `None` means unlimited space.
     files: Option<Arc<dyn SnapFiles>>,
     reserve_bytes: u64,
     usage: AtomicI32,
-    /// Bytes written since it was last looked at.
+    /// Bytes written since the free space was last measured.
     unseen: AtomicU64,
 }
 
 impl Default for Disk {
-    /// A disk without an end.
+    /// Returns a monitor for a disk with unlimited space.
     fn default() -> Disk {
         Disk {
             files: None,
@@ -52,35 +54,36 @@ impl Default for Disk {
 }
 
 impl Disk {
-    /// The disk that holds `files`. It is `AlmostFull` with less than `reserve_bytes` left; with a reserve of 0 it never is.
+    /// Creates a monitor for the disk that holds `files`. The disk is `AlmostFull` when fewer than
+    /// `reserve_bytes` are free. A reserve of 0 disables the monitor.
     pub fn new(files: Arc<dyn SnapFiles>, reserve_bytes: u64) -> Disk {
         let disk = Disk { files: Some(files), reserve_bytes, ..Disk::default() };
         disk.look();
         disk
     }
 
-    /// How full it was when it was last looked at.
+    /// Returns the usage level from the latest measurement.
     pub fn usage(&self) -> DiskUsage {
         DiskUsage::try_from(self.usage.load(Ordering::Relaxed)).unwrap_or_default()
     }
 
-    /// Whether writes of clients have room.
+    /// Returns whether there is enough free space to accept writes from clients.
     pub fn has_room(&self) -> bool {
         self.usage() == DiskUsage::Normal
     }
 
-    /// Whether nothing more may be taken from a leader.
+    /// Returns whether the disk is so full that the store must drop entries and snapshots from leaders.
     pub fn is_full(&self) -> bool {
         self.usage() == DiskUsage::AlreadyFull
     }
 
-    /// Bytes that are kept free.
+    /// Returns the number of bytes that the store tries to keep free.
     pub fn reserve_bytes(&self) -> u64 {
         self.reserve_bytes
     }
 
-    /// So many bytes have been written: looks at the disk if that may have changed much. A timer alone would be too late for a
-    /// fast writer.
+    /// Records that `bytes` bytes were written, and measures the free space again if enough has accumulated.
+    /// A timer alone would react too late to a fast writer.
     pub fn on_written(&self, bytes: u64) {
         let unseen = self.unseen.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
         if unseen >= self.reserve_bytes / LOOKS_PER_RESERVE {
@@ -88,7 +91,7 @@ impl Disk {
         }
     }
 
-    /// Looks at the disk. One that cannot be asked is not known to be full.
+    /// Measures the free space and updates the usage level. If the query fails, the level is `Normal`.
     pub fn look(&self) {
         let Some(files) = self.files.as_ref().filter(|_| self.reserve_bytes > 0) else { return };
         self.unseen.store(0, Ordering::Relaxed);
@@ -99,40 +102,41 @@ impl Disk {
         };
         let before = self.usage.swap(usage.into(), Ordering::Relaxed);
         if before != i32::from(usage) {
-            log::warn!("the disk is {usage:?}, with {} bytes to be kept free", self.reserve_bytes);
+            log::warn!("disk usage changed to {usage:?}; the store tries to keep {} bytes free", self.reserve_bytes);
         }
     }
 }
 
-/// What a peer has heard of the disks of the others. Volatile.
+/// The disk usage that the other peers of a region have reported in their messages. Not persisted.
 #[derive(Debug, Default)]
 pub struct MateDisks(BTreeMap<u64, Word>);
 
-/// What one of them has said last.
+/// The latest disk usage that one peer has reported.
 #[derive(Clone, Copy, Debug)]
 struct Word {
     usage: DiskUsage,
-    /// Base tick of this peer.
+    /// The receiving peer's base tick at which the report arrived.
     at: u64,
 }
 
 impl MateDisks {
-    /// A message of a peer says how full its store's disk is.
+    /// Records the disk usage that `peer_id` reported in a message received at base tick `now`.
     pub fn hear(&mut self, peer_id: u64, usage: DiskUsage, now: u64) {
         self.0.insert(peer_id, Word { usage, at: now });
     }
 
-    /// Whether any of these peers has said that its disk is almost full.
+    /// Returns whether any of `peers` last reported that its disk is almost full or full.
     pub fn is_any_short(&self, peers: &[u64]) -> bool {
         peers.iter().any(|id| self.is_short(*id))
     }
 
-    /// Whether this peer has said that its disk is almost full.
+    /// Returns whether `peer_id` last reported that its disk is almost full or full.
     pub fn is_short(&self, peer_id: u64) -> bool {
         self.0.get(&peer_id).is_some_and(|word| word.usage != DiskUsage::Normal)
     }
 
-    /// Whether this peer has said, less than `ticks` ago, that it has room. From one that is silent nothing can be expected.
+    /// Returns whether `peer_id` reported enough free space less than `ticks` base ticks before `now`. A peer
+    /// without a recent report does not count.
     pub fn has_room(&self, peer_id: u64, now: u64, ticks: u64) -> bool {
         let word = self.0.get(&peer_id).filter(|word| now.saturating_sub(word.at) < ticks);
         word.is_some_and(|word| word.usage == DiskUsage::Normal)

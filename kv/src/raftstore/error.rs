@@ -1,4 +1,4 @@
-//! What can go wrong with a command, and what the client is told.
+//! The errors of the raftstore, and their conversion to the region errors that clients receive.
 
 use proto::errorpb;
 use proto::metapb;
@@ -9,71 +9,75 @@ use crate::engine;
 /// Result of raftstore calls.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// What went wrong.
+/// The reason why a command was rejected or a raftstore operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Ask the leader instead, if one is known.
+    /// This peer is not the leader. The client should retry at the leader, if one is known.
     #[error("region {region_id} is not led from here")]
     NotLeader {
-        /// Region.
+        /// Id of the requested region.
         region_id: RegionId,
-        /// Its leader, as far as known.
+        /// The region's leader, if this peer knows it.
         leader: Option<metapb::Peer>,
     },
-    /// Refresh the region, and try there.
+    /// The region has no peer on this store. The client should refresh its region cache and retry.
     #[error("region {0} is not on this store")]
     RegionNotFound(RegionId),
-    /// Refresh the region, and try there.
+    /// A key is outside the region's range. The client should refresh its region cache and retry.
     #[error("key is not in region {}", .region.id)]
     KeyNotInRegion {
-        /// The key.
+        /// The key that is out of range.
         key: Vec<u8>,
-        /// The region.
+        /// The region, with its current range.
         region: Box<metapb::Region>,
     },
-    /// The region has changed: refresh it, and try again.
+    /// The request's region epoch differs from the current one. The client should update its region cache
+    /// with the enclosed regions and retry.
     #[error("the region's epoch has changed")]
     EpochNotMatch(Vec<metapb::Region>),
-    /// The command was overwritten by another leader, or its term is over. It has had no effect; try again.
+    /// Another leader overwrote the command's entry, or the command's term has ended. The command had no
+    /// effect, so the client can retry.
     #[error("the command is stale")]
     StaleCommand,
-    /// The command went to another store than it was meant for.
+    /// The command was addressed to a different store.
     #[error("meant for store {request}, but this is store {actual}")]
     StoreNotMatch {
         /// Store that the request names.
         request: StoreId,
-        /// This store.
+        /// Id of the store that received the request.
         actual: StoreId,
     },
-    /// Too much waits already; try again a little later.
+    /// The store or the region is overloaded or temporarily busy. The client should back off and retry.
     #[error("busy: {0}")]
     ServerIsBusy(String),
-    /// A majority has no room for a write: try again when somebody has made room. Reads are served.
+    /// Too few voters have disk space for a write. Holds the ids of the stores that are almost full. Reads
+    /// are still served, and writes succeed again once space is freed.
     #[error("the disks of stores {0:?} are almost full (reserve_bytes): make room there")]
     DiskFull(Vec<StoreId>),
-    /// The command does not fit into an entry: cut it up.
+    /// The command exceeds the maximum size of a log entry. The client should send several smaller commands.
     #[error("a command of {bytes} bytes is too large for region {region_id}")]
     RaftEntryTooLarge {
-        /// Region.
+        /// Id of the requested region.
         region_id: RegionId,
-        /// Its size.
+        /// Size of the encoded command, in bytes.
         bytes: u64,
     },
-    /// The request itself is wrong.
+    /// The request is malformed or not allowed.
     #[error("invalid request: {0}")]
     Invalid(String),
-    /// Raft refused.
+    /// The Raft library returned an error.
     #[error("raft: {0}")]
     Raft(#[from] raft::Error),
     /// The engine failed: the store must stop.
     #[error("engine: {0}")]
     Engine(#[from] engine::Error),
-    /// What is on disk contradicts itself: the store must not start.
+    /// The state on disk is inconsistent, so the store must not start.
     #[error("{0}")]
     Corrupt(String),
 }
 
-/// The one place that says what a client is told. Everything that has no field of its own travels as its message.
+/// Converts an error to the region error that the client receives. Variants that have no field of their own
+/// in `errorpb::Error` set only its `message`.
 impl From<&Error> for errorpb::Error {
     fn from(error: &Error) -> errorpb::Error {
         let mut told = errorpb::Error { message: error.to_string(), ..errorpb::Error::default() };

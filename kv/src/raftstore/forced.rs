@@ -33,7 +33,7 @@ pub struct Replicas {
 }
 
 impl Replicas {
-    /// Returns the access to the store that has these engines and this reader.
+    /// Creates a handle to the replicas of the store that owns `engines` and the local reader `store`.
     pub fn new(engines: Engines, store: LocalReader) -> Replicas {
         Replicas { engines, store }
     }
@@ -41,7 +41,7 @@ impl Replicas {
     /// Returns the stored state of every replica, including destroyed ones.
     ///
     /// # Errors
-    /// The engine's.
+    /// Fails if the storage engine fails.
     pub fn list(&self) -> Result<Vec<Replica>> {
         states::load_region_states(&*self.engines.kv)?.into_iter().map(|state| self.describe(state)).collect()
     }
@@ -63,7 +63,8 @@ impl Replicas {
             (raft.hard_state.unwrap_or_default(), find_peer(&region, self.store.store_id).copied());
         let uncommitted = hard_state.commit.max(apply.applied_index) + 1..=last_index;
         let removal = self.find_removal(region.id, peer.unwrap_or_default().id, uncommitted)?;
-        // Committing the replica's own removal would destroy what may be the last copy, so its log counts up to there.
+        // Committing the replica's own removal would destroy what may be the last copy of the data. So the
+        // log is treated as ending before that entry.
         let last_index = removal.map_or(last_index, |index| index - 1);
         let last = states::load_entry(&*self.engines.raft, region.id, last_index)?;
         let last_term =
@@ -112,7 +113,8 @@ impl Replicas {
     /// in the background.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a command other than a membership change or a split; the engine's.
+    /// [`Error::Invalid`] if the command is not a membership change or a split. Also fails if the storage
+    /// engine fails.
     pub fn commit(&self, replica: &Replica, commit: ForceCommit) -> Result<()> {
         let Some(region) = self.unchanged(replica)? else { return Ok(()) };
         let (leader, own) = (commit.leader.unwrap_or_default(), replica.peer.unwrap_or_default());
@@ -145,7 +147,7 @@ impl Replicas {
     /// Destroys the replica with its data, in the background.
     ///
     /// # Errors
-    /// The engine's.
+    /// Fails if the storage engine fails.
     pub fn destroy(&self, replica: &Replica) -> Result<()> {
         if let (Some(region), Some(peer)) = (self.unchanged(replica)?, replica.peer) {
             self.store.router.report_gone(region.id, peer.id, RegionEpoch { conf_ver: u64::MAX, version: 0 });
@@ -156,7 +158,8 @@ impl Replicas {
     /// Creates an empty region whose only peer is on this store.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the region has other peers, or its id or keys are in use here; the engine's.
+    /// [`Error::Invalid`] if the region has other peers, or if its id or its keys are in use on this store.
+    /// Also fails if the storage engine fails.
     pub fn create(&self, region: Region) -> Result<()> {
         let invalid =
             |why: &str| Err(Error::Invalid(format!("region {} cannot be created: {why}", region.id)));
@@ -180,7 +183,7 @@ impl Replicas {
         clear_prepare_bootstrap(&self.engines)?;
         let births = StoreMsg::Births(vec![Birth { region: Arc::new(region), campaigns: true }]);
         if self.store.router.force_send_store(births).is_err() {
-            log::debug!("the store stops: the new region starts with it the next time");
+            log::debug!("the store is stopping: the new region will start at the next restart");
         }
         Ok(())
     }

@@ -1,17 +1,18 @@
-//! Reads under a lease on the caller's own thread: no mailbox, no round, no message.
+//! Lease reads, which run on the caller's thread and bypass the peer's mailbox and Raft.
 //!
-//! A leader whose lease was just confirmed leaves a [`ReadDelegate`] in the store's metadata ([`super::peer::lease`]). Whoever finds one
-//! that is valid may read at once.
+//! When a leader's lease is confirmed, the leader publishes a [`ReadDelegate`] in the store's metadata
+//! ([`super::peer::lease`]). Any thread that finds a valid delegate may read immediately.
 //!
 //! # Why the read is not stale
-//! First the delegate is found and the clock is read, both under the lock of the metadata; then the view of the engine is taken,
-//! in this order. At the moment of the clock the lease was not over, and it was not taken back, so that no message that ends it
-//! had left. Hence nobody else had led until then: every write that was acknowledged by then was acknowledged here or by an earlier
-//! leader, and was in this engine before. A view that is taken afterwards shows it, however much later: a thread may sleep between
-//! the two. In the other order it could sleep with an old view in its hands, and find a delegate of a later lease.
-//!
-//! That holds as long as the data is here. A peer that is deposed may be removed, or get a snapshot, and its data goes: so a look at the end
-//! makes sure that the delegate has not been taken back meanwhile.
+//! 1. The reader finds the delegate and reads the clock, both under the metadata lock. At that instant the
+//!    lease has neither expired nor been revoked, so the leader has sent no message that would end it. Hence
+//!    no newer leader exists yet. Every write that was acknowledged by then was acknowledged by this leader
+//!    or an earlier one, and is already in this engine.
+//! 2. The reader takes an engine snapshot. The snapshot contains all those writes, even if the thread was
+//!    suspended between the two steps. In the opposite order, a thread could be suspended while it holds an
+//!    old snapshot, and then find the delegate of a later lease.
+//! 3. The reader checks that the delegate has not been revoked. A deposed leader may be removed or may
+//!    install a Raft snapshot, and both delete its data.
 
 use std::sync::{Arc, Mutex, Weak};
 
@@ -29,13 +30,14 @@ use super::{RegionId, Result, StoreId};
 use crate::clock::Clock;
 use crate::engine::Engine;
 
-/// Serves reads if a lease allows it, and passes everything else on. The one confirmed read that renews the lease goes the long
-/// way, so the lease lives as long as there are reads.
+/// Serves reads directly while the leader has a lease, and forwards all other commands to the peer. When the
+/// lease has expired, a read goes through the peer and renews it, so the lease stays alive as long as reads
+/// arrive.
 #[derive(Clone)]
 pub struct LocalReader {
     pub(super) store_id: StoreId,
     pub(super) store_meta: Arc<Mutex<StoreMeta>>,
-    /// Weak: whoever keeps a reader must not keep a stopped store's directory locked.
+    /// A weak reference to kvdb, so that a leftover reader does not keep a stopped store's directory locked.
     pub(super) kv: Weak<dyn Engine>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) fatal: Arc<Fatal>,
@@ -61,8 +63,8 @@ impl Commands for LocalReader {
 }
 
 impl LocalReader {
-    /// The result of a command that only reads, if there is a lease for it. All that is not as it should be is left to the peer,
-    /// which knows what to say.
+    /// Serves a read-only command under the leader's lease. Returns `None` if there is no valid lease or any
+    /// check fails. The peer then handles the command and produces the proper error.
     fn read(&self, command: &RaftCommand) -> Option<CmdResult> {
         let (header, CommandBody::Read(reads)) = (&command.command.header, command.command.body()) else {
             return None;
@@ -72,7 +74,7 @@ impl LocalReader {
         }
         let delegate = self.delegate(header, reads)?;
         let kv = self.kv.upgrade().filter(|_| !self.fatal.is_stopped())?;
-        // After the lease was found valid, not before (see above).
+        // The snapshot must be taken after the lease was checked (see the module documentation).
         let view = kv.snapshot();
         if !self.is_whole(header.region_id, &delegate) {
             return None;
@@ -86,10 +88,11 @@ impl LocalReader {
         serve(reads, snapshot).ok()
     }
 
-    /// Whether the region's data was there all the time until now. Before it goes, with its peer or for a snapshot, the delegate does.
+    /// Returns whether the region's data has stayed in place since `delegate` was found. The delegate is
+    /// always revoked before the data is deleted or replaced by a snapshot.
     fn is_whole(&self, region_id: RegionId, delegate: &ReadDelegate) -> bool {
         let meta = self.store_meta.lock().expect("nothing panics while it holds this lock");
-        // A part that was split off may have gone without the rest.
+        // Compare the version as well: a part of the range may have been split off and then deleted.
         let what = |delegate: &ReadDelegate| {
             let version = delegate.region.region_epoch.map(|epoch| epoch.version);
             (delegate.peer_id, delegate.term, version)

@@ -1,12 +1,15 @@
-//! The raftstore: many Raft groups on one store.
+//! The raftstore, which runs many Raft groups on one store (multi-Raft).
 //!
-//! A key range that is replicated as one is a *region*; its replica on a store is a *peer*. The peers of a region are a Raft
-//! group: they keep one log, and each applies it to its own copy of the data. A store holds peers of many regions, and does
-//! together what costs most: all regions share two databases, a few threads, and one sync a round.
+//! A *region* is a key range that is replicated as a unit. A *peer* is the replica of a region on one store.
+//! The peers of a region form a Raft group: they replicate one log, and each peer applies the log to its own
+//! copy of the data. A store holds peers of many regions. To keep that cheap, all regions share a few threads
+//! and two databases: *raftdb* for the Raft logs and *kvdb* for the data. A polling thread (*poller*) handles
+//! a batch of regions in each *round*, with one write and one fsync for all of them.
 //!
-//! # Who owns what
+//! # Ownership
 //!
-//! Three kinds of state machines (FSMs), each owned by whichever thread polls it ([`crate::batch`]), talk by messages only:
+//! There are three kinds of finite state machines (FSMs). Each FSM is owned by the thread that is polling it
+//! ([`crate::batch`]), and FSMs communicate only through messages:
 //!
 //! ```text
 //!  commands, raft messages, ticks            committed entries, proposals, snapshot tasks
@@ -18,65 +21,68 @@
 //!  StoreFsm (one: messages without a peer)        ◄─────────────┘ (to the PeerFsm)
 //! ```
 //!
-//! | on disk | written by | when |
-//! |---|---|---|
-//! | raftdb: log entries, `RaftLocalState` | the raft poller, for all peers of a round at once | each `Ready`; synced if it promises something |
-//! | kvdb: data, `RaftApplyState` | the apply poller, for all regions of a round at once | entries applied; not synced, as the log is the redo log |
-//! | kvdb: `RegionLocalState`, states of a snapshot | the raft poller | a `Ready` brings a snapshot; synced before raftdb is written |
-//! | kvdb: data of a snapshot, *Normal* | the region worker | the data is in place; synced |
-//! | raftdb: deletion of old entries | the raftlog-gc worker | the log was compacted; after kvdb was synced |
+//! | on disk | written by | when | fsync |
+//! |---|---|---|---|
+//! | raftdb: log entries, `RaftLocalState` | the raft poller, in one batch per round | for each `Ready` | if the term, the vote or the entries changed |
+//! | kvdb: data, `RaftApplyState` | the apply poller, in one batch per round | entries are applied | not needed, because the Raft log is the write-ahead log |
+//! | kvdb: `RegionLocalState`, states of new regions | the apply poller, in the same batch | a split or a membership change is applied | yes, before any response |
+//! | kvdb: `RegionLocalState`, states from a snapshot | the raft poller | a `Ready` contains a snapshot | yes, before raftdb is written |
+//! | kvdb: tombstone | the raft poller | a peer is destroyed | yes, before raftdb is written |
+//! | kvdb: snapshot data, state *Normal* | the region worker | a snapshot is installed | yes |
+//! | raftdb: deletion of old entries | the raftlog-gc worker | the log was compacted | kvdb is synced first |
 //!
 //! # A write, from end to end
 //!
 //! ```text
-//!  1  RaftStorage::async_write                 makes a command of the request            client's thread
-//!  2  RaftRouter::send_command                 puts it into the mailbox of the PeerFsm
-//!  3  Peer::propose_raft_command               checks it, and proposes it to Raft        raft poller, leader
-//!  4  Peer::send_proposals                     its callback goes ahead to the ApplyFsm
-//!  5  Peer::handle_raft_ready_append           its entry joins the round's batch
-//!  6  Peer::send_ahead                         and goes to the other peers: they do 5 and 7, and acknowledge
-//!  7  RaftPoller::end                          one write, one sync for all peers of the round
-//!  8  Peer::post_raft_ready                    a quorum has it: committed, handed to the ApplyFsm
-//!  9  Apply::apply_entry                       epoch and range are checked again; put into a batch   apply poller
-//! 10  ApplyContext::write                      data and applied index, in one batch
-//! 11  Callback::invoke                         the client is answered
-//! 12  Peer::on_apply_res                       Raft learns what is applied                raft poller
+//!  1  RaftStorage::async_write        builds a command from the request              client's thread
+//!  2  RaftRouter::send_command        puts it into the mailbox of the PeerFsm
+//!  3  Peer::propose_raft_command      checks it and proposes it to Raft              raft poller, leader
+//!  4  Peer::send_proposals            sends its callback to the ApplyFsm
+//!  5  Peer::handle_raft_ready_append  adds its entry to the round's write batch
+//!  6  Peer::send_ahead                sends it to the followers, which do 5 and 7
+//!  7  RaftPoller::end                 writes and fsyncs once for the whole round
+//!  8  Peer::post_raft_ready           sends it to the ApplyFsm once it is committed
+//!  9  Apply::apply_entry              rechecks epoch and range, adds it to a batch   apply poller
+//! 10  ApplyContext::write             writes data and applied index atomically
+//! 11  Callback::invoke                responds to the client
+//! 12  Peer::on_apply_res              reports the applied index to Raft              raft poller
 //! ```
 //!
-//! # Where to read on
+//! # Files
 //!
-//! | file | what it tells |
+//! | file | content |
 //! |---|---|
-//! | `command.rs`, `peer_message.rs` | what comes from outside: made once at the edge, whole from then on |
-//! | `msg.rs`, `task.rs` | everything that FSMs and workers say to each other |
-//! | `context.rs`, `router.rs` | what a store is given: engines, network, clock, workers; its addresses |
-//! | `operation/` | what peers do, one operation a file: start here |
+//! | `command.rs`, `peer_message.rs` | requests and Raft messages, validated once when they enter the store |
+//! | `msg.rs`, `task.rs` | the messages between FSMs, and the tasks of background workers |
+//! | `context.rs`, `router.rs` | the store's dependencies (engines, network, clock, workers), and message routing |
+//! | `operation/` | the behavior of peers, one operation per file: start here |
 //! | `peer.rs`, `peer/` | the state of a peer, with one file for each of its parts |
 //! | `apply.rs` | the state of an apply FSM |
-//! | `cache_budget.rs` | memory for the ends of all logs |
-//! | `disk.rs` | room on the disk here, and on those of the others |
-//! | `proposals.rs` | commands that wait to be applied, and how each is answered exactly once |
-//! | `local_reader.rs` | reads under a lease, on the reader's thread |
-//! | `fsm/` | the three FSMs as tables of messages; the round of a poller |
-//! | `peer_storage/` | one peer's log and states on disk, and the snapshot that it makes or installs |
-//! | `meta/` | what is kept about regions: keys, values, questions about a region |
-//! | `runner/` | background workers: snapshots, ranges to be cleared, log entries to be deleted |
-//! | `ticker.rs` | periodic jobs |
-//! | `bootstrap.rs`, `system.rs` | first steps of a store; the whole put together, with threads or without |
-//! | `restore_guard.rs`, `forced.rs` | directories restored from old copies; recovery after a lost majority |
+//! | `cache_budget.rs` | the memory limit that all entry caches share |
+//! | `disk.rs` | free disk space on this store and on the other stores |
+//! | `proposals.rs` | proposed commands that wait to be applied, each of which gets exactly one response |
+//! | `local_reader.rs` | lease reads, served on the caller's thread |
+//! | `fsm/` | message dispatch of the three FSMs, and the round of a poller |
+//! | `peer_storage/` | one peer's log and states on disk, and the snapshot that it generates or installs |
+//! | `meta/` | region metadata: keys, values, and checks of ranges and epochs |
+//! | `runner/` | background workers for snapshots, range deletion and log garbage collection |
+//! | `ticker.rs` | timers for periodic jobs |
+//! | `bootstrap.rs`, `system.rs` | initializing a new store, and starting a store with or without threads |
+//! | `restore_guard.rs`, `forced.rs` | detection of restored directories, and recovery after the loss of a quorum |
 //!
-//! # What always holds
+//! # Invariants
 //!
-//! 1. What a message or an answer says is as durable as it must be, on this store, before it leaves.
-//! 2. `truncated ≤ applied ≤ handed out ≤ committed ≤ last` for each peer; `applied ≤ last` also after a power cut.
-//! 3. Data and applied index of a region move in one batch: an entry takes effect once.
-//! 4. Log entries are deleted only when kvdb is durable beyond them.
-//! 5. Each command is answered exactly once: by its result, by a refusal, or, if nobody can know, by *outcome unknown*.
-//! 6. After a failed write or sync a store says nothing more.
+//! 1. The state that a message or a response depends on is durable on this store before it is sent.
+//! 2. For each peer, the log indexes satisfy `truncated ≤ applied ≤ sent to the apply FSM ≤ committed ≤
+//!    last`. `applied ≤ last` also holds after a power loss.
+//! 3. A region's data and its applied index are written atomically, so each entry takes effect exactly once.
+//! 4. Log entries are deleted only after their effects are durable in kvdb.
+//! 5. Each command gets exactly one response: its result, a rejection, or *outcome unknown*.
+//! 6. After a failed write or fsync, a store sends no more messages or results.
 //!
-//! # What we left out
+//! # Differences from TiKV
 //!
-//! Of TiKV's raftstore there is no merge, no asynchronous write, and no SST ingestion.
+//! This raftstore has no region merge, no asynchronous log writes and no SST ingestion.
 
 pub mod apply;
 pub mod bootstrap;
@@ -113,17 +119,17 @@ pub use peer::{
     lifecycle as life, quorum_probe, reads, ready_state as work, region_size, transfer_targets as heirs,
 };
 
-/// Id of a region. 0 means none.
+/// The id of a region. 0 means no region.
 pub type RegionId = u64;
-/// Id of a store. 0 means none.
+/// The id of a store. 0 means no store.
 pub type StoreId = u64;
 
-/// Index of the last log entry, applied and truncated, of a region that was bootstrapped or split off, not created by a
-/// message (those start at 0).
+/// The initial log index of a region that was created by bootstrap or by a split. The region's last, applied
+/// and truncated indexes all start here. A peer that was created by a Raft message starts at 0 instead.
 pub const RAFT_INIT_LOG_INDEX: u64 = 5;
-/// Term of that entry.
+/// The term of the initial log position, [`RAFT_INIT_LOG_INDEX`].
 pub const RAFT_INIT_LOG_TERM: u64 = 5;
-/// First `conf_ver` of a region.
+/// The `conf_ver` in the epoch of a cluster's first region.
 pub const INIT_EPOCH_CONF_VER: u64 = 1;
-/// First `version` of a region.
+/// The `version` in the epoch of a cluster's first region.
 pub const INIT_EPOCH_VERSION: u64 = 1;

@@ -1,4 +1,4 @@
-//! Everything that FSMs say to each other.
+//! The messages that the peer, apply and store FSMs receive.
 //!
 //! | message | from → to | may be lost |
 //! |---|---|---|
@@ -27,63 +27,66 @@ use super::peer_message::{ENTRY_OVERHEAD_BYTES, PeerMessage};
 use super::{RegionId, StoreId};
 use crate::engine;
 
-/// Answer to a command.
+/// The result of a command, as it is passed to the command's callback.
 #[derive(Clone)]
 pub struct CmdResult {
-    /// What the client is told.
+    /// The response for the client.
     pub response: RaftCmdResponse,
-    /// For a `Snap` command: the data, as of the applied index at which the command took its turn.
+    /// For a `Snap` command, a view of the data as of the applied index at which the command was executed.
     pub snapshot: Option<RegionSnapshot>,
 }
 
-/// A view of one region's data.
+/// A consistent, read-only view of one region's data.
 #[derive(Clone)]
 pub struct RegionSnapshot {
-    /// All data of the store; readers stay within `region`.
+    /// An engine snapshot of the whole store. Readers must stay within the range of `region`.
     pub snapshot: engine::Snapshot,
-    /// The region at that moment: its range and epoch.
+    /// The region's range and epoch when the view was taken.
     pub region: Arc<metapb::Region>,
     /// Term in which the read was served.
     pub term: u64,
-    /// What had been applied.
+    /// The region's applied index when the view was taken.
     pub applied_index: u64,
 }
 
-/// Answers one command, exactly once: [`Callback::invoke`] takes the callback itself. A callback that is dropped instead
-/// answers [`Dropped`], which callers treat as *outcome unknown*: right for a store that stops, and for a command whose entry
-/// was covered by a snapshot before this peer could apply it ([`Callback::outcome_unknown`]); otherwise a bug.
+/// Delivers the response to one command. It runs exactly once, because [`Callback::invoke`] consumes it.
+///
+/// A callback that is dropped without being invoked delivers [`Dropped`], which callers treat as *outcome
+/// unknown*. That is correct when this peer cannot know the outcome ([`Callback::outcome_unknown`]), for
+/// example because the store is stopping or a snapshot replaced the command's entry. Dropping a callback for
+/// any other reason is a bug.
 pub struct Callback(Option<Answer>);
 
 type Answer = Box<dyn FnOnce(std::result::Result<CmdResult, Dropped>) + Send>;
 
-/// The callback was dropped without an answer.
+/// The error that a caller gets when its callback was dropped: the command may or may not have taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dropped;
 
 impl Callback {
-    /// A callback that calls `answer`.
+    /// Creates a callback that passes the result to `answer`.
     pub fn new(answer: impl FnOnce(std::result::Result<CmdResult, Dropped>) + Send + 'static) -> Callback {
         Callback(Some(Box::new(answer)))
     }
 
-    /// A callback that nobody listens to, for commands that a store proposes to itself.
+    /// Creates a callback that discards the result, for commands that the store itself proposes.
     pub fn none() -> Callback {
         Callback(None)
     }
 
-    /// Answers.
+    /// Delivers `result` to the caller that is waiting for the command.
     pub fn invoke(mut self, result: CmdResult) {
         if let Some(answer) = self.0.take() {
             answer(Ok(result));
         }
     }
 
-    /// Gives up: nobody can tell whether the command took effect. The caller hears [`Dropped`].
+    /// Reports that it is unknown whether the command took effect. The caller receives [`Dropped`].
     pub fn outcome_unknown(self) {
         drop(self);
     }
 
-    /// Answers with a response without data.
+    /// Delivers `response` to the caller, without a view of the region's data.
     pub fn respond(self, response: RaftCmdResponse) {
         self.invoke(CmdResult { response, snapshot: None });
     }
@@ -103,42 +106,45 @@ impl std::fmt::Debug for Callback {
     }
 }
 
-/// A command on its way to its peer, and who waits for the answer.
+/// A command that is sent to a peer, together with the callback for its response.
 #[derive(Debug)]
 pub struct RaftCommand {
-    /// What to do.
+    /// The command to execute.
     pub command: Command,
-    /// If not 0: refuse with `StaleCommand` unless proposed in exactly this term. What makes a write depend on a read.
+    /// If not 0, the command is rejected with `StaleCommand` unless it is proposed in exactly this term. A
+    /// write that depends on an earlier read sets this to the term of that read.
     pub guard_term: u64,
-    /// Gets the answer.
+    /// The callback that receives the response.
     pub callback: Callback,
 }
 
-/// What a peer FSM handles.
+/// A message for a peer FSM.
 #[derive(Debug)]
 pub enum PeerMsg {
-    /// From a peer of the same region on another store.
+    /// A message from a peer of the same region on another store.
     RaftMessage(Box<PeerMessage>),
-    /// From this store's clients, or from the store itself.
+    /// A command from a client, or from the store itself.
     RaftCommand(Box<RaftCommand>),
-    /// One base tick has passed.
+    /// A timer message: one base tick (`raft_base_tick_ms`) has passed.
     Tick,
-    /// The apply side has applied entries.
+    /// A progress report from the region's apply FSM.
     ApplyRes(Box<ApplyRes>),
-    /// How a message that was sent has fared.
+    /// A delivery report from the transport, which must not be dropped.
     SignificantMsg(SignificantMsg),
-    /// Hints; losing one does no harm.
+    /// A notification that can be dropped without harm.
     CasualMsg(CasualMsg),
-    /// A split has given this peer, which a message had created before, its region.
+    /// A split has initialized this peer with the given region. A Raft message had already created the peer,
+    /// without a region.
     Born(Arc<metapb::Region>),
     /// The first message of every peer FSM.
     Start,
-    /// Only wakes the FSM up.
+    /// An empty message that causes the FSM to be polled.
     Noop,
 }
 
 impl PeerMsg {
-    /// About how many bytes of others' data it holds; 0 for a word.
+    /// Returns the approximate size of the message's payload in bytes, or 0 for a control message such as a
+    /// tick.
     pub fn bytes(&self) -> u64 {
         match self {
             PeerMsg::RaftMessage(message) => message.bytes(),
@@ -154,14 +160,15 @@ impl PeerMsg {
     }
 }
 
-/// How a message that was sent has fared. Never lost: Raft would take a peer for dead, or wait for ever.
+/// The transport's report on a message that a peer sent. Reports are never dropped, because Raft would
+/// otherwise misjudge a follower's state or wait forever for a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SignificantMsg {
-    /// A snapshot has been sent, or has got lost.
+    /// A snapshot transfer has succeeded or failed.
     SnapshotStatus {
         /// Raft id of the receiver.
         to_peer_id: u64,
-        /// How it ended.
+        /// Whether the transfer succeeded.
         status: SnapshotStatus,
     },
     /// A message could not be delivered.
@@ -171,71 +178,75 @@ pub enum SignificantMsg {
     },
 }
 
-/// What a worker has found when it looked at a region's data.
+/// The result of a split check, in which a worker scans a region's data to measure it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SizeFound {
-    /// The region's version then. A later one has another range.
+    /// The `version` of the region's epoch at the time of the scan. The result does not apply to later
+    /// versions, which have a different range.
     pub version: u64,
-    /// Bytes of keys and values.
+    /// Total size of the region's keys and values, in bytes.
     pub bytes: u64,
-    /// Where to cut, if it is too large.
+    /// The keys at which to split the region. Empty unless the region is too large.
     pub split_keys: Vec<Bytes>,
 }
 
-/// Hints from workers, and from the store's owner.
+/// A notification for a peer from a worker, the store FSM or the server. It can be dropped without harm.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CasualMsg {
-    /// The snapshot that this peer waits for has been generated, or could not be.
+    /// The generation of the snapshot that this peer requested has succeeded or failed.
     SnapshotGenerated,
-    /// The snapshot that this peer installs has been applied, or the attempt has ended.
+    /// The region worker has finished or abandoned the installation of this peer's snapshot.
     SnapshotApplied,
-    /// The store is about to stop: if this peer leads, it should hand over.
+    /// The store is about to stop. If this peer is the leader, it should transfer leadership.
     HandOver,
-    /// Nobody else is likely to lead: campaign now.
+    /// The peer should start an election now, because no other peer is likely to become the leader.
     Campaign,
-    /// If this peer sleeps, it should ask whether it is still a member, and sleep on.
+    /// The periodic liveness check. A hibernating peer asks the scheduler whether it is still a member,
+    /// without waking up.
     AskInSleep,
-    /// The region was measured; `None` if that has failed.
+    /// The result of a split check, or `None` if the check failed.
     SizeFound(Option<SizeFound>),
     /// The checksum of the region's data was computed.
     HashComputed {
-        /// Entry that the data was of.
+        /// The log index as of which the checksum was computed.
         index: u64,
         /// The checksum; empty if the store skipped the computation to stay within its budget.
         hash: Bytes,
     },
-    /// The scheduler does not know this peer.
+    /// The scheduler reports that this peer is no longer a member of its region.
     Gone {
-        /// Its Raft id.
+        /// Raft id of the removed peer.
         peer_id: u64,
-        /// It is no member as of these members.
+        /// A region epoch in which the peer is not a member.
         since: metapb::RegionEpoch,
     },
 }
 
-/// What the store FSM handles.
+/// A message for the store FSM.
 #[derive(Debug)]
 pub enum StoreMsg {
-    /// For a region without a peer here: may create one, or tells the sender that its peer is gone.
+    /// A Raft message for a region that has no peer on this store. The store FSM may create the peer, or tell
+    /// the sender that it was removed from the region.
     RaftMessage(Box<PeerMessage>),
-    /// One base tick has passed.
+    /// A timer message: one base tick (`raft_base_tick_ms`) has passed.
     Tick,
-    /// Regions were split off, and their peers here have all that they need: bring them to life.
+    /// A request to start the peers of regions that a split has created. Their state is already on disk.
     Births(Vec<Birth>),
-    /// A store cannot be reached; told at a limited rate.
+    /// Another store is unreachable. The store FSM forwards this to the peers at a limited rate.
     StoreUnreachable {
-        /// Which.
+        /// Id of the unreachable store.
         store_id: StoreId,
     },
-    /// The first message.
+    /// The first message that the store FSM receives.
     Start {
-        /// This store.
+        /// The id and address of this store.
         store: metapb::Store,
     },
 }
 
 impl StoreMsg {
-    /// About how many bytes of others' data it holds; 0 for a word.
+    /// Returns the approximate size of the message's payload in bytes, or 0 for a control message such as a
+    /// tick.
     pub fn bytes(&self) -> u64 {
         match self {
             StoreMsg::RaftMessage(message) => message.bytes(),
@@ -247,68 +258,71 @@ impl StoreMsg {
     }
 }
 
-/// A peer that comes into being by a split.
+/// A new peer that a split has created and that the store FSM must start.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Birth {
-    /// Its region.
+    /// The new region that the peer belongs to.
     pub region: Arc<metapb::Region>,
-    /// Whether it should lead, as the old region is led from here.
+    /// Whether the peer should start an election at once. True if this store leads the region that was split.
     pub campaigns: bool,
 }
 
-/// A command that waits for its entry to be applied.
+/// The callback of a proposed command, which waits until the command's log entry is applied.
 #[derive(Debug)]
 pub struct Proposal {
-    /// Index at which it was proposed.
+    /// The log index at which the command was proposed.
     pub index: u64,
-    /// Term in which it was proposed: another term at this index means that it was overwritten.
+    /// The term in which the command was proposed. If the entry at `index` has another term, a later leader
+    /// overwrote the command.
     pub term: u64,
-    /// Gets the answer.
+    /// The callback that receives the response.
     pub callback: Callback,
 }
 
-/// What an apply FSM handles.
+/// A message for an apply FSM.
 #[derive(Debug)]
 pub enum ApplyMsg {
-    /// The peer starts, or starts again after a snapshot: what it has applied so far.
+    /// Resets the apply FSM to the given state, for example after the peer has installed a snapshot.
     Registration(Box<Registration>),
-    /// Commands that were proposed; they arrive before their entries.
+    /// The callbacks of newly proposed commands. They arrive before the corresponding committed entries.
     Proposals(Vec<Proposal>),
-    /// Committed entries, each handed out once, in order.
+    /// Committed entries to apply. The peer sends each entry once, in log order.
     Apply {
-        /// Raft term of the peer when it handed them over.
+        /// The peer's Raft term when it sent the entries.
         term: u64,
-        /// The entries.
+        /// The committed entries, in log order.
         entries: Vec<Entry>,
     },
-    /// The peer waits for something to be applied: tell it at once what has been.
+    /// A request to report the applied index immediately, because the peer is waiting for it to advance.
     Report,
-    /// Nobody has led the region for long: whoever waits for a command hears that its outcome is unknown.
+    /// The region has had no leader for a long time. All pending proposals are completed with *outcome
+    /// unknown*.
     Abandon,
-    /// Make a snapshot of the region as applied so far.
+    /// A request to generate a snapshot of the region as of the current applied index.
     Snapshot(GenSnapTask),
-    /// The peer goes away: answer what waits, forget the rest, confirm.
+    /// The peer is being destroyed or halted. The apply FSM completes its pending proposals, ignores further
+    /// entries, and confirms with [`ApplyRes::Destroyed`].
     Destroy,
-    /// Only wakes the FSM up.
+    /// An empty message that causes the FSM to be polled.
     Noop,
 }
 
 impl ApplyMsg {
-    /// About how many bytes of data it holds; 0 for a word.
+    /// Returns the approximate size in bytes of the entries in the message, or 0 if it has no entries.
     pub fn bytes(&self) -> u64 {
         let ApplyMsg::Apply { entries, .. } = self else { return 0 };
         entries.iter().map(|entry| (ENTRY_OVERHEAD_BYTES + entry.data.len()) as u64).sum()
     }
 }
 
-/// State with which an apply FSM starts.
+/// The initial state of an apply FSM, which its peer provides.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Registration {
     /// Raft id of the peer.
     pub peer_id: u64,
-    /// The region.
+    /// The peer's region, as of the applied index.
     pub region: Arc<metapb::Region>,
-    /// What has been applied.
+    /// The applied index and the truncated state.
     pub apply_state: RaftApplyState,
     /// Term of the entry applied last.
     pub applied_term: u64,
@@ -316,64 +330,65 @@ pub struct Registration {
     pub term: u64,
 }
 
-/// Asks for a snapshot.
+/// A peer's request to its apply FSM to generate a snapshot of the region.
 #[derive(Clone, Debug)]
 pub struct GenSnapTask {
-    /// Region.
+    /// Id of the region to take the snapshot of.
     pub region_id: RegionId,
-    /// Gets the snapshot message; dropped without one if generating failed.
+    /// The channel for the generated snapshot. It is closed without a value if generation fails.
     pub notifier: SyncSender<Snapshot>,
 }
 
-/// What the apply side has done.
+/// A report from an apply FSM to its peer.
 #[derive(Clone, Debug)]
 pub enum ApplyRes {
-    /// Entries were applied and written.
+    /// Entries were applied, and their changes were written to kvdb.
     Applied {
-        /// State after it.
+        /// The apply state after these entries.
         apply_state: RaftApplyState,
         /// Term of the entry applied last.
         applied_term: u64,
-        /// What the peer must follow up, in order.
+        /// The results of admin commands that the peer must act on, in log order.
         results: Vec<ExecResult>,
-        /// Bytes written.
+        /// Bytes that were written to kvdb since the previous report.
         written_bytes: u64,
     },
-    /// The apply FSM is gone, as asked by [`ApplyMsg::Destroy`].
+    /// The apply FSM has stopped, as requested by [`ApplyMsg::Destroy`].
     Destroyed,
 }
 
-/// What the peer must follow up once a command has been applied.
+/// The result of an applied admin command. The apply FSM sends it to the peer, which updates its own state.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ExecResult {
-    /// The log may be deleted up to the truncated state.
+    /// The log was compacted: entries up to the new truncated index may be deleted.
     CompactLog {
         /// Last index that may be deleted.
         truncated_index: u64,
-        /// First index of the log before.
+        /// The first index of the log before this compaction.
         first_index: u64,
     },
-    /// The members have changed.
+    /// A membership change was applied.
     ChangePeer {
-        /// Index of the entry.
+        /// Log index of the membership change.
         index: u64,
-        /// What has happened to whom.
+        /// The kind of change, and the peer that it affects.
         change: ChangePeer,
-        /// The region now.
+        /// The region after the change.
         region: Arc<metapb::Region>,
     },
     /// The leader has announced the checksum on which a majority of the voters agrees.
     VerifyHash {
-        /// Entry that the data was of.
+        /// The log index as of which the checksum was computed.
         index: u64,
-        /// The checksum.
+        /// The majority's checksum.
         hash: Bytes,
     },
-    /// The region has become several.
+    /// The region was split into several regions.
     Split {
-        /// All parts, by their keys; one of them is the old region.
+        /// All regions after the split, in key order. One of them keeps the id of the original region.
         parts: Vec<Arc<metapb::Region>>,
-        /// Those of the new ones whose peer on this store has come into being. Others have a later peer here, which gets a snapshot.
+        /// The new regions whose peer on this store the split has initialized. For each of the other new
+        /// regions, this store has a newer peer, which will receive a snapshot.
         born: Vec<RegionId>,
     },
 }

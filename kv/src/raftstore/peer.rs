@@ -64,48 +64,51 @@ use crate::snap::{Backoff, SnapPin};
 #[doc(hidden)]
 pub use self::ready_state::{Held, Writing};
 
-/// Longest wait between two snapshots of a region that do not get through, in election timeouts.
+/// Maximum backoff between two attempts to send a snapshot of a region, in election timeouts.
 const SNAP_WAIT_MAX: u32 = 16;
-/// See [`raft::Config::inflight_lost_after`]. The transport says of each message that it loses, so a full window means a slow network.
+/// The value of [`raft::Config::inflight_lost_after`]. It is high because the transport reports each message
+/// that it loses, so a full in-flight window usually means a slow network.
 const INFLIGHT_LOST_AFTER: u32 = 10;
 
-/// One region's replica on this store, as its peer FSM owns it.
+/// The state of one region's replica on this store, which its peer FSM owns.
 ///
-/// Only [`RawNode`] holds what is persisted, by way of [`PeerStorage`]; everything else is volatile. Each concern is a type that
-/// keeps its own invariants; between them hold ([`Peer::check`]):
-/// 1. `truncated ≤ applied ≤ handed ≤ committed`, unless a snapshot is on its way in;
-/// 2. while the storage waits for the data of a snapshot, so does the peer: [`ReadyState`] is *Installing*.
+/// All persistent state is in the [`RawNode`] and its [`PeerStorage`]. The other fields are lost on a
+/// restart. Each field's type keeps its own invariants, and [`Peer::check`] asserts two that span fields:
+/// 1. `truncated ≤ applied ≤ sent to the apply FSM ≤ committed`, unless a snapshot is waiting or being
+///    installed.
+/// 2. While the storage is installing a snapshot, the [`ReadyState`] is *Installing*.
 pub struct Peer {
-    // ---- who it is; never changes, but for its role in its region ----
+    // ---- identity: constant, except for the role (learner or voter) ----
     region_id: RegionId,
     peer: metapb::Peer,
-    /// How it is named in logs.
+    /// The prefix that identifies this peer in log messages.
     tag: String,
 
     // ---- Raft ----
-    /// The consensus module, and below it what is on disk.
+    /// The Raft node, which owns the peer's storage.
     pub(super) raft_group: RawNode<PeerStorage>,
-    /// Where the other peers are.
+    /// The stores of the peers that have sent messages to this peer, for addressing responses.
     pub(super) peer_cache: PeerCache,
-    /// How full their disks are.
+    /// The disk usage that the other peers have reported.
     pub(super) mate_disks: MateDisks,
     /// Followers that have been silent for `peer_down_ticks`. Used only while this peer is the leader.
     pub(super) silences: DownPeers,
 
-    // ---- the Ready at hand ----
+    // ---- the current Ready ----
     /// The state of the `Ready` that is being processed.
     pub(super) work: ReadyState,
-    /// The snapshots that Raft has taken.
+    /// The snapshots that Raft has accepted and that are not installed yet.
     pub(super) incoming_snapshots: IncomingSnapshots,
-    /// How soon it may make another snapshot.
+    /// The backoff that limits how often this peer generates a snapshot.
     pub(super) snap_backoff: Backoff,
 
     // ---- commands ----
-    /// Proposed in this round, and on their way to the apply side.
+    /// The callbacks of commands that were proposed in this round and are not sent to the apply FSM yet.
     pub(super) apply_proposals: Vec<Proposal>,
-    /// Reads that wait for a quorum's word, or for the apply side.
+    /// Reads that wait for a quorum to confirm the leadership, or for the apply FSM to reach their read
+    /// index.
     pub(super) pending_reads: PendingReads,
-    /// For how long nobody else can lead, and who may read because of it.
+    /// The leader's lease, during which reads need no confirmation from a quorum.
     pub(super) lease: Lease,
     /// The membership change that waits for proof of a live quorum.
     pub(super) quorum_probes: QuorumProbes,
@@ -113,9 +116,9 @@ pub struct Peer {
     // ---- apply, log compaction ----
     /// The entries that were sent to the apply FSM, and whether a progress report is outstanding.
     pub(super) handed: ApplyProgress,
-    /// Whom it has sent snapshots, as leader.
+    /// The followers to which this peer, as the leader, has sent a snapshot and which are still catching up.
     pub(super) catching_up: CatchingUp,
-    /// How large the region is.
+    /// The estimated size of the region, for split checks.
     pub(super) size: RegionSize,
     /// The checksums of this replica and of the majority.
     pub(super) checksums: Checksums,
@@ -125,27 +128,27 @@ pub struct Peer {
     pub(super) unreported_halt: Option<u64>,
 
     // ---- time ----
-    /// Its periodic jobs.
+    /// The timers of the peer's periodic jobs.
     pub(super) ticker: Ticker<PeerTick>,
-    /// Whether it hears ticks at all.
+    /// Whether the peer is awake or hibernating.
     pub(super) hibernation: Hibernation,
 
-    // ---- life ----
+    // ---- lifecycle ----
     /// The stage between the peer's creation and its destruction.
     pub(super) life: Lifecycle,
     /// The last contact with the leader.
     pub(super) contact: LeaderContact,
-    /// Peers that were asked to lead instead, as the store is about to stop.
+    /// The peers that were tried as targets of a leader transfer, because the store is about to stop.
     pub(super) heirs: TransferTargets,
-    /// What the observer was told last.
+    /// The status that was last reported to the observer.
     told: Option<PeerStatus>,
 }
 
 impl Peer {
-    /// A peer of `region` on this store, from what is on disk.
+    /// Creates this store's peer of `region` from its state on disk.
     ///
     /// # Errors
-    /// [`Error::Corrupt`], or the engine's, if the disk does not make sense.
+    /// [`Error::Corrupt`] if the state on disk is inconsistent. Also fails if the storage engine fails.
     pub fn new(ctx: &StoreContext, region: metapb::Region, peer: metapb::Peer) -> Result<Peer> {
         let tag = format!("[region {}, peer {}, store {}]", region.id, peer.id, peer.store_id);
         let region_id = region.id;
@@ -194,43 +197,44 @@ impl Peer {
         })
     }
 
-    /// The peer of `region` on `store_id`.
+    /// Returns the peer of `region` on store `store_id`.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if the region has none there.
+    /// [`Error::Corrupt`] if the region has no peer on that store.
     pub fn find_own(region: &metapb::Region, store_id: StoreId) -> Result<metapb::Peer> {
         find_peer(region, store_id).cloned().ok_or_else(|| {
             Error::Corrupt(format!("region {} is on store {store_id}, but has no peer here", region.id))
         })
     }
 
-    /// Id of its region.
+    /// Returns the id of the peer's region.
     pub fn region_id(&self) -> RegionId {
         self.region_id
     }
 
-    /// Itself.
+    /// Returns the peer's metadata: its id, store and role.
     pub fn peer(&self) -> metapb::Peer {
         self.peer
     }
 
-    /// How it is named in logs.
+    /// Returns the prefix that identifies this peer in log messages.
     pub fn tag(&self) -> &str {
         &self.tag
     }
 
-    /// Its Raft id.
+    /// Returns the peer's Raft id.
     pub fn peer_id(&self) -> u64 {
         self.peer.id
     }
 
-    /// The region has changed: everybody on this store hears of it.
+    /// Updates the region's metadata in memory, both in the peer's storage and in the store-wide metadata.
     pub fn set_region(&mut self, ctx: &StoreContext, region: Arc<metapb::Region>) {
         self.mut_store().set_region(Arc::clone(&region));
         self.publish_region(ctx, region);
     }
 
-    /// Everybody on this store hears of the region, and of who leads it. Its own role may have changed.
+    /// Publishes `region` and its current leader in the store-wide metadata. Also updates this peer's own
+    /// role from `region`.
     pub fn publish_region(&mut self, ctx: &StoreContext, region: Arc<metapb::Region>) {
         if let Some(own) = find_peer_by_id(&region, self.peer_id()) {
             self.peer = *own;
@@ -240,37 +244,38 @@ impl Peer {
         meta.set_leader(self.region_id, self.leader_id());
     }
 
-    /// The region, as applied.
+    /// Returns the region's metadata as of the last applied entry that this peer knows of.
     pub fn region(&self) -> &Arc<metapb::Region> {
         self.get_store().region()
     }
 
-    /// What is on disk.
+    /// Returns the peer's storage, which holds its log and its persistent states.
     pub fn get_store(&self) -> &PeerStorage {
         self.raft_group.storage()
     }
 
-    /// What is on disk, to be written.
+    /// Returns the peer's storage for writing.
     pub fn mut_store(&mut self) -> &mut PeerStorage {
         self.raft_group.storage_mut()
     }
 
-    /// Whether it leads its region.
+    /// Returns whether this peer is the leader of its region.
     pub fn is_leader(&self) -> bool {
         self.raft_group.role() == Role::Leader
     }
 
-    /// Its Raft term.
+    /// Returns the peer's current Raft term.
     pub fn term(&self) -> u64 {
         self.raft_group.term()
     }
 
-    /// Raft id of the leader that it knows of; 0 if none.
+    /// Returns the Raft id of the leader that this peer knows, or 0 if it knows none.
     pub fn leader_id(&self) -> u64 {
         self.raft_group.leader_id()
     }
 
-    /// The peer with this Raft id: of its region, or one that has spoken to us.
+    /// Looks up a peer by its Raft id, among the region's members and then among the senders of earlier
+    /// messages.
     pub fn get_peer_from_cache(&self, peer_id: u64) -> Option<metapb::Peer> {
         find_peer_by_id(self.region(), peer_id).or_else(|| self.peer_cache.get(peer_id)).copied()
     }
@@ -287,32 +292,32 @@ impl Peer {
         }
     }
 
-    /// Whether a snapshot is being installed.
+    /// Returns whether this peer is installing a snapshot.
     pub fn is_applying_snapshot(&self) -> bool {
         self.work.is_installing()
     }
 
-    /// Whether a snapshot has arrived whose data is not in place yet.
+    /// Returns whether this peer has a snapshot that is waiting to be installed or is being installed.
     pub fn has_incoming_snapshot(&self) -> bool {
         self.work.is_installing() || self.work.is_postponed()
     }
 
-    /// Whether it takes part; otherwise it is on its way out.
+    /// Returns whether this peer is operating normally, that is, neither removed, halted nor being destroyed.
     pub fn is_alive(&self) -> bool {
         self.life.is_alive()
     }
 
-    /// Whether nothing of it is left, or will be after this round.
+    /// Returns whether this peer is destroyed, or will be at the end of the current round.
     pub fn is_destroyed(&self) -> bool {
         self.life.is_destroyed()
     }
 
-    /// Whether everything that was handed to the apply side has been applied.
+    /// Returns whether the apply FSM has reported that it applied all entries that were sent to it.
     pub fn is_apply_idle(&self) -> bool {
         self.get_store().applied_index() == self.handed.last_index()
     }
 
-    /// What it looks like from outside.
+    /// Returns the peer's externally visible state.
     pub fn status(&self) -> PeerStatus {
         PeerStatus {
             region: self.region().clone(),
@@ -336,7 +341,7 @@ impl Peer {
         status
     }
 
-    /// What it looks like, if that has changed since the last call.
+    /// Returns the peer's status if it has changed since the last call.
     pub fn take_changed_status(&mut self) -> Option<PeerStatus> {
         if self.told.as_ref().is_some_and(|told| self.looks_like(told)) {
             return None;
@@ -345,8 +350,8 @@ impl Peer {
         self.told.clone()
     }
 
-    /// Whether `told` is what [`Peer::status`] would say. After most rounds it is, and comparing is cheaper than saying it. The size is
-    /// an estimate, and no news by itself.
+    /// Returns whether `told` equals the current [`Peer::status`]. It usually does, and comparing is cheaper
+    /// than building a new status. The region's size is ignored, because it is only an estimate.
     fn looks_like(&self, told: &PeerStatus) -> bool {
         told.raft == self.raft_status()
             && told.apply_state == *self.get_store().apply_state()
@@ -356,7 +361,8 @@ impl Peer {
             && is_same_region(&told.region, self.region())
     }
 
-    /// Members that wait for a snapshot: what they need next, the log has no more.
+    /// Returns the members that need a snapshot, because the entries that they lack were compacted. Empty
+    /// unless this peer is the leader.
     fn pending(&self) -> impl Iterator<Item = u64> + '_ {
         let (truncated, leads) = (self.get_store().truncated_index(), self.raft_group.is_leader());
         let members = self.region().peers.iter().filter(move |_| leads).map(|peer| peer.id);
@@ -365,7 +371,7 @@ impl Peer {
         })
     }
 
-    /// Asserts the invariants that the type's doc lists.
+    /// Asserts the invariants that are listed on [`Peer`], in debug builds.
     pub fn check(&self) {
         let (store, handed) = (self.get_store(), self.handed.last_index());
         if !self.has_incoming_snapshot() {
@@ -379,66 +385,69 @@ impl Peer {
     }
 }
 
-/// Where peers are that have spoken to us; those of the region are known anyway. Ids are what others claim, so there is room for
-/// `STRANGERS_MAX`.
+/// Maps the Raft ids of message senders to their stores, so that a peer can respond to senders that are not
+/// in its member list. Senders can claim any id, so the cache holds at most `STRANGERS_MAX` entries.
 #[derive(Debug, Default)]
 pub struct PeerCache(BTreeMap<u64, metapb::Peer>);
 
-/// More than a region ever has peers.
+/// Capacity of the [`PeerCache`]. It is far above the number of peers in a region.
 const STRANGERS_MAX: usize = 64;
 
 impl PeerCache {
-    /// A message came from this peer.
+    /// Records the sender of a message.
     pub fn insert(&mut self, peer: metapb::Peer) {
         self.0.insert(peer.id, peer);
         if self.0.len() > STRANGERS_MAX {
-            // Ids rise: who is newest is most likely still there.
+            // Evict the lowest id. Ids only increase, so newer peers are more likely to still exist.
             self.0.pop_first();
         }
     }
 
-    /// This peer is a member no more.
+    /// Forgets a peer that was removed from the region.
     pub fn remove(&mut self, peer_id: u64) {
         self.0.remove(&peer_id);
     }
 
-    /// The peer with this Raft id.
+    /// Returns the cached peer with the Raft id `peer_id`.
     pub fn get(&self, peer_id: u64) -> Option<&metapb::Peer> {
         self.0.get(&peer_id)
     }
 }
 
-/// A snapshot that may be installed: its file stays, and other regions keep out of its range, as long as this is there.
+/// A received snapshot that may be installed. While this value exists, the snapshot's file is kept and its
+/// key range is reserved.
 pub struct Admitted {
     pin: SnapPin,
     _claim: RangeClaim,
 }
 
 impl Admitted {
-    /// With its file, and its range.
+    /// Combines the pin on the snapshot's file with the claim on its key range.
     pub fn new(pin: SnapPin, claim: RangeClaim) -> Admitted {
         Admitted { pin, _claim: claim }
     }
 
-    /// Nobody needs the file any more.
+    /// Releases the snapshot's range, and deletes its file unless the file has another pin.
     pub fn discard(self) {
-        log::debug!("snapshot {:?} has served its turn", self.pin.key());
+        log::debug!("snapshot {:?} is no longer needed", self.pin.key());
         self.pin.discard();
     }
 }
 
-/// The snapshots that Raft has taken, until they are installed. There may be several: Raft may take one before an earlier one has
-/// come out of a `Ready`, and then nobody knows which of them will.
+/// The snapshots that Raft has accepted and that are not installed yet. There can be several: Raft may accept
+/// a second snapshot before the first has appeared in a `Ready`, and the peer cannot tell which of them will
+/// appear.
 #[derive(Default)]
 pub struct IncomingSnapshots(Vec<Admitted>);
 
 impl IncomingSnapshots {
-    /// Raft has taken this one.
+    /// Adds a snapshot that Raft has accepted.
     pub fn push(&mut self, snapshot: Admitted) {
         self.0.push(snapshot);
     }
 
-    /// One that ends at `index` is installed: nobody needs its file any more, nor those that it has overtaken.
+    /// Discards all snapshots whose last index is at most `index`. Called when the snapshot at `index` has
+    /// been installed, which makes the older ones obsolete.
     pub fn discard_to(&mut self, index: u64) {
         let is_over = |snapshot: &Admitted| snapshot.pin.key().index <= index;
         let (over, still) = std::mem::take(&mut self.0).into_iter().partition(is_over);
@@ -447,13 +456,14 @@ impl IncomingSnapshots {
     }
 }
 
-/// A snapshot that is not answered within an election timeout is probably lost.
+/// Creates the backoff for generating snapshots. It starts at one election timeout, after which an
+/// unacknowledged snapshot is probably lost.
 fn snap_backoff(config: &RaftStoreConfig, region_id: u64) -> Backoff {
     let first = config.raft_election_timeout_ticks;
     Backoff::new(region_id, first, first.saturating_mul(SNAP_WAIT_MAX))
 }
 
-/// How Raft behaves under this configuration.
+/// Builds the configuration of a peer's Raft node from the raftstore's configuration.
 fn raft_config(config: &RaftStoreConfig, peer_id: u64, applied: u64) -> raft::Config {
     let read_mode = match config.read_mode {
         ReadMode::Lease => raft::ReadMode::Lease,
@@ -470,9 +480,11 @@ fn raft_config(config: &RaftStoreConfig, peer_id: u64, applied: u64) -> raft::Co
         inflight_lost_after: INFLIGHT_LOST_AFTER,
         max_uncommitted_bytes: config.raft_uncommitted_bytes_max,
         max_unapplied_bytes: config.raft_unapplied_bytes_max,
-        // A leader that nobody hears steps down: without it, it would keep its clients waiting, and leases would be unsafe.
+        // A leader that cannot reach a quorum steps down. Otherwise its clients would keep waiting, and
+        // leases would be unsafe.
         check_quorum: true,
-        // A peer that was cut off asks before it raises its term: else it would depose a healthy leader when it returns.
+        // A partitioned peer does not raise its term without a quorum, so it cannot depose a healthy leader
+        // when it returns.
         pre_vote: true,
         lazy_commit: true,
         read_mode,

@@ -1,5 +1,5 @@
-//! Messages of other stores' peers. A [`PeerMessage`] is made once, where a message enters the store; it has all its parts, and is
-//! for this store.
+//! Messages from peers on other stores. A [`PeerMessage`] is validated once, when it enters the store, so it
+//! has all required fields and is addressed to this store.
 
 use bytes::Bytes;
 use proto::disk_usage::DiskUsage;
@@ -9,76 +9,78 @@ use proto::raft_serverpb::{ExtraMessage, ExtraMessageType, RaftMessage};
 
 use super::{RegionId, StoreId};
 
-/// What an entry takes in memory beside its data, in bytes.
+/// Estimated memory use of a log entry apart from its data, in bytes.
 pub const ENTRY_OVERHEAD_BYTES: usize = 64;
-/// A message that brings no entries is a word up to this length, in bytes.
+/// Maximum payload in bytes with which a message without entries still counts as a control message of size 0.
 const WORD_BYTES_MAX: usize = 4 << 10;
 
 /// A message of a peer on another store, for one on this store.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeerMessage {
-    /// Their region. Never 0.
+    /// Id of the region that both peers belong to. Never 0.
     pub region_id: RegionId,
-    /// Who sent it.
+    /// The sending peer.
     pub from: Peer,
-    /// For whom it is.
+    /// The receiving peer.
     pub to: Peer,
-    /// The region, as the sender knew it.
+    /// The region epoch that the sender knew.
     pub epoch: RegionEpoch,
-    /// Start of the region's range; empty unless the message may create its receiver, and for the first key.
-    /// A [`PeerContent::WakeUp`] has no range, and may carry an encoded `ChecksumReport` here instead.
+    /// The region's start key, which is set only if the message may create its receiver. A
+    /// [`PeerContent::WakeUp`] has no range, and may carry an encoded `ChecksumReport` here instead.
     pub start_key: Bytes,
-    /// End of the region's range; empty unless the message may create its receiver, and for no end.
+    /// The region's end key, which is set only if the message may create its receiver. An empty key then
+    /// means no upper bound.
     pub end_key: Bytes,
     /// How full the disk of the sender's store is.
     pub disk_usage: DiskUsage,
-    /// What it says.
+    /// The payload of the message.
     pub content: PeerContent,
 }
 
-/// What a peer says to another.
+/// The payload of a message between two peers.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::large_enum_variant, reason = "nearly all are large, and they travel in a box")]
 pub enum PeerContent {
-    /// Something for Raft.
+    /// A message of the Raft protocol.
     Raft(Message),
-    /// The receiver is no member of the region any more.
+    /// A notice that the receiver has been removed from the region.
     Tombstone,
-    /// The leader would like the receiver to sleep: its log ends there.
+    /// The leader's request that the receiver hibernates.
     HibernateRequest {
-        /// Last entry.
+        /// The last index of the leader's log.
         index: u64,
     },
-    /// The sender is awake, and misses its leader. That a message comes is enough to wake a peer up.
+    /// A message that wakes a hibernating receiver, from a peer that knows no leader. It needs no handling,
+    /// because its arrival is enough.
     WakeUp,
-    /// The sender sleeps.
+    /// The confirmation that the sender hibernates.
     HibernateResponse {
-        /// Its last entry.
+        /// The last index of the sender's log.
         index: u64,
     },
 }
 
-/// Why a message is none for this store.
+/// The reason why a store rejects an incoming `RaftMessage`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoPeerMessage {
-    /// No store would send such a message.
+    /// The message lacks the named required field.
     #[error("a raft message without {0}")]
     Incomplete(&'static str),
-    /// The sender's address of that store is out of date.
+    /// The message is for another store, so the sender has an outdated address for that store.
     #[error("this is store {actual}, and the message is for store {meant}")]
     OtherStore {
-        /// For which it is.
+        /// Id of the store that the message is addressed to.
         meant: StoreId,
-        /// Which got it.
+        /// Id of the store that received the message.
         actual: StoreId,
     },
 }
 
 impl PeerMessage {
-    /// A message that came to the store `store_id`.
+    /// Validates a `RaftMessage` that store `store_id` has received.
     ///
     /// # Errors
-    /// What is incomplete, or for another store.
+    /// Fails if the message lacks a required field, or is addressed to another store.
     pub fn parse(message: RaftMessage, store_id: StoreId) -> Result<PeerMessage, NoPeerMessage> {
         use NoPeerMessage::{Incomplete, OtherStore};
         let disk_usage = message.disk_usage();
@@ -113,7 +115,8 @@ impl PeerMessage {
         Ok(PeerMessage { region_id, from, to, epoch, start_key, end_key, disk_usage, content })
     }
 
-    /// About how many bytes of data it brings. 0 for heartbeats, votes and answers, and what they say beside.
+    /// Returns the approximate size of the message's payload in bytes. Small messages without entries, such
+    /// as heartbeats, votes and responses, count as 0.
     pub fn bytes(&self) -> u64 {
         let PeerContent::Raft(message) = &self.content else { return 0 };
         let beside =
@@ -125,7 +128,7 @@ impl PeerMessage {
         (beside + entries.sum::<usize>()) as u64
     }
 
-    /// The snapshot that it brings, if it does.
+    /// Returns the snapshot in the message, if it has one.
     pub fn snapshot(&self) -> Option<&Snapshot> {
         match &self.content {
             PeerContent::Raft(message) => message.snapshot.as_ref(),

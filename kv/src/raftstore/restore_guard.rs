@@ -51,7 +51,8 @@ impl RestoreGuard {
     /// Checks that the two databases of a bootstrapped store belong together. Writes nothing.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if they have different ages, or the store was found outdated before; the engine's.
+    /// [`Error::Corrupt`] if one database is an older copy than the other, or if the store was found outdated
+    /// before. Also fails if the storage engine fails.
     pub fn open(engines: &Engines) -> Result<RestoreGuard> {
         let ident = check_store_ident(engines)?;
         let ident = ident.ok_or_else(|| Error::Corrupt("the store has not been bootstrapped".to_owned()))?;
@@ -110,7 +111,7 @@ impl RestoreGuard {
     /// There are three synced writes. Between the first and the last, kvdb may be at either run.
     ///
     /// # Errors
-    /// The engine's.
+    /// Fails if the storage engine fails.
     pub fn checkpoint(&mut self) -> Result<()> {
         self.progress.run += 1;
         save_progress(&*self.engines.raft, &self.progress)?;
@@ -125,7 +126,7 @@ impl RestoreGuard {
     /// Raises the generation. A running store does so before a report, if it has written to raftdb since the last.
     ///
     /// # Errors
-    /// The engine's.
+    /// Fails if the storage engine fails.
     pub fn advance(&mut self) -> Result<()> {
         self.progress.generation += 1;
         save_progress(&*self.engines.raft, &self.progress)
@@ -148,7 +149,7 @@ impl RestoreGuard {
     /// Stores the scheduler's response to a report.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if the store is outdated, and must stop; the engine's.
+    /// [`Error::Corrupt`] if the store is outdated and must stop. Also fails if the storage engine fails.
     pub fn on_response(&mut self, response: &ReportResponse) -> Result<()> {
         if let Some(highest) = response.outdated_by {
             return Err(Error::Corrupt(format!(
@@ -181,7 +182,7 @@ impl RestoreGuard {
     /// Records that the store is outdated, so that it never starts again. Returns the message for its log.
     ///
     /// # Errors
-    /// The engine's.
+    /// Fails if the storage engine fails.
     pub fn mark_outdated(&mut self, evidence: &str) -> Result<String> {
         self.progress.outdated = format!("this directory is an old copy: {evidence}. {AFTER_RESTORE}");
         save_progress(&*self.engines.raft, &self.progress)?;
@@ -204,7 +205,7 @@ impl RestoreGuard {
     /// the store had seen when it asked for them. Ids only rise, so each must be higher.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the scheduler has gone back in time; the engine's.
+    /// [`Error::Invalid`] if the scheduler has gone back in time. Also fails if the storage engine fails.
     pub fn admit_split(&mut self, split: &Split, seen_before: u64) -> Result<()> {
         let ids = || split.cuts.iter().flat_map(|cut| cut.peer_ids.iter().copied().chain([cut.region_id]));
         if let Some(id) = ids().find(|id| *id <= seen_before) {

@@ -1,4 +1,4 @@
-//! The addresses of a store: what brings messages and commands to its FSMs.
+//! Routes messages and commands to the FSMs of a store.
 
 use proto::metapb;
 use proto::raft_cmdpb::RaftRequestHeader;
@@ -17,7 +17,8 @@ use super::peer_message::PeerMessage;
 use crate::batch::{Capacity, Router};
 use crate::config::RaftStoreConfig;
 
-/// Reaches everything in a store. Cheap to clone; used by the network, by the storage layer, and by the FSMs themselves.
+/// The handle for sending messages to all FSMs of a store. It is cheap to clone. The transport, the storage
+/// layer and the FSMs themselves use it.
 #[derive(Clone)]
 pub struct RaftRouter {
     pub(super) peers: Router<PeerFsm, StoreFsm>,
@@ -25,19 +26,20 @@ pub struct RaftRouter {
 }
 
 impl RaftRouter {
-    /// Delivers a message from another store: to the region's peer, or to the store FSM if there is none. A message for which
-    /// there is no room is lost, as in the network.
+    /// Delivers a message from another store to the region's peer, or to the store FSM if there is no such
+    /// peer. Drops the message if the mailbox is full, which Raft treats like a loss in the network.
     pub fn send_raft_message(&self, message: PeerMessage) {
         let region_id = message.region_id;
         if self.try_send_raft_message(Box::new(message)).is_err() {
-            log::debug!("[region {region_id}] a message is lost: its peer has too many");
+            log::debug!("[region {region_id}] dropped a message: the peer's mailbox is full");
         }
     }
 
-    /// As [`RaftRouter::send_raft_message`].
+    /// Delivers a message like [`RaftRouter::send_raft_message`], but lets the caller handle a full peer
+    /// mailbox.
     ///
     /// # Errors
-    /// Gives the message back if its peer has no room for it now.
+    /// Returns the message if the peer's mailbox is full.
     pub fn try_send_raft_message(&self, message: Box<PeerMessage>) -> Result<(), Box<PeerMessage>> {
         let region_id = message.region_id;
         let sent = self.peers.send(region_id, PeerMsg::RaftMessage(message));
@@ -47,31 +49,32 @@ impl RaftRouter {
         if let Err(SendError::Disconnected(PeerMsg::RaftMessage(message))) = sent
             && self.peers.send_control(StoreMsg::RaftMessage(message)).is_err()
         {
-            log::debug!("[region {region_id}] a message is lost: the store FSM has too many, or is gone");
+            log::debug!("[region {region_id}] dropped a message: the store FSM's mailbox is full or closed");
         }
         Ok(())
     }
 
-    /// A message from this store to a peer of the region could not be delivered.
+    /// Notifies the region's local peer that its message to `to_peer_id` could not be delivered.
     pub fn report_unreachable(&self, region_id: RegionId, to_peer_id: u64) {
         self.send_significant(region_id, SignificantMsg::Unreachable { to_peer_id });
     }
 
-    /// A snapshot that this store sent to a peer of the region has arrived, or got lost. Each snapshot message must be reported,
-    /// or Raft would wait for ever.
+    /// Notifies the region's local peer whether its snapshot reached `to_peer_id`. The transport must call
+    /// this for every snapshot message, or Raft would wait forever.
     pub fn report_snapshot(&self, region_id: RegionId, to_peer_id: u64, status: SnapshotStatus) {
         self.send_significant(region_id, SignificantMsg::SnapshotStatus { to_peer_id, status });
     }
 
-    /// Another store cannot be reached at all.
+    /// Notifies the store FSM that store `store_id` is unreachable.
     pub fn report_store_unreachable(&self, store_id: super::StoreId) {
         if self.peers.send_control(StoreMsg::StoreUnreachable { store_id }).is_err() {
-            log::debug!("nobody hears that store {store_id} cannot be reached");
+            log::debug!("dropped the report that store {store_id} is unreachable");
         }
     }
 
-    /// One base tick has passed. Ticks must not come faster than `raft_base_tick_ms` apart, and those missed must not be made up
-    /// for: followers would count an election timeout that has not passed.
+    /// Sends one base tick to the store FSM and to all peers that are awake. Calls must be at least
+    /// `raft_base_tick_ms` apart, and must not make up for missed ticks. Otherwise followers would reach
+    /// their election timeout too early.
     pub fn tick(&self) {
         self.peers.tick(|| PeerMsg::Tick);
         if self.peers.send_control(StoreMsg::Tick).is_err() {
@@ -79,16 +82,18 @@ impl RaftRouter {
         }
     }
 
-    /// The store is about to stop: what it leads should be led by others. To be repeated until it is; a region without another
-    /// voter that is alive stays.
+    /// Asks all leaders on this store to transfer leadership before a shutdown. The caller should repeat this
+    /// until they have. A region that has no other live voter keeps its leader.
     pub fn hand_over(&self) {
         self.peers.broadcast(|| PeerMsg::CasualMsg(CasualMsg::HandOver));
     }
 
-    /// Splits `region`, which `leader` leads on this store, with the ids of the scheduler.
+    /// Sends a split command to `leader`, which leads `region` on this store. `split` holds the split keys
+    /// and the ids that the scheduler has allocated.
     ///
     /// # Errors
-    /// [`super::Error::Invalid`] for a split that makes no sense; the callback is not called then.
+    /// [`super::Error::Invalid`] if the split's keys or ids are invalid. The callback is then dropped without
+    /// a response.
     pub fn split_region(
         &self,
         region: &metapb::Region,
@@ -107,34 +112,34 @@ impl RaftRouter {
         Ok(())
     }
 
-    /// The scheduler does not know `peer_id`: it is no member of its region as of `since`.
+    /// Forwards the scheduler's notice that `peer_id` is not a member of its region as of the epoch `since`.
     pub fn report_gone(&self, region_id: RegionId, peer_id: u64, since: metapb::RegionEpoch) {
         let gone = PeerMsg::CasualMsg(CasualMsg::Gone { peer_id, since });
         if self.peers.send(region_id, gone).is_err() {
-            log::debug!("[region {region_id}] its peer here is gone already, or hears it the next time");
+            log::debug!("[region {region_id}] dropped a removal notice: the peer is destroyed or busy");
         }
     }
 
-    /// The regions with a peer here.
+    /// Returns the ids of all regions that have a peer on this store.
     pub fn regions(&self) -> Vec<RegionId> {
         self.peers.addresses()
     }
 
-    /// Bytes of data that wait in mailboxes: for all peers, and for being applied.
+    /// Returns the payload bytes that are queued in all peer mailboxes, and those in all apply mailboxes.
     pub fn waiting_bytes(&self) -> (u64, u64) {
         (self.peers.waiting_bytes(), self.applies.waiting_bytes())
     }
 
     fn send_significant(&self, region_id: RegionId, message: SignificantMsg) {
         if self.peers.force_send(region_id, PeerMsg::SignificantMsg(message)).is_err() {
-            log::debug!("[region {region_id}] nobody is left to hear of {message:?}");
+            log::debug!("[region {region_id}] dropped {message:?}: the peer no longer exists");
         }
     }
 
     /// Sends the first message of the store FSM.
     pub(super) fn start_store(&self, store: metapb::Store) {
         if self.peers.force_send_control(StoreMsg::Start { store }).is_err() {
-            log::debug!("the store stops before it starts");
+            log::debug!("the store was stopped before it started");
         }
     }
 }
@@ -180,7 +185,7 @@ impl Mailboxes for RaftRouter {
         self.peers.force_send_control(message)
     }
 
-    /// The apply side first, since the peer sends to it.
+    /// Registers the apply FSM before the peer FSM, because the peer sends messages to it.
     fn create_peer(
         &self,
         ctx: &StoreContext,

@@ -1,13 +1,15 @@
-//! A whole store, put together: two batch systems, their workers, and what they share. With threads in production, without any
-//! in simulation; everything else is the same.
+//! Assembles a store from its two batch systems, its workers and their shared state. A store runs on threads
+//! in production and without threads in simulations. All other code is the same in both.
 //!
-//! # Start
-//! 1. The databases must belong to this store ([`super::bootstrap`]).
-//! 2. Snapshot files: those that are being installed stay, all others go.
-//! 3. Peers and apply sides, for every region that kvdb knows. An interrupted installation of a snapshot is taken up again;
-//!    what a destroyed peer has left in raftdb goes, and so does data that no region holds.
-//! 4. Apply sides are registered before peers, since peers send to them; each peer's first message is `Start`.
-//! 5. Pollers begin.
+//! # Startup
+//! 1. Check that the databases belong to this store ([`super::bootstrap`]).
+//! 2. Delete all snapshot files except those that are being installed.
+//! 3. Create a peer FSM and an apply FSM for every region in kvdb, and resume interrupted snapshot
+//!    installations. Delete the logs that destroyed peers have left in raftdb, and all data that belongs to
+//!    no region.
+//! 4. Register each apply FSM before its peer, because the peer sends messages to it. Each peer's first
+//!    message is `Start`.
+//! 5. Start the pollers.
 
 use std::sync::Arc;
 
@@ -42,23 +44,23 @@ use crate::snap::{SnapFiles, SnapManager};
 use crate::worker::manual::ManualWorker;
 use crate::worker::threads::Worker;
 
-/// What a store is made of.
+/// The configuration and dependencies from which a store is started.
 pub struct StoreBuilder {
-    /// Options.
+    /// The raftstore's configuration.
     pub config: RaftStoreConfig,
-    /// Its id and address.
+    /// The store's id and address.
     pub store: metapb::Store,
-    /// Its databases, which must have been given their identity.
+    /// The store's two databases, which must already be bootstrapped.
     pub engines: Engines,
-    /// Its snapshot files.
+    /// The directory for the store's snapshot files.
     pub snap_files: Arc<dyn SnapFiles>,
-    /// Its network.
+    /// The transport that sends Raft messages to other stores.
     pub transport: Arc<dyn Transport>,
-    /// The scheduler.
+    /// The interface to the scheduler.
     pub placement: Arc<dyn Placement>,
-    /// Its clock.
+    /// The store's clock, which is real or simulated.
     pub clock: Arc<dyn Clock>,
-    /// Who wants to know.
+    /// The listener for the store's events.
     pub observer: Arc<dyn Observer>,
 }
 
@@ -66,13 +68,14 @@ pub struct StoreBuilder {
 pub struct ThreadStore {
     router: RaftRouter,
     shared: Shared,
-    // Dropped in this order: no FSM runs any more when the workers end.
+    // Fields are dropped in this order, so all FSMs have stopped before the workers stop.
     _raft: Threads<PeerFsm, StoreFsm>,
     _apply: Threads<ApplyFsm, ApplyControl>,
     _workers: [Worker; 3],
 }
 
-/// A store that does one step when told to, on the caller's thread. Dropping it is a crash: nothing more is written.
+/// A store without threads, for tests and simulations. The caller runs it one step at a time. Dropping it
+/// acts like a crash: nothing more is written.
 pub struct ManualStore {
     router: RaftRouter,
     shared: Shared,
@@ -86,28 +89,30 @@ pub struct ManualStore {
 /// A step of a [`ManualStore`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Job {
-    /// A round of the raft poller over these FSMs; any of those that [`ManualStore::jobs`] names.
+    /// One round of a raft poller over these FSMs, which may be any subset of those that
+    /// [`ManualStore::jobs`] lists.
     Raft(Vec<Address>),
-    /// A round of the apply poller over these FSMs; any of those that [`ManualStore::jobs`] names.
+    /// One round of an apply poller over these FSMs, which may be any subset of those that
+    /// [`ManualStore::jobs`] lists.
     Apply(Vec<Address>),
     /// The oldest task of the snapshot worker.
     Snapshot,
     /// The oldest task of the region worker.
     Region,
-    /// The tasks that wait for the raftlog-gc worker, as many as it takes together.
+    /// The next batch of tasks of the raftlog-gc worker.
     RaftLogGc,
 }
 
-/// A round of a [`ManualStore`] that has begun, by its poller.
+/// A round of a [`ManualStore`] that has begun but is not finished, identified by the index of its poller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenRound {
-    /// Of a raft poller.
+    /// A round of the raft poller with this index.
     Raft(usize),
-    /// Of an apply poller.
+    /// A round of the apply poller with this index.
     Apply(usize),
 }
 
-/// What both kinds of stores show to others.
+/// The handles that both [`ThreadStore`] and [`ManualStore`] expose.
 struct Shared {
     reader: LocalReader,
     snap_manager: SnapManager,
@@ -115,7 +120,8 @@ struct Shared {
     stats: Arc<StoreStats>,
 }
 
-/// Everything that is the same with and without threads, before the workers start.
+/// The parts of a store that are built before its workers start, and that are the same with and without
+/// threads.
 struct Parts {
     router: RaftRouter,
     raft: BatchSystem<PeerFsm, StoreFsm>,
@@ -127,8 +133,8 @@ impl StoreBuilder {
     /// Starts the store on threads of its own.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if the data is not of this store or does not make sense; the engine's; [`Error::Engine`] if the operating
-    /// system gives no threads.
+    /// [`Error::Corrupt`] if the data belongs to another store or is inconsistent. [`Error::Engine`] if the
+    /// storage engine fails or a thread cannot be spawned.
     pub fn start_threads(self) -> Result<ThreadStore> {
         let parts = self.prepare()?;
         let started = |error: std::io::Error| Error::Engine(error.into());
@@ -165,7 +171,8 @@ impl StoreBuilder {
     /// Starts the store without threads.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if the data is not of this store or does not make sense; the engine's.
+    /// [`Error::Corrupt`] if the data belongs to another store or is inconsistent. Also fails if the storage
+    /// engine fails.
     pub fn start_manual(self) -> Result<ManualStore> {
         let parts = self.prepare()?;
         let snapshot = ManualWorker::new(self.snapshot_runner(&parts));
@@ -189,7 +196,8 @@ impl StoreBuilder {
         })
     }
 
-    /// Checks whose data it is, and creates what depends on nothing.
+    /// Checks that the databases belong to this store, and builds the parts that do not depend on the
+    /// workers.
     fn prepare(&self) -> Result<Parts> {
         match check_store_ident(&self.engines)? {
             Some(ident) if ident.store_id == self.store.id => {}
@@ -270,7 +278,7 @@ impl StoreBuilder {
         })
     }
 
-    /// Creates the peers of all regions that are here, and makes them reachable.
+    /// Creates and registers the peers of all regions in kvdb, and cleans up after destroyed peers.
     fn register_peers(&self, ctx: &StoreContext, router: &RaftRouter) -> Result<()> {
         for state in states::load_region_states(&*self.engines.kv)? {
             if state.state() == PeerState::Tombstone {
@@ -301,17 +309,18 @@ fn register_peer(ctx: &StoreContext, router: &RaftRouter, region: metapb::Region
 /// Deletes the log of a peer that was destroyed.
 ///
 /// # Crash
-/// Destroying a peer writes kvdb first, so its log may be left. Deleting it again does no harm, and the tombstone stays.
+/// Destroying a peer writes kvdb first, so a crash can leave its log in raftdb. Deleting the log is
+/// idempotent, and keeps the tombstone.
 ///
-/// A Raft state without a log is what an ended peer leaves, or that of a later one, which waits for its first snapshot: either has
-/// perhaps voted, and that must not be forgotten.
+/// A Raft state without a log is kept. It belongs to the destroyed peer, or to a newer peer that is waiting
+/// for its first snapshot. Either may have voted, and a vote must not be forgotten.
 fn forget_log(engines: &Engines, tombstone: &RegionLocalState) -> Result<()> {
     let Some(region) = &tombstone.region else { return Ok(()) };
     if states::load_raft_state(&*engines.raft, region.id)?.is_none_or(|state| state.last_index == 0) {
         return Ok(());
     }
     let mut writes = RoundWrites::default();
-    // Its apply state is gone already if the tombstone was whole before the power went.
+    // If the tombstone was complete before the crash, the apply state is already deleted.
     let applied = states::last_applied(engines, region.id)?.or(tombstone.applied);
     clear_ended(engines, region.id, &mut writes)?;
     let tombstone = RegionLocalState { applied, ..tombstone.clone() };
@@ -322,7 +331,8 @@ fn forget_log(engines: &Engines, tombstone: &RegionLocalState) -> Result<()> {
     Ok(engines.raft.sync()?)
 }
 
-/// Has the data deleted that no region holds: what a region has given up, when the store stopped before it was cleared away.
+/// Schedules the deletion of all data that belongs to no region. Such data remains if the store stopped after
+/// a region gave up a range, but before that range was deleted.
 fn clear_stale_data(ctx: &StoreContext) {
     let meta = ctx.lock_meta();
     let gaps = meta.gaps();
@@ -330,36 +340,37 @@ fn clear_stale_data(ctx: &StoreContext) {
     for (start_key, end_key) in gaps {
         let task = RegionTask::Destroy { region_id: 0, start_key, end_key };
         if ctx.schedulers.region.schedule(task).is_err() {
-            log::debug!("stale data stays: the store stops");
+            log::debug!("stale data is not deleted: the store is stopping");
         }
     }
 }
 
-/// What any store offers.
+/// Implements the accessors that both kinds of store have.
 macro_rules! offer {
     ($store:ty) => {
         impl $store {
-            /// Its addresses.
+            /// Returns the router that delivers messages and commands to the store's FSMs.
             pub fn router(&self) -> RaftRouter {
                 self.router.clone()
             }
 
-            /// Its addresses, for commands, with reads served at once while a lease allows it (`ReadMode::Lease`).
+            /// Returns a command sender that serves reads directly while the leader has a lease
+            /// (`ReadMode::Lease`), and routes all other commands to the peers.
             pub fn local_reader(&self) -> LocalReader {
                 self.shared.reader.clone()
             }
 
-            /// Its snapshot files, for the transport.
+            /// Returns the manager of the store's snapshot files, which the transport needs.
             pub fn snap_manager(&self) -> &SnapManager {
                 &self.shared.snap_manager
             }
 
-            /// How busy it is.
+            /// Returns the store's load counters.
             pub fn stats(&self) -> &Arc<StoreStats> {
                 &self.shared.stats
             }
 
-            /// Whether it has stopped because of a failure of its disk.
+            /// Returns whether the store has stopped because of a disk failure or corrupt data.
             pub fn is_stopped(&self) -> bool {
                 self.shared.fatal.is_stopped()
             }
@@ -371,7 +382,8 @@ offer!(ThreadStore);
 offer!(ManualStore);
 
 impl ManualStore {
-    /// The steps that could be taken now, each with all the FSMs that could take part; empty if there is nothing to do.
+    /// Returns the steps that can run now. Each round lists all FSMs that are ready for it. Empty if the
+    /// store is idle.
     pub fn jobs(&mut self) -> Vec<Job> {
         let mut jobs = Vec::new();
         let (raft, apply) = (self.raft_ready(), self.apply_ready());
@@ -388,8 +400,8 @@ impl ManualStore {
         jobs
     }
 
-    /// Whether there is a job of each kind, and somebody free to do it, in the order of [`Job`]: what [`ManualStore::jobs`]
-    /// would name, at less cost.
+    /// Returns whether a step of each kind can run now, in the order of the variants of [`Job`]. It is a
+    /// cheaper form of [`ManualStore::jobs`].
     pub fn has_jobs(&mut self) -> [bool; 5] {
         [
             self.raft.has_free() && !self.raft.is_idle(),
@@ -400,19 +412,19 @@ impl ManualStore {
         ]
     }
 
-    /// The FSMs that a round of a raft poller could take now; none if no poller is free.
+    /// Returns the FSMs that are ready for a round of a raft poller. Empty if no raft poller is free.
     pub fn raft_ready(&mut self) -> Vec<Address> {
         if self.raft.has_free() { self.raft.ready() } else { Vec::new() }
     }
 
-    /// The FSMs that a round of an apply poller could take now; none if no poller is free.
+    /// Returns the FSMs that are ready for a round of an apply poller. Empty if no apply poller is free.
     pub fn apply_ready(&mut self) -> Vec<Address> {
         if self.apply.has_free() { self.apply.ready() } else { Vec::new() }
     }
 
-    /// Takes the first half of a raft or apply round: what its FSMs want written is collected, and nothing is written yet.
-    /// Other steps may be taken before [`ManualStore::finish`] ends it. `None`, and the step is taken as a whole, if it is no
-    /// round.
+    /// Runs the first half of a raft or apply round, in which the FSMs handle their messages and fill the
+    /// round's write batches. Other steps may run before [`ManualStore::finish`] completes the round. If
+    /// `job` is a worker task instead, runs it completely and returns `None`.
     pub fn begin(&mut self, job: &Job) -> Option<OpenRound> {
         match job {
             Job::Raft(choice) => Some(OpenRound::Raft(self.raft.begin(choice))),
@@ -424,7 +436,8 @@ impl ManualStore {
         }
     }
 
-    /// Ends a round: its writes go to disk, and its FSMs act on that.
+    /// Completes a round that [`ManualStore::begin`] started: writes its batches, and runs the work that
+    /// waited for that write.
     pub fn finish(&mut self, round: OpenRound) {
         match round {
             OpenRound::Raft(poller) => self.raft.finish(poller),
@@ -432,7 +445,7 @@ impl ManualStore {
         }
     }
 
-    /// Takes a step: one of [`ManualStore::jobs`], or one with only some of its FSMs.
+    /// Runs one step from [`ManualStore::jobs`] completely. A round may be restricted to some of its FSMs.
     pub fn run(&mut self, job: &Job) {
         match job {
             Job::Raft(choice) => self.raft.poll(choice),

@@ -1,4 +1,4 @@
-//! What the background workers of a store are asked to do.
+//! The tasks of a store's background workers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -13,53 +13,54 @@ use super::RegionId;
 use crate::clock::Micros;
 use crate::engine;
 
-/// For the snapshot worker: whatever reads a view of a region's data; and snapshot files.
+/// A task for the snapshot worker, which scans engine snapshots of regions and manages snapshot files.
 pub enum SnapshotTask {
     /// Write a region's data to a snapshot file.
     Generate {
-        /// The region, as of `snapshot`.
+        /// The region's metadata as of `snapshot`.
         region: Arc<metapb::Region>,
-        /// What had been applied, as of `snapshot`.
+        /// The region's apply state as of `snapshot`.
         apply_state: RaftApplyState,
         /// Term of the entry applied last.
         applied_term: u64,
-        /// The data.
+        /// The engine snapshot to read the data from.
         snapshot: engine::Snapshot,
-        /// Gets the snapshot message; dropped without one if generating failed.
+        /// The channel for the generated Raft snapshot. It is closed without a value if generation fails.
         notifier: SyncSender<Snapshot>,
     },
     /// Compute the checksum of a region's data.
     ComputeHash {
-        /// The region, as of `snapshot`.
+        /// The region's metadata as of `snapshot`.
         region: Arc<metapb::Region>,
-        /// Entry that the data is of.
+        /// The log index at which `snapshot` was taken.
         index: u64,
-        /// The data.
+        /// The engine snapshot to read the data from.
         snapshot: engine::Snapshot,
     },
-    /// Find the size of a region, and where to cut it.
+    /// Compute a region's size, and its split keys if it is too large.
     MeasureRegion {
-        /// The region.
+        /// The region to measure.
         region: Arc<metapb::Region>,
-        /// The data.
+        /// The engine snapshot to read the data from.
         snapshot: engine::Snapshot,
-        /// With more bytes than this it is to be cut …
+        /// The size in bytes above which the region should be split.
         bytes_max: u64,
-        /// … into parts of about so many.
+        /// The target size in bytes of each region after the split.
         split_bytes: u64,
     },
-    /// Delete the snapshots of a region that its log does not reach back to any more.
+    /// Delete a region's generated snapshots that are too old to use, because entries that follow them were
+    /// compacted.
     DeleteCutOff {
-        /// Which region.
+        /// Id of the region whose log was compacted.
         region_id: RegionId,
-        /// Last entry that the log does not hold any more.
+        /// Index of the last compacted entry.
         truncated_index: u64,
     },
-    /// Delete snapshot files that nobody came for.
+    /// Delete snapshot files that have been unused for too long.
     DeleteStale {
-        /// The time.
+        /// The current time.
         now: Micros,
-        /// Files not in use that have been there for so many milliseconds are stale.
+        /// The time in milliseconds after which an unused file is deleted.
         keep_ms: u64,
     },
 }
@@ -76,29 +77,29 @@ impl std::fmt::Debug for SnapshotTask {
     }
 }
 
-/// For the region worker: what user data a region holds. Strictly in order: a range that a region lost is cleared before another
-/// one's data is put there.
+/// A task for the region worker, which replaces or deletes user data. Tasks run strictly in order, so a range
+/// that one region gave up is deleted before another region's data is written there.
 #[derive(Debug)]
 pub enum RegionTask {
-    /// Replace a region's data by that of the snapshot that its `RegionLocalState` (*Applying*) is waiting for.
+    /// Install the snapshot of a region whose `RegionLocalState` is *Applying*, replacing the region's data.
     Apply {
-        /// Which.
+        /// Id of the region that installs the snapshot.
         region_id: RegionId,
-        /// Progress, and the way to cancel.
+        /// The shared handle through which the peer watches and cancels the installation.
         job: Arc<Job>,
     },
     /// Delete all data of `start_key..end_key`, which no region of this store holds any more.
     Destroy {
-        /// Region that held it.
+        /// Id of the region that held the range, or 0 if it is unknown.
         region_id: RegionId,
-        /// First key.
+        /// Start key of the range (inclusive).
         start_key: Bytes,
-        /// Key behind the last; empty: to the end.
+        /// End key of the range (exclusive). Empty means no upper bound.
         end_key: Bytes,
     },
 }
 
-/// How far a job of a worker has got.
+/// The progress of a cancellable job, such as a snapshot installation.
 ///
 /// ```text
 ///                start                finish
@@ -112,21 +113,21 @@ pub enum RegionTask {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum JobStatus {
-    /// The worker has not seen it yet.
+    /// The worker has not started the job yet.
     Pending,
-    /// The worker is at it.
+    /// The worker is running the job.
     Running,
-    /// It is to stop, and the worker is still at it.
+    /// The job's owner has cancelled it, but the worker has not stopped yet.
     Cancelling,
-    /// The worker does not, and will not, touch it.
+    /// The job was cancelled, and the worker will not touch it again.
     Cancelled,
-    /// All is done, and durable.
+    /// The job is complete, and its result is durable.
     Finished,
-    /// It cannot be done; the worker has stopped the store.
+    /// The job failed, and the worker has stopped the store.
     Failed,
 }
 
-/// A job of a worker, shared by the worker and by whoever waits for it: see [`JobStatus`].
+/// The [`JobStatus`] of one job, shared between the worker that runs the job and the peer that owns it.
 #[derive(Debug)]
 pub struct Job(AtomicU8);
 
@@ -146,35 +147,38 @@ impl Job {
         JobStatus::Failed,
     ];
 
-    /// Where it stands.
+    /// Returns the job's current status.
     pub fn status(&self) -> JobStatus {
         Job::ALL[usize::from(self.0.load(Ordering::Acquire))]
     }
 
-    /// Worker: begins. Returns whether it may; it may not if the job was cancelled.
+    /// Marks the job as running. Called by the worker. Returns `false` if the job was cancelled and must not
+    /// run.
     pub fn start(&self) -> bool {
         self.change(JobStatus::Pending, JobStatus::Running)
     }
 
-    /// Owner: asks for an end. Returns whether the worker is out of it for certain; if not, it soon will be.
+    /// Cancels the job. Called by its owner. Returns `true` if the worker will not touch the job again, and
+    /// `false` if the worker is still running it and will stop soon.
     pub fn cancel(&self) -> bool {
         let in_time = self.change(JobStatus::Pending, JobStatus::Cancelled);
         in_time || (!self.change(JobStatus::Running, JobStatus::Cancelling) && self.is_over())
     }
 
-    /// Worker: whether it is to stop.
+    /// Returns whether the owner has cancelled the running job, so that the worker should stop.
     pub fn is_cancelling(&self) -> bool {
         self.status() == JobStatus::Cancelling
     }
 
-    /// Worker: leaves the job, with what has come of it. An owner who has asked for an end reads *cancelled*.
+    /// Records the job's `result`. Called by the worker. If the owner has cancelled the job, the status
+    /// becomes `Cancelled` regardless of `result`.
     pub fn end(&self, result: JobStatus) {
         if !self.change(JobStatus::Running, result) {
             self.change(JobStatus::Cancelling, JobStatus::Cancelled);
         }
     }
 
-    /// Whether the worker does not touch it any more.
+    /// Returns whether the job is finished, failed or cancelled, so that the worker will not touch it again.
     pub fn is_over(&self) -> bool {
         matches!(self.status(), JobStatus::Cancelled | JobStatus::Finished | JobStatus::Failed)
     }
@@ -184,12 +188,14 @@ impl Job {
     }
 }
 
-/// For the raftlog-gc worker: delete entries. It syncs kvdb first, because the Raft log is its redo log.
+/// A task for the raftlog-gc worker: delete a region's compacted log entries. The worker fsyncs kvdb first,
+/// because the Raft log is the write-ahead log of kvdb.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaftLogGcTask {
-    /// Which region.
+    /// Id of the region whose entries are deleted.
     pub region_id: RegionId,
-    /// First entry to keep. Entries that the durable truncated state does not cover are kept in any case.
+    /// Index of the first entry to keep. Entries after the truncated index that is durable in kvdb are always
+    /// kept.
     pub end_index: u64,
 }
 

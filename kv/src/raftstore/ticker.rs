@@ -1,39 +1,40 @@
-//! When an FSM's periodic jobs are due, in base ticks.
+//! Timers for the periodic jobs of an FSM, counted in base ticks.
 //!
-//! A job runs only when it was scheduled, and is then due once; whoever runs it schedules it again if there is more to do. So
-//! an idle region costs one addition per base tick, and a job never runs twice for one tick, however often it is scheduled.
+//! Each timer fires once after it is scheduled, and the job's handler schedules it again if needed. So an
+//! idle region costs one addition per base tick, and a job never runs twice in one tick, however often it is
+//! scheduled.
 
 use crate::config::RaftStoreConfig;
 
 /// A periodic job of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerTick {
-    /// Raft's own clock.
+    /// Advance Raft's logical clock, which drives elections and heartbeats.
     Raft,
-    /// Look at the length of the log.
+    /// Check whether the log should be compacted.
     RaftLogGc,
-    /// Look at the size of the region.
+    /// Check whether the region should be split.
     SplitCheck,
-    /// Compare the replicas.
+    /// Request a consistency check, which compares the replicas' checksums.
     ConsistencyCheck,
 }
 
 /// A periodic job of the store FSM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreTick {
-    /// Look for left-over snapshot files.
+    /// Delete stale snapshot files.
     SnapGc,
-    /// Have sleeping peers ask whether they are still members.
+    /// Run the liveness check, in which hibernating peers ask whether they are still members.
     Sleepers,
 }
 
-/// What kind of jobs a [`Ticker`] keeps: numbers below `COUNT`.
+/// An enum of periodic jobs that a [`Ticker`] can schedule.
 pub trait Job: Copy {
-    /// How many kinds there are.
+    /// The number of different jobs.
     const COUNT: usize;
-    /// Which one this is.
+    /// Returns this job's index, which is below `COUNT`.
     fn number(self) -> usize;
-    /// Base ticks from scheduling it until it is due.
+    /// Returns the number of base ticks from scheduling this job until it is due.
     fn interval(self, config: &RaftStoreConfig) -> u64;
 }
 
@@ -69,12 +70,12 @@ impl Job for StoreTick {
     }
 }
 
-/// The clock of one FSM.
+/// The tick counter and the timers of one FSM.
 #[derive(Debug)]
 pub struct Ticker<J> {
-    /// Base ticks so far.
+    /// Number of base ticks since the ticker was created.
     now: u64,
-    /// For each kind of job: when it is due, if it is scheduled.
+    /// For each job, the base tick at which it is due, or `None` if it is not scheduled.
     due: Vec<Option<u64>>,
     jobs: std::marker::PhantomData<J>,
 }
@@ -86,17 +87,17 @@ impl<J: Job> Default for Ticker<J> {
 }
 
 impl<J: Job> Ticker<J> {
-    /// One base tick has passed.
+    /// Advances the ticker by one base tick.
     pub fn tick_clock(&mut self) {
         self.now += 1;
     }
 
-    /// Base ticks so far.
+    /// Returns the number of base ticks since the ticker was created.
     pub fn now(&self) -> u64 {
         self.now
     }
 
-    /// Asks for `job` after its interval. One that is scheduled already keeps its time.
+    /// Schedules `job` to be due after its interval. Does nothing if it is already scheduled.
     pub fn schedule(&mut self, job: J, config: &RaftStoreConfig) {
         let due = &mut self.due[job.number()];
         if due.is_none() {
@@ -104,7 +105,7 @@ impl<J: Job> Ticker<J> {
         }
     }
 
-    /// Takes `job` off the schedule, and says so, if it is due.
+    /// Returns whether `job` is due, and unschedules it if so.
     pub fn is_on_tick(&mut self, job: J) -> bool {
         let due = &mut self.due[job.number()];
         if due.is_some_and(|at| at <= self.now) {

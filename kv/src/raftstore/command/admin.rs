@@ -1,4 +1,4 @@
-//! Commands that change how a region is kept: their arguments, checked, and the way from and to kvproto's `AdminRequest`.
+//! Admin commands: their validated arguments, and their conversion from and to kvproto's `AdminRequest`.
 
 use std::collections::BTreeSet;
 
@@ -15,66 +15,67 @@ use super::check::{EpochParts, check_key, invalid, missing};
 use crate::raftstore::RegionId;
 use crate::raftstore::error::Result;
 
-/// A change of how the region is kept.
+/// A command that manages a region instead of reading or writing its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminCommand {
-    /// The log is needed no longer, up to and including this entry. Its term is never 0.
+    /// Compacts the log up to and including the given entry, whose term is never 0.
     CompactLog(LogId),
-    /// Another peer is to lead. Never an entry.
+    /// Transfers leadership to another peer. This command is never written to the log.
     TransferLeader {
-        /// That peer.
+        /// The peer that should become the leader.
         to: Peer,
     },
-    /// A peer comes, goes, or gets to vote. Its entry is one that Raft knows as a membership change.
+    /// Adds a peer, removes a peer, or promotes a learner. It is logged as a Raft configuration change.
     ChangePeer(ChangePeer),
-    /// The region becomes several.
+    /// Splits the region into two or more regions.
     Split(Split),
     /// Asks the leader to start a consistency check.
     ComputeHash,
     /// An entry of a consistency check, which only the leader proposes: its start, or the majority's
     /// checksum.
     VerifyHash {
-        /// Entry that was applied last when it was computed.
+        /// The applied index at which the checksum was computed, or `u64::MAX` in an entry that starts a
+        /// check.
         index: u64,
-        /// The checksum.
+        /// The majority's checksum. Empty in an entry that starts a check.
         hash: Bytes,
     },
 }
 
-/// One step of a membership change.
+/// A membership change that affects a single peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangePeer {
-    /// What happens to the peer.
+    /// Whether the peer becomes a voter, becomes a learner, or is removed.
     pub change_type: ConfChangeType,
-    /// Which. Neither of its ids is 0.
+    /// The affected peer. Neither its peer id nor its store id is 0.
     pub peer: Peer,
 }
 
-/// Where a region is cut, and who its parts are.
+/// The arguments of a split: the split keys, and the ids of the new regions and their peers.
 ///
-/// One part keeps the region's id, peers and log: the last one with `right_derive`, otherwise the first. For each of the others there
-/// is a [`Cut`], in the order of their keys.
+/// One of the resulting regions keeps the original id, peers and log: the last one if `right_derive` is set,
+/// and otherwise the first one. Each of the other regions takes its ids from one [`Cut`], in key order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Split {
-    /// Never empty; keys rise, and ids are not 0 and all different.
+    /// The split points, at least one, in ascending key order. All ids in them are distinct and not 0.
     pub cuts: Vec<Cut>,
-    /// Whether the old region is the rightmost part.
+    /// Whether the rightmost resulting region keeps the original id, instead of the leftmost.
     pub right_derive: bool,
 }
 
-/// A cut through a region, and the region that comes into being by it.
+/// One split key, with the ids for the new region that it creates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// First key behind the cut.
+    /// The split key, which becomes the start key of the region on its right.
     pub key: Bytes,
-    /// The new region.
+    /// Id of the new region.
     pub region_id: RegionId,
-    /// Its peers, in the order of those of the old region.
+    /// Ids of the new region's peers, in the same order as the peers of the original region.
     pub peer_ids: Vec<u64>,
 }
 
 impl AdminCommand {
-    /// What of the region's epoch it depends on.
+    /// Returns the parts of the region epoch that must match for this command to take effect.
     pub(super) fn epoch_parts(&self) -> EpochParts {
         match self {
             AdminCommand::TransferLeader { .. } | AdminCommand::Split(_) => EpochParts::BOTH,
@@ -85,10 +86,10 @@ impl AdminCommand {
         }
     }
 
-    /// Checks what its type cannot say.
+    /// Validates the command's arguments, as far as that is possible without knowing the region.
     ///
     /// # Errors
-    /// `Invalid`.
+    /// `Invalid` if an argument is missing or out of range.
     pub(super) fn check(&self) -> Result<()> {
         match self {
             AdminCommand::CompactLog(LogId { term: 0, index }) => {
@@ -107,7 +108,7 @@ impl AdminCommand {
         }
     }
 
-    /// The command that an `AdminRequest` stands for.
+    /// Converts an `AdminRequest` to an admin command.
     pub(super) fn parse(admin: AdminRequest) -> Result<AdminCommand> {
         match admin.cmd_type() {
             AdminCmdType::CompactLog => {
@@ -145,7 +146,7 @@ impl AdminCommand {
         }
     }
 
-    /// The `AdminRequest` that stands for it.
+    /// Converts the command to an `AdminRequest`.
     pub(super) fn to_request(&self) -> AdminRequest {
         let mut request = AdminRequest { cmd_type: self.cmd_type().into(), ..AdminRequest::default() };
         match self {
@@ -171,7 +172,7 @@ impl AdminCommand {
         request
     }
 
-    /// How kvproto names it.
+    /// Returns the command's type in kvproto.
     pub fn cmd_type(&self) -> AdminCmdType {
         match self {
             AdminCommand::CompactLog(_) => AdminCmdType::CompactLog,

@@ -3,27 +3,28 @@
 use crate::engine::KEY_BYTES_MAX;
 use crate::raftstore::error::{Error, Result};
 
-/// The half of an epoch that a command depends on.
+/// The parts of a region epoch that must match for a command to take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochParts {
-    /// The range of the region.
+    /// Whether `version` must match. It increases when the region's range changes.
     pub version: bool,
-    /// Its members.
+    /// Whether `conf_ver` must match. It increases when the region's membership changes.
     pub conf_ver: bool,
 }
 
 impl EpochParts {
-    /// Neither.
+    /// The command does not depend on the epoch.
     pub const NONE: EpochParts = EpochParts { version: false, conf_ver: false };
-    /// The range.
+    /// The command depends only on the region's range (`version`).
     pub const RANGE: EpochParts = EpochParts { version: true, conf_ver: false };
-    /// The members.
+    /// The command depends only on the region's membership (`conf_ver`).
     pub const MEMBERS: EpochParts = EpochParts { version: false, conf_ver: true };
-    /// Range and members.
+    /// The command depends on both the range and the membership.
     pub const BOTH: EpochParts = EpochParts { version: true, conf_ver: true };
 }
 
-/// An engine refuses other keys, and would refuse everything else in the same batch with them.
+/// Checks that the storage engine accepts the length of `key`. An invalid key would fail its whole write
+/// batch.
 pub(super) fn check_key(key: &[u8]) -> Result<()> {
     match key.len() {
         1..=KEY_BYTES_MAX => Ok(()),

@@ -1,12 +1,12 @@
-//! The table of the apply FSM: who handles which message.
+//! The apply FSM, which dispatches each of its messages to a handler.
 
 use crate::batch::Fsm;
 use crate::raftstore::apply::{Apply, ApplyContext};
 use crate::raftstore::msg::{ApplyMsg, Registration};
 
-/// The apply side of one region's replica, as its poller sees it.
+/// The FSM that applies one region's committed entries. It wraps an [`Apply`] for the batch system.
 pub struct ApplyFsm {
-    /// State and behaviour.
+    /// The state of the apply FSM, whose methods handle the messages.
     pub(super) apply: Apply,
 }
 
@@ -23,7 +23,7 @@ impl Fsm for ApplyFsm {
 }
 
 impl ApplyFsm {
-    /// An FSM that starts there.
+    /// Creates an apply FSM with the initial state in `registration`.
     pub fn new(registration: Registration) -> ApplyFsm {
         ApplyFsm { apply: Apply::new(registration) }
     }
@@ -44,10 +44,10 @@ impl ApplyFsm {
     }
 }
 
-/// The apply side has no control FSM; the batch system wants one.
+/// A placeholder control FSM. The batch system requires one, but the apply pollers do not use it.
 pub struct ApplyControl;
 
-/// Nobody has anything to tell it.
+/// The message type of [`ApplyControl`]. It has no values, because that FSM receives no messages.
 pub enum Never {}
 
 impl Fsm for ApplyControl {

@@ -1,4 +1,5 @@
-//! What a poller does in a round. Here, and nowhere else, are the databases written for Raft: once a round, for all its peers.
+//! The poll handlers, which define one round of a raft poller and of an apply poller. The writes of all
+//! `Ready`s in a round are persisted here, together (group commit).
 
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ use crate::raftstore::context::StoreContext;
 use crate::raftstore::msg::{ApplyMsg, PeerMsg, StoreMsg};
 use crate::raftstore::peer_storage::RoundWrites;
 
-/// The raft side: collects the `Ready`s of a round, writes them at once, and then lets every peer act on its own.
+/// The poll handler for peer FSMs and the store FSM. It collects the `Ready`s of a round, persists them
+/// together, and then lets each peer finish its `Ready`.
 pub struct RaftPoller {
     ctx: Arc<StoreContext>,
     writes: RoundWrites,
@@ -23,22 +25,24 @@ pub struct RaftPoller {
 }
 
 impl RaftPoller {
-    /// A poller of this store.
+    /// Creates a raft poll handler for the store of `ctx`.
     pub fn new(ctx: Arc<StoreContext>) -> RaftPoller {
         let budget = RoundBudget::new(ctx.config.raft_round_bytes_max);
         RaftPoller { ctx, writes: RoundWrites::default(), budget, began: Micros::default() }
     }
 
-    /// Writes what the round has collected. Returns when it is as durable as it has to be.
+    /// Writes the round's batches, and returns when they are as durable as Raft requires.
     ///
-    /// kvdb first, and synced: it only gets something when a snapshot replaces a peer's state, and then the same round deletes
-    /// the old log from raftdb. After a crash in between, kvdb says that a snapshot is being installed, and the next start
-    /// carries on with it, whatever raftdb still holds. In the other order, a peer could find its log gone and nothing in its
-    /// place.
+    /// First, kvdb is written and fsynced. It has writes only if a snapshot replaces a peer's state or a peer
+    /// is destroyed, and then the same round deletes the old log from raftdb. After a crash between the two
+    /// writes, kvdb shows that a snapshot is being installed, and the next start resumes the installation
+    /// regardless of what raftdb holds. In the opposite order, a peer could lose its log without getting the
+    /// snapshot.
     ///
-    /// Then raftdb, in one batch for all peers: a crash takes away all of the round or nothing. It is synced if any peer's term,
-    /// vote or entries changed; a commit index alone may be lost, as the leader tells it again. No message of the round that
-    /// rests on it has been sent so far, and no entry of it applied.
+    /// Second, raftdb is written in one atomic batch for all peers. It is fsynced if any peer's term, vote or
+    /// entries changed. A new commit index alone needs no fsync, because the leader sends it again. At this
+    /// point, no message that depends on these writes has been sent, and none of their entries has been
+    /// applied.
     fn write(&mut self) -> engine::Result<()> {
         let RoundWrites { kv, raft, sync_raft } = std::mem::take(&mut self.writes);
         let StoreContext { engines, observer, disk, .. } = &*self.ctx;
@@ -59,7 +63,7 @@ impl RaftPoller {
         Ok(())
     }
 
-    /// A round that lasts as long as an election means that this store cannot keep up.
+    /// Counts the round, and marks the store as busy if the round took at least an election timeout.
     fn check_busy(&self, peers: usize) {
         let election_ms =
             u64::from(self.ctx.config.raft_election_timeout_ticks) * self.ctx.config.raft_base_tick_ms;
@@ -67,7 +71,7 @@ impl RaftPoller {
         let is_slow = took_ms >= election_ms;
         if is_slow {
             log::warn!(
-                "a round over {peers} peers took {took_ms} ms: the disk is too slow, or there is too much to do"
+                "a round over {peers} peers took {took_ms} ms: the disk is too slow, or the store is overloaded"
             );
         }
         self.ctx.stats.on_round(is_slow);
@@ -87,7 +91,8 @@ impl PollHandler<PeerFsm, StoreFsm> for RaftPoller {
         Some(0)
     }
 
-    /// A peer that finds the round's budget used up leaves the rest of its messages for the next round.
+    /// Handles a peer's messages and collects its `Ready`. If the round's byte budget is used up, the
+    /// remaining messages stay in the mailbox for the next round.
     fn handle_normal(&mut self, fsm: &mut PeerFsm, messages: &mut Vec<PeerMsg>) -> Option<usize> {
         messages.reverse();
         let mut has_taken = false;
@@ -125,13 +130,13 @@ impl PollHandler<PeerFsm, StoreFsm> for RaftPoller {
     }
 }
 
-/// The apply side: carries out the committed entries of a round in one batch.
+/// The poll handler for apply FSMs. It applies the committed entries of a round in one write batch.
 pub struct ApplyPoller {
     ctx: ApplyContext,
 }
 
 impl ApplyPoller {
-    /// A poller of this store.
+    /// Creates an apply poll handler for `store`.
     pub fn new(store: Arc<StoreContext>) -> ApplyPoller {
         ApplyPoller { ctx: ApplyContext::new(store) }
     }
@@ -147,8 +152,8 @@ impl PollHandler<ApplyFsm, ApplyControl> for ApplyPoller {
         Some(0)
     }
 
-    /// An FSM that has put much into the round's batch leaves the rest of its messages for the next round, so that the others
-    /// get their turn.
+    /// Handles an apply FSM's messages. Once the FSM has written `apply_round_bytes_max`, its remaining
+    /// messages wait for the next round, so that other regions are not starved.
     fn handle_normal(&mut self, fsm: &mut ApplyFsm, messages: &mut Vec<ApplyMsg>) -> Option<usize> {
         messages.reverse();
         let mut is_tired = false;

@@ -1,12 +1,13 @@
-//! The three state machines as the batch systems see them: for each a table of its messages, and no logic. What happens on a
-//! message stands in [`super::operation`].
+//! The three kinds of FSMs that the batch systems run. They mostly dispatch messages to the handlers in
+//! [`super::operation`].
 //!
-//! | file | FSM | polled by |
+//! | file | content | polled by |
 //! |---|---|---|
-//! | `peer.rs` | one for each region: Raft and the log | the raft pollers |
-//! | `store.rs` | one: messages without a peer, ticks of the store | the raft pollers, as their control FSM |
-//! | `apply.rs` | one for each region: the data | the apply pollers |
-//! | `handler.rs` | what a poller does in a round, and the only place that writes the databases for Raft | |
+//! | `peer.rs` | the peer FSM, one per region, which drives Raft and writes the log | the raft pollers |
+//! | `store.rs` | the store FSM, which handles messages without a peer and store-wide timers | the raft pollers, as their control FSM |
+//! | `apply.rs` | the apply FSM, one per region, which writes the data | the apply pollers |
+//! | `handler.rs` | one round of a poller, including the write that persists all its `Ready`s | |
+//! | `round.rs` | the limit on the bytes that a raft poller handles in one round | |
 
 pub mod apply;
 pub mod handler;

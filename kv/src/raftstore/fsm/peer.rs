@@ -1,4 +1,5 @@
-//! The table of the peer FSM: who handles which message. (TinyKV has it as `peer_msg_handler`.)
+//! The peer FSM, which dispatches each of its messages to a handler. The Go version of TinyKV calls this
+//! `peer_msg_handler`.
 
 use proto::eraftpb::MessageType;
 
@@ -12,9 +13,9 @@ use crate::raftstore::peer::Peer;
 use crate::raftstore::peer_message::{PeerContent, PeerMessage};
 use crate::raftstore::peer_storage::RoundWrites;
 
-/// The raft side of one region's replica, as its poller sees it.
+/// The FSM that drives Raft for one region's replica. It wraps a [`Peer`] for the batch system.
 pub struct PeerFsm {
-    /// State and behaviour.
+    /// The state of the peer, whose methods handle the messages.
     pub(super) peer: Peer,
 }
 
@@ -45,12 +46,12 @@ impl Fsm for PeerFsm {
 }
 
 impl PeerFsm {
-    /// An FSM for this peer.
+    /// Creates the FSM for `peer`.
     pub fn new(peer: Peer) -> PeerFsm {
         PeerFsm { peer }
     }
 
-    /// Its region.
+    /// Returns the id of the peer's region.
     pub fn region_id(&self) -> RegionId {
         self.peer.region_id()
     }
@@ -85,14 +86,14 @@ impl PeerFsm {
             }
             PeerMsg::CasualMsg(CasualMsg::Gone { peer_id, since }) => peer.on_gone(ctx, peer_id, since),
             PeerMsg::Born(region) => peer.on_born(ctx, &region),
-            // Raft asks for the snapshot again when the next heartbeat is answered.
+            // Raft requests the snapshot again when the follower responds to the next heartbeat.
             PeerMsg::CasualMsg(CasualMsg::SnapshotGenerated) | PeerMsg::Noop => {}
             PeerMsg::Start => peer.on_start(ctx),
         }
     }
 
-    /// All messages of the round are handled: collects what they have brought about, and sends what need not wait for the
-    /// write.
+    /// Runs after the peer has handled the round's messages. Adds the writes of its `Ready` to `writes`, and
+    /// sends the Raft messages that do not depend on those writes.
     pub fn collect_ready(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) {
         let peer = &mut self.peer;
         peer.advance_quorum_probe(ctx);
@@ -100,7 +101,7 @@ impl PeerFsm {
             return;
         }
         peer.ask_read_index(ctx);
-        // Ahead of the entries that this round may commit.
+        // The callbacks must reach the apply FSM before the entries that this round may commit.
         peer.send_proposals(ctx);
         peer.handle_raft_ready_append(ctx, writes);
         if peer.can_read_log(ctx) {
@@ -108,7 +109,8 @@ impl PeerFsm {
         }
     }
 
-    /// What was collected is durable: acts on it.
+    /// Runs after the round's writes are durable. Sends the remaining messages of the `Ready`, and passes its
+    /// committed entries to the apply FSM.
     pub fn post_ready(&mut self, ctx: &StoreContext) {
         let peer = &mut self.peer;
         if peer.finish_end(ctx) {
@@ -123,7 +125,8 @@ impl PeerFsm {
         peer.maybe_leave(ctx);
     }
 
-    /// The store has stopped: nothing is answered any more, so that nothing wrong is.
+    /// Discards a message after the store has stopped. A command is completed with *outcome unknown*, because
+    /// any other response could be wrong.
     pub fn refuse(message: PeerMsg) {
         if let PeerMsg::RaftCommand(command) = message {
             command.callback.outcome_unknown();
@@ -160,7 +163,8 @@ fn on_command(peer: &mut Peer, ctx: &StoreContext, command: RaftCommand) {
     }
 }
 
-/// Whether a sleeping peer wakes up for this. One tick may have come before it fell asleep.
+/// Returns whether `message` wakes a hibernating peer. Ticks do not, because one may have been queued before
+/// the peer started to hibernate.
 fn disturbs(message: &PeerMsg) -> bool {
     match message {
         PeerMsg::RaftMessage(message) => !matches!(message.content, PeerContent::HibernateResponse { .. }),
@@ -168,7 +172,8 @@ fn disturbs(message: &PeerMsg) -> bool {
     }
 }
 
-/// What a command is told that found no peer, or no room in its mailbox.
+/// Returns the error for a command that could not be delivered: `ServerIsBusy` if the peer's mailbox is full,
+/// and otherwise `RegionNotFound`.
 pub fn undeliverable(region_id: u64, is_full: bool) -> Error {
     if is_full {
         return Error::ServerIsBusy(format!("region {region_id} has too much waiting"));

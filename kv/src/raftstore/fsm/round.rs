@@ -1,28 +1,29 @@
-//! How much of what clients and leaders send goes into one round.
+//! Limits the bytes of commands and entries that a raft poller handles in one round.
 
 use std::collections::VecDeque;
 
 use crate::raftstore::RegionId;
 
-/// Bytes that the peers of a round take out of their mailboxes, all together. A round is written and synced as a whole, and nobody
-/// hears anything from this store meanwhile: it must not last as long as an election timeout, whatever waits.
+/// The number of message bytes that all peers together may handle in one round. A round is written and
+/// fsynced as a whole, and its peers cannot respond in the meantime. So it must stay shorter than an election
+/// timeout, however long the backlog is.
 ///
-/// Who finds it used up waits for a later round. The first of those who wait gets one message through in each round, in any case.
-/// So a round holds `bytes_max` and two messages at the most, and everybody gets his turn.
+/// A peer that finds the budget used up waits for a later round. The peer that has waited longest may always
+/// handle one message per round. So a round holds at most `bytes_max` plus two messages, and no peer starves.
 #[derive(Debug)]
 pub struct RoundBudget {
     bytes_max: u64,
     used: u64,
-    /// Peers that got nothing in a round, in that order.
+    /// The peers that could not handle any data in a round, longest waiting first.
     waiting: VecDeque<RegionId>,
-    /// Whether the first of them has come in this round.
+    /// Whether the first peer in `waiting` has been polled in this round.
     has_first_come: bool,
-    /// Whether the first of them has had its turn in this round.
+    /// Whether the first peer in `waiting` has used its guaranteed message in this round.
     is_turn_over: bool,
 }
 
 impl RoundBudget {
-    /// A budget of `bytes_max` for each round.
+    /// Creates a budget of `bytes_max` bytes per round.
     pub fn new(bytes_max: u64) -> RoundBudget {
         RoundBudget {
             bytes_max,
@@ -33,12 +34,13 @@ impl RoundBudget {
         }
     }
 
-    /// A round begins.
+    /// Resets the budget at the start of a round.
     pub fn begin(&mut self) {
         (self.used, self.has_first_come, self.is_turn_over) = (0, false, false);
     }
 
-    /// Whether a message of `bytes` may be handled in this round. `has_taken`: the peer has handled data in this round before.
+    /// Returns whether the region's peer may handle a message of `bytes` bytes in this round, and charges the
+    /// budget if so. `has_taken` says whether the peer has already handled data in this round.
     pub fn take(&mut self, region_id: RegionId, bytes: u64, has_taken: bool) -> bool {
         if bytes == 0 {
             return true;
@@ -58,7 +60,8 @@ impl RoundBudget {
         false
     }
 
-    /// A round ends. The first of those who wait, if it has not come, is polled elsewhere, or gone.
+    /// Ends a round. If the longest-waiting peer was not polled in it, that peer is removed from the queue:
+    /// it has moved to another poller or was destroyed.
     pub fn end(&mut self) {
         if !self.has_first_come {
             self.waiting.pop_front();
@@ -70,7 +73,8 @@ impl RoundBudget {
 mod tests {
     use super::*;
 
-    /// Rounds over peers that always have a message of `bytes` each; how often each peer got one through, and the fullest round.
+    /// Runs `count` rounds in which each peer always has messages of `bytes` bytes. Returns the number of
+    /// messages that each peer handled, and the bytes of the largest round.
     fn rounds(count: usize, peers: &[RegionId], bytes: u64) -> (Vec<usize>, u64) {
         let mut budget = RoundBudget::new(8);
         let (mut turns, mut fullest) = (vec![0; peers.len()], 0);

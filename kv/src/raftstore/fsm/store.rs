@@ -1,4 +1,4 @@
-//! The store FSM: its table, and the little that concerns the store as a whole.
+//! The store FSM, which creates peers and runs the periodic jobs of the whole store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use crate::raftstore::peer_message::PeerMessage;
 use crate::raftstore::task::SnapshotTask;
 use crate::raftstore::ticker::{StoreTick, Ticker};
 
-/// The control FSM of a store.
+/// The FSM that handles messages without a peer, and store-wide timers. It is the raft pollers' control FSM.
 #[derive(Default)]
 pub struct StoreFsm {
     ticker: Ticker<StoreTick>,
-    /// When peers were last told that a store cannot be reached.
+    /// For each other store, the time when the peers were last notified that it is unreachable.
     last_unreachable: BTreeMap<StoreId, Micros>,
 }
 
@@ -54,7 +54,8 @@ impl StoreFsm {
         }
     }
 
-    /// A message for a region without a peer here, unless it has got one since the message was sent on.
+    /// Handles a message for a region that had no peer on this store. Forwards it if the peer exists by now,
+    /// and otherwise tries to create the peer.
     fn on_raft_message(ctx: &StoreContext, message: Box<PeerMessage>) {
         let region_id = message.region_id;
         let unsent = ctx.mailboxes.send_peer(region_id, PeerMsg::RaftMessage(message));
@@ -79,7 +80,7 @@ impl StoreFsm {
             let (now, keep_ms) = (ctx.clock.now(), ctx.config.snap_keep_ms);
             let task = SnapshotTask::DeleteStale { now, keep_ms };
             if ctx.schedulers.snapshot.schedule(task).is_err() {
-                log::debug!("snapshot files stay: the store stops");
+                log::debug!("stale snapshot files are not deleted: the store is stopping");
             }
         }
         if self.ticker.is_on_tick(StoreTick::Sleepers) {
@@ -112,7 +113,7 @@ impl StoreFsm {
         let Ok(command) = Command::new(header, CommandBody::Admin(AdminCommand::ComputeHash)) else { return };
         let command = RaftCommand { command, guard_term: 0, callback: Callback::none() };
         if ctx.mailboxes.send_peer(region_id, PeerMsg::RaftCommand(Box::new(command))).is_err() {
-            log::debug!("region {region_id} misses a consistency check: it is busy, or has just left");
+            log::debug!("region {region_id} misses a consistency check: it is busy, or its peer was destroyed");
         }
     }
 
@@ -121,13 +122,14 @@ impl StoreFsm {
         for region_id in regions {
             let message = PeerMsg::CasualMsg(CasualMsg::AskInSleep);
             if ctx.mailboxes.force_send_peer(region_id, message).is_err() {
-                log::debug!("region {region_id} has just left");
+                log::debug!("the peer of region {region_id} was just destroyed");
             }
         }
     }
 
-    /// Tells all peers with a mate on that store, so that they probe before they send much again. A broken connection is
-    /// reported with every message that it eats, so this is done once an election timeout at most.
+    /// Notifies each peer whose region has a replica on `store_id` that this replica is unreachable, so that
+    /// Raft probes it before it sends many entries again. The transport reports every lost message, so this
+    /// runs at most once per election timeout for each store.
     fn on_store_unreachable(&mut self, ctx: &StoreContext, store_id: StoreId) {
         let now = ctx.clock.now();
         let pause = u64::from(ctx.config.raft_election_timeout_ticks) * ctx.config.raft_base_tick_ms;
@@ -144,7 +146,7 @@ impl StoreFsm {
         for (region_id, to_peer_id) in mates {
             let message = PeerMsg::SignificantMsg(SignificantMsg::Unreachable { to_peer_id });
             if ctx.mailboxes.force_send_peer(region_id, message).is_err() {
-                log::debug!("region {region_id} has just left");
+                log::debug!("the peer of region {region_id} was just destroyed");
             }
         }
     }

@@ -16,8 +16,8 @@
 //! | [`scheduler_limits_key`] | 01 06 | `Limits` | raftdb |
 //! | [`scheduler_decisions_key`] | 01 07 | `Decisions` | raftdb |
 //!
-//! Ids and indexes are big-endian, so that keys sort as numbers do: the entries of a region stand side by side in the order
-//! of their indexes.
+//! Ids and indexes are big-endian, so keys sort in numeric order, and the log entries of a region are
+//! adjacent and ordered by index.
 
 use std::ops::Range;
 
@@ -27,9 +27,10 @@ use crate::raftstore::RegionId;
 
 /// First byte of every key.
 const LOCAL: u8 = 0x01;
-/// Behind it: what concerns one region's Raft group. Alone: the region of an unfinished bootstrap.
+/// Second byte of the keys for a region's Raft group. With nothing after it, it forms the prepare-bootstrap
+/// key.
 const REGION_RAFT: u8 = 0x02;
-/// Behind it: what the store knows about regions.
+/// Second byte of the keys for region states.
 const REGION_META: u8 = 0x03;
 
 const STORE_IDENT: [u8; 2] = [LOCAL, 0x01];
@@ -46,42 +47,42 @@ const SNAPSHOT_RAFT_STATE_SUFFIX: u8 = 0x04;
 const RAFT_GC_SUFFIX: u8 = 0x05;
 const REGION_STATE_SUFFIX: u8 = 0x01;
 
-/// Two bytes of prefix, a region, a suffix.
+/// Length of a per-region key: two prefix bytes, the region id and one suffix byte.
 const REGION_KEY_BYTES: usize = 2 + 8 + 1;
-/// The same, and an index.
+/// Length of a log key: a per-region key followed by the log index.
 const LOG_KEY_BYTES: usize = REGION_KEY_BYTES + 8;
 
-/// Who this store is, and in which cluster.
+/// Returns the key of the store's identity, which is its cluster id and store id.
 pub fn store_ident_key() -> Bytes {
     Bytes::from_static(&STORE_IDENT)
 }
 
-/// Version of the format of this database.
+/// Returns the key of the database's format version.
 pub fn format_version_key() -> Bytes {
     Bytes::from_static(&FORMAT_VERSION)
 }
 
-/// The counters that show whether a database is an old copy.
+/// Returns the key of the counters that show whether a database was restored from an old copy.
 pub fn store_progress_key() -> Bytes {
     Bytes::from_static(&STORE_PROGRESS)
 }
 
-/// The highest ids and timestamps that the scheduler may have allocated.
+/// Returns the key of the highest id and timestamp that the scheduler may have allocated.
 pub fn scheduler_limits_key() -> Bytes {
     Bytes::from_static(&SCHEDULER_LIMITS)
 }
 
-/// The store's copy of the scheduler's decisions.
+/// Returns the key of the store's backup of the scheduler's decisions, such as which stores are tombstones.
 pub fn scheduler_decisions_key() -> Bytes {
     Bytes::from_static(&SCHEDULER_DECISIONS)
 }
 
-/// First region of the cluster, while it is not certain that the cluster took it.
+/// Returns the key that holds the cluster's first region until the cluster has accepted that region.
 pub fn prepare_bootstrap_key() -> Bytes {
     Bytes::from_static(&PREPARE_BOOTSTRAP)
 }
 
-/// One entry of a region's log.
+/// Returns the key of the entry at `index` in a region's Raft log.
 pub fn raft_log_key(region_id: RegionId, index: u64) -> Bytes {
     let mut key = BytesMut::with_capacity(LOG_KEY_BYTES);
     key.put_slice(&PREPARE_BOOTSTRAP);
@@ -91,42 +92,42 @@ pub fn raft_log_key(region_id: RegionId, index: u64) -> Bytes {
     key.freeze()
 }
 
-/// Hard state and last index of a region.
+/// Returns the key of a region's Raft state, which is its hard state and last log index.
 pub fn raft_state_key(region_id: RegionId) -> Bytes {
     region_key(REGION_RAFT, region_id, RAFT_STATE_SUFFIX)
 }
 
-/// Applied index and truncated state of a region.
+/// Returns the key of a region's apply state, which is its applied index and truncated state.
 pub fn apply_state_key(region_id: RegionId) -> Bytes {
     region_key(REGION_RAFT, region_id, APPLY_STATE_SUFFIX)
 }
 
-/// Raft state that belongs to the snapshot which a region is installing.
+/// Returns the key under which kvdb keeps a copy of a region's Raft state while it installs a snapshot.
 pub fn snapshot_raft_state_key(region_id: RegionId) -> Bytes {
     region_key(REGION_RAFT, region_id, SNAPSHOT_RAFT_STATE_SUFFIX)
 }
 
-/// Last index that the log of a region has been deleted up to.
+/// Returns the key of the index up to which a region's log entries have been deleted.
 pub fn raft_gc_key(region_id: RegionId) -> Bytes {
     region_key(REGION_RAFT, region_id, RAFT_GC_SUFFIX)
 }
 
-/// Range, epoch, peers and state of a region.
+/// Returns the key of a region's `RegionLocalState`, which is its range, epoch, peers and peer state.
 pub fn region_state_key(region_id: RegionId) -> Bytes {
     region_key(REGION_META, region_id, REGION_STATE_SUFFIX)
 }
 
-/// The range of keys that holds the region states of all regions.
+/// Returns the key range that holds the region states of all regions.
 pub fn region_state_range() -> Range<Bytes> {
     Bytes::from_static(&[LOCAL, REGION_META])..Bytes::from_static(&[LOCAL, REGION_META + 1])
 }
 
-/// The range of keys that holds everything about a region's Raft group, in either database.
+/// Returns the key range that holds a region's log, Raft state and apply state, in either database.
 pub fn region_raft_range(region_id: RegionId) -> Range<Bytes> {
     region_key(REGION_RAFT, region_id, 0)..region_key(REGION_RAFT, region_id, u8::MAX)
 }
 
-/// Region that a region state key is about; `None` for any other key.
+/// Returns the region id in a region state key, or `None` for any other key.
 pub fn decode_region_state_key(key: &[u8]) -> Option<RegionId> {
     let rest = key.strip_prefix(&[LOCAL, REGION_META])?;
     let (region_id, suffix) = split_u64(rest)?;
@@ -138,7 +139,7 @@ pub fn decode_region_raft_key(key: &[u8]) -> Option<RegionId> {
     Some(split_u64(key.strip_prefix(&PREPARE_BOOTSTRAP)?)?.0)
 }
 
-/// Region and index that a log key is about; `None` for any other key.
+/// Returns the region id and the index in a log key, or `None` for any other key.
 pub fn decode_raft_log_key(key: &[u8]) -> Option<(RegionId, u64)> {
     let rest = key.strip_prefix(&PREPARE_BOOTSTRAP)?;
     let (region_id, rest) = split_u64(rest)?;

@@ -1,12 +1,12 @@
-//! What the raftstore keeps about its regions: under which keys, in which encoding, and the questions asked about a region.
+//! Region metadata: its keys and encoding on disk, its index in memory, and checks against it.
 //!
-//! | file | what it tells |
+//! | file | content |
 //! |---|---|
 //! | `keys.rs` | every key that the raftstore writes, in raftdb and kvdb |
-//! | `states.rs` | the values: loading, encoding, the checksum of log entries |
-//! | `region.rs` | epochs, key ranges, peers of a region |
-//! | `store_meta.rs` | which region holds which keys, over all regions of a store |
-//! | `newcomers.rs` | peers that a message has created, and that have nothing yet |
+//! | `states.rs` | loading and encoding of the values, and the checksum of log entries |
+//! | `region.rs` | checks of a region's epoch and key range, and lookup of its peers |
+//! | `store_meta.rs` | the in-memory index of all regions on a store and of their key ranges |
+//! | `newcomers.rs` | uninitialized peers, which a Raft message has created |
 //! | `check_budget.rs` | the rate limit of consistency checks, over all regions of a store |
 
 pub mod check_budget;

@@ -1,19 +1,22 @@
-//! Peers that a message has created, before they have anything: neither range nor members, and no data.
+//! Tracks uninitialized peers. A Raft message has created them, so they have no range, members or data yet.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::raftstore::RegionId;
 use crate::raftstore::peer_message::PeerMessage;
 
-/// Peers that wait for their first snapshot, and requests for votes that came for peers which do not exist yet.
+/// The uninitialized peers of a store, and buffered vote requests for peers that do not exist yet.
 ///
-/// Such a peer may turn out to be one that a split creates here, too: its region's old half got here by a snapshot of before the split,
-/// and applies the split only now. The two must become one, or its vote would be forgotten. So whoever carries out the split asks
-/// first ([`Newcomers::begin_birth`]), and from then on the peer does not go away ([`Newcomers::begin_end`]).
+/// An uninitialized peer normally waits for its first snapshot, but a split may create the same peer. That
+/// happens if this store received the parent region in a snapshot from before the split, and applies the
+/// split only now. The split must then initialize the existing peer, or that peer's vote would be forgotten.
+/// So the apply FSM first reserves the peer ([`Newcomers::begin_birth`]), which prevents its destruction
+/// ([`Newcomers::begin_end`]).
 #[derive(Debug, Default)]
 pub struct Newcomers {
     peers: BTreeMap<RegionId, Newcomer>,
-    /// The oldest first. Bounded: whoever wants a vote asks again.
+    /// Buffered vote requests, oldest first. The oldest is dropped when the buffer is full, because
+    /// candidates retry.
     votes: VecDeque<Box<PeerMessage>>,
 }
 
@@ -25,35 +28,35 @@ struct Newcomer {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// For its first snapshot.
+    /// The peer is waiting for its first snapshot.
     Waits,
-    /// A split gives it range, members and data.
+    /// A split has reserved the peer, and is initializing its range, members and data.
     IsBorn,
-    /// It is being destroyed.
+    /// The peer is being destroyed.
     Ends,
 }
 
-/// More than there are votes for all halves of a few splits at once.
+/// Maximum number of buffered vote requests. It is enough for all new regions of several concurrent splits.
 const VOTES_MAX: usize = 256;
 
 impl Newcomers {
-    /// A message creates this peer.
+    /// Registers an uninitialized peer that a Raft message is creating.
     pub fn add(&mut self, region_id: RegionId, peer_id: u64) {
         self.peers.insert(region_id, Newcomer { peer_id, stage: Stage::Waits });
     }
 
-    /// The peer is gone, or no newcomer any more.
+    /// Unregisters the region's peer, after it was initialized or destroyed.
     pub fn forget(&mut self, region_id: RegionId) {
         self.peers.remove(&region_id);
     }
 
-    /// Whether the region has one.
+    /// Returns whether the region has an uninitialized peer on this store.
     pub fn contains(&self, region_id: RegionId) -> bool {
         self.peers.contains_key(&region_id)
     }
 
-    /// A split is about to create `peer_id`. Returns false if it must not: a later peer of that region is here already, or was a
-    /// moment ago.
+    /// Reserves `peer_id` for a split that is about to create it. Returns `false` if the split must skip the
+    /// peer, because a newer peer of the region exists on this store or the peer is being destroyed.
     pub fn begin_birth(&mut self, region_id: RegionId, peer_id: u64) -> bool {
         match self.peers.get_mut(&region_id) {
             None => true,
@@ -65,12 +68,14 @@ impl Newcomers {
         }
     }
 
-    /// Whether a split has given the region's peer its data, and the peer may not have heard of it yet.
+    /// Returns whether a split has reserved the region's uninitialized peer. The peer may not have been
+    /// notified yet.
     pub fn is_born(&self, region_id: RegionId) -> bool {
         self.peers.get(&region_id).is_some_and(|known| known.stage == Stage::IsBorn)
     }
 
-    /// The region's peer is to be destroyed. Returns false if it must stay, as a split is about to give it its data.
+    /// Marks the region's peer as being destroyed. Returns `false` if it must be kept, because a split has
+    /// reserved it.
     pub fn begin_end(&mut self, region_id: RegionId) -> bool {
         let Some(known) = self.peers.get_mut(&region_id) else { return true };
         if known.stage == Stage::IsBorn {
@@ -80,8 +85,8 @@ impl Newcomers {
         true
     }
 
-    /// Keeps a request for the vote of a peer that a split will create here soon: without it, its region would wait for another
-    /// election.
+    /// Buffers a vote request for a peer that a split will soon create on this store. If the request were
+    /// dropped, the new region might have to wait for another election.
     pub fn keep_vote(&mut self, message: Box<PeerMessage>) {
         if self.votes.len() == VOTES_MAX {
             self.votes.pop_front();
@@ -89,7 +94,7 @@ impl Newcomers {
         self.votes.push_back(message);
     }
 
-    /// Takes out the requests for the vote of a region's peer.
+    /// Removes and returns the buffered vote requests for a region.
     pub fn take_votes(&mut self, region_id: RegionId) -> Vec<Box<PeerMessage>> {
         let (taken, left) =
             std::mem::take(&mut self.votes).into_iter().partition(|message| message.region_id == region_id);

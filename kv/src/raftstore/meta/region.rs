@@ -1,4 +1,4 @@
-//! Questions about a region: does it hold this key, is it still the one that the sender knew, who are its peers.
+//! Helpers for region metadata: checks of key ranges and epochs, peer lookup, and tombstones.
 
 use std::ops::Bound;
 
@@ -9,7 +9,8 @@ use proto::raft_serverpb::{PeerState, RaftTruncatedState, RegionLocalState};
 use crate::raftstore::command::EpochParts;
 use crate::raftstore::{Error, Result, StoreId};
 
-/// Checks that `key` belongs to `region`: its start is inclusive, its end exclusive, and an empty end means no end.
+/// Checks that `key` is in the range of `region`. The start key is inclusive, the end key is exclusive, and
+/// an empty end key means no upper bound.
 ///
 /// # Errors
 /// [`Error::KeyNotInRegion`].
@@ -18,8 +19,9 @@ pub fn check_key_in_region(key: &[u8], region: &Region) -> Result<()> {
     if inside { Ok(()) } else { Err(key_not_in_region(key, region)) }
 }
 
-/// Checks that `key` can end a range within `region`: as [`check_key_in_region`], but the region's own end is inside, and so
-/// is the empty key, which means the end.
+/// Checks that `key` is a valid exclusive end key for a range within `region`. Unlike
+/// [`check_key_in_region`], it also accepts the region's own end key, and the empty key, which means no upper
+/// bound.
 ///
 /// # Errors
 /// [`Error::KeyNotInRegion`].
@@ -29,8 +31,8 @@ pub fn check_end_key_in_region(key: &[u8], region: &Region) -> Result<()> {
     if inside { Ok(()) } else { Err(key_not_in_region(key, region)) }
 }
 
-/// Checks that `key` can split `region`: as [`check_key_in_region`], but the region's own start is outside, as nothing would
-/// be left before it.
+/// Checks that `key` is a valid split key for `region`. Unlike [`check_key_in_region`], it rejects the
+/// region's start key, because the left part would be empty.
 ///
 /// # Errors
 /// [`Error::KeyNotInRegion`].
@@ -41,8 +43,8 @@ pub fn check_key_in_region_exclusive(key: &[u8], region: &Region) -> Result<()> 
     Err(key_not_in_region(key, region))
 }
 
-/// Whether `a` and `b` are equal, as `==` would say. It does not compare the bytes of empty bounds, which most regions of a
-/// small cluster have: with `==`, that alone was a twentieth of the time of a simulated run.
+/// Returns `a == b`, but faster. It skips the byte comparison of empty bounds, which most regions of a small
+/// cluster have. With `==`, that comparison took 5 % of the time of a simulated run.
 pub fn is_same_region(a: &Region, b: &Region) -> bool {
     let is_same_key = |a: &[u8], b: &[u8]| a.len() == b.len() && (a.is_empty() || a == b);
     let Region { id, start_key, end_key, region_epoch, peers } = a;
@@ -57,20 +59,20 @@ fn key_not_in_region(key: &[u8], region: &Region) -> Error {
     Error::KeyNotInRegion { key: key.to_vec(), region: Box::new(region.clone()) }
 }
 
-/// `end` as the upper bound of a range: exclusive, and none if it is empty.
+/// Converts an end key to an exclusive upper bound. An empty key becomes `Unbounded`.
 pub fn end_bound(end: &[u8]) -> Bound<&[u8]> {
     if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(end) }
 }
 
-/// Whether the key ranges of two regions have a key in common.
+/// Returns whether the key ranges of two regions overlap.
 pub fn ranges_overlap(a: &Region, b: &Region) -> bool {
     let begins_before_end = |a: &Region, b: &Region| b.end_key.is_empty() || a.start_key < b.end_key;
     begins_before_end(a, b) && begins_before_end(b, a)
 }
 
-/// Checks that `region` is still what the sender of a command knew, in those `parts` of the epoch that the command depends on.
-/// They must be equal: a sender that knows a newer epoch is wrong here as well. With `include_region`, the error brings the
-/// current region, so that the client can learn it.
+/// Checks that the epoch `known` from a command equals the epoch of `region` in the given `parts`. A newer
+/// epoch is rejected as well as an older one. If `include_region` is set, the error carries the current
+/// region, so that the client can update its region cache.
 ///
 /// # Errors
 /// [`Error::EpochNotMatch`].
@@ -89,23 +91,27 @@ pub fn check_region_epoch(
     Err(Error::EpochNotMatch(if include_region { vec![region.clone()] } else { Vec::new() }))
 }
 
-/// Whether `epoch` is older than `current` in either part, so that whoever speaks in its name may be gone from the region.
+/// Returns whether `epoch` is older than `current` in `version` or in `conf_ver`. A peer that sends a stale
+/// epoch may have been removed from the region.
 pub fn is_epoch_stale(epoch: &RegionEpoch, current: &RegionEpoch) -> bool {
     epoch.version < current.version || epoch.conf_ver < current.conf_ver
 }
 
-/// The peer of `region` on `store_id`.
+/// Returns the peer of `region` on store `store_id`, if there is one.
 pub fn find_peer(region: &Region, store_id: StoreId) -> Option<&Peer> {
     region.peers.iter().find(|peer| peer.store_id == store_id)
 }
 
-/// The peer of `region` with this Raft id.
+/// Returns the peer of `region` with the Raft id `peer_id`, if there is one.
 pub fn find_peer_by_id(region: &Region, peer_id: u64) -> Option<&Peer> {
     region.peers.iter().find(|peer| peer.id == peer_id)
 }
 
-/// What is left of `ended` on its store: `region`, as of which it is no member. It is among the peers all the same, as the last one that
-/// the store had, until [`take_ended`] takes it out. It had applied its log up to `applied`.
+/// Builds the tombstone state for the destroyed peer `ended`. `region` is the region's metadata at the time
+/// of the removal, and `applied` is the last entry that the peer applied.
+///
+/// The tombstone lists `ended` among the region's peers, although it is not a member, to record the last peer
+/// that this store had. [`take_ended`] removes it from that list.
 pub fn tombstone(mut region: Region, ended: Peer, applied: Option<RaftTruncatedState>) -> RegionLocalState {
     region.peers.retain(|peer| peer.store_id != ended.store_id);
     region.peers.push(ended);
@@ -113,15 +119,17 @@ pub fn tombstone(mut region: Region, ended: Peer, applied: Option<RaftTruncatedS
     RegionLocalState { state, region: Some(region), applied, ..RegionLocalState::default() }
 }
 
-/// Takes the ended peer out of a tombstone's `region`, so that its members are left. Returns its id.
+/// Removes the destroyed peer from the `region` of a tombstone, which leaves the actual members. Returns the
+/// id of that peer, or 0 if there is none.
 pub fn take_ended(region: &mut Region, store_id: StoreId) -> u64 {
     let ended = find_peer(region, store_id).map_or(0, |peer| peer.id);
     region.peers.retain(|peer| peer.store_id != store_id);
     ended
 }
 
-/// Whether `message` may be the first that a peer ever hears, so that a store that has no such peer may create it: a request
-/// for its vote, or a heartbeat of a leader that knows nothing about it, which therefore says commit 0.
+/// Returns whether `message` can be the first message that a new peer receives, so that a store may create
+/// the peer for it. That is true of vote and pre-vote requests, and of heartbeats with commit index 0, which
+/// a leader sends to a follower that has acknowledged nothing yet.
 pub fn is_initial_msg(message: &Message) -> bool {
     match message.msg_type() {
         MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => true,
@@ -130,7 +138,7 @@ pub fn is_initial_msg(message: &Message) -> bool {
     }
 }
 
-/// Whether `message` is a request for a vote.
+/// Returns whether `message` is a vote request or a pre-vote request.
 pub fn is_vote_msg(message: &Message) -> bool {
     matches!(message.msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
 }

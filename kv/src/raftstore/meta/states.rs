@@ -1,8 +1,8 @@
-//! The values under the keys of [`super::keys`]: how they are loaded and encoded.
+//! Loads and encodes the values that are stored under the keys of [`super::keys`].
 //!
-//! A log entry carries a CRC32 of its own in front of the message. The database has checksums too, but one flipped bit in its
-//! journal can make it drop what was synced without a word; and an entry that was acknowledged and then read back changed is the
-//! one thing that Raft cannot repair.
+//! Each log entry is stored with its own CRC32 in front of the protobuf message. The database has checksums
+//! too, but one flipped bit in its journal can make it silently drop fsynced data. Raft cannot repair an
+//! entry that was acknowledged and is later read back with different contents.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -16,23 +16,25 @@ use super::keys;
 use crate::engine::{Cf, Engines, Error, Read, Result};
 use crate::raftstore::RegionId;
 
-/// Length of the checksum in front of an entry.
+/// Length in bytes of the checksum in front of a stored log entry.
 const CRC_BYTES: usize = 4;
 
-/// The Raft state of a region, from raftdb; `None` if it has none.
+/// Loads a region's Raft state from raftdb. Returns `None` if it has none.
 ///
 /// # Errors
-/// The engine's, and [`Error::Corrupt`] if the value is not one. The same holds for all functions here that load something.
+/// Fails if the storage engine fails, or with [`Error::Corrupt`] if the value cannot be decoded. All `load_*`
+/// functions in this module fail in the same way.
 pub fn load_raft_state(raftdb: &dyn Read, region_id: RegionId) -> Result<Option<RaftLocalState>> {
     load(raftdb, &keys::raft_state_key(region_id), || format!("raft state of region {region_id}"))
 }
 
-/// The apply state of a region, from kvdb; `None` if it has none.
+/// Loads a region's apply state from kvdb. Returns `None` if it has none.
 pub fn load_apply_state(kvdb: &dyn Read, region_id: RegionId) -> Result<Option<RaftApplyState>> {
     load(kvdb, &keys::apply_state_key(region_id), || format!("apply state of region {region_id}"))
 }
 
-/// Index and term of the entry that a region has applied last; `None` if it has applied nothing, or its log is gone.
+/// Loads the index and term of a region's last applied entry. Returns `None` if the region has no apply
+/// state, or if that entry is missing from its log.
 pub fn last_applied(engines: &Engines, region_id: RegionId) -> Result<Option<RaftTruncatedState>> {
     let Some(state) = load_apply_state(&*engines.kv, region_id)? else { return Ok(None) };
     let index = state.applied_index;
@@ -43,12 +45,12 @@ pub fn last_applied(engines: &Engines, region_id: RegionId) -> Result<Option<Raf
     Ok(entry.map(|entry| RaftTruncatedState { index, term: entry.term }))
 }
 
-/// The region state of a region, from kvdb; `None` if it has none.
+/// Loads a region's `RegionLocalState` from kvdb. Returns `None` if it has none.
 pub fn load_region_state(kvdb: &dyn Read, region_id: RegionId) -> Result<Option<RegionLocalState>> {
     load(kvdb, &keys::region_state_key(region_id), || format!("state of region {region_id}"))
 }
 
-/// The region states of all regions, tombstones included, from kvdb, by ascending id.
+/// Loads the states of all regions from kvdb, including tombstones, in ascending order of region id.
 pub fn load_region_states(kvdb: &dyn Read) -> Result<Vec<RegionLocalState>> {
     let range = keys::region_state_range();
     let mut states = Vec::new();
@@ -63,23 +65,25 @@ pub fn load_region_states(kvdb: &dyn Read) -> Result<Vec<RegionLocalState>> {
     Ok(states)
 }
 
-/// The raft state that belongs to the snapshot which a region is installing, from kvdb; `None` if it installs none.
+/// Loads from kvdb the Raft state that was saved when a region began to install a snapshot. Returns `None` if
+/// there is none.
 pub fn load_snapshot_raft_state(kvdb: &dyn Read, region_id: RegionId) -> Result<Option<RaftLocalState>> {
     let what = || format!("raft state of the snapshot of region {region_id}");
     load(kvdb, &keys::snapshot_raft_state_key(region_id), what)
 }
 
-/// Who this store is, from either database; `None` before the bootstrap.
+/// Loads the store's cluster id and store id from either database. Returns `None` before the bootstrap.
 pub fn load_store_ident(db: &dyn Read) -> Result<Option<StoreIdent>> {
     load(db, &keys::store_ident_key(), || "identity of the store".to_owned())
 }
 
-/// The first region of the cluster, from kvdb, while it is not certain that the cluster took it.
+/// Loads the cluster's first region from kvdb. Returns `None` unless a bootstrap is waiting for the cluster
+/// to accept that region.
 pub fn load_prepare_bootstrap(kvdb: &dyn Read) -> Result<Option<Region>> {
     load(kvdb, &keys::prepare_bootstrap_key(), || "region of an unfinished bootstrap".to_owned())
 }
 
-/// Version of the database's format; `None` if nothing was ever written.
+/// Loads the database's format version. Returns `None` if no version has been written.
 pub fn load_format_version(db: &dyn Read) -> Result<Option<u32>> {
     let Some(value) = db.get(Cf::Raft, &keys::format_version_key())? else { return Ok(None) };
     match <[u8; 4]>::try_from(value.as_ref()) {
@@ -88,12 +92,13 @@ pub fn load_format_version(db: &dyn Read) -> Result<Option<u32>> {
     }
 }
 
-/// What is stored as format version.
+/// Encodes a format version as four big-endian bytes.
 pub fn encode_format_version(version: u32) -> Bytes {
     Bytes::copy_from_slice(&version.to_be_bytes())
 }
 
-/// Index up to which (inclusive) the log of a region has been deleted, from raftdb; 0 if nothing was.
+/// Loads from raftdb the index up to which (inclusive) a region's log entries have been deleted. Returns 0 if
+/// none have been deleted.
 pub fn load_raft_gc_index(raftdb: &dyn Read, region_id: RegionId) -> Result<u64> {
     let Some(value) = raftdb.get(Cf::Raft, &keys::raft_gc_key(region_id))? else { return Ok(0) };
     match <[u8; 8]>::try_from(value.as_ref()) {
@@ -102,12 +107,12 @@ pub fn load_raft_gc_index(raftdb: &dyn Read, region_id: RegionId) -> Result<u64>
     }
 }
 
-/// What is stored as deleted index.
+/// Encodes the index of the last deleted log entry as eight big-endian bytes.
 pub fn encode_raft_gc_index(index: u64) -> Bytes {
     Bytes::copy_from_slice(&index.to_be_bytes())
 }
 
-/// What is stored for a log entry.
+/// Encodes a log entry for storage: a CRC32, followed by the protobuf message.
 pub fn encode_entry(entry: &Entry) -> Bytes {
     let mut value = BytesMut::with_capacity(CRC_BYTES + entry.encoded_len());
     value.put_u32(0);
@@ -117,11 +122,11 @@ pub fn encode_entry(entry: &Entry) -> Bytes {
     value.freeze()
 }
 
-/// The log entry that `value` holds; it shares the memory of `value`.
+/// Decodes a stored log entry and verifies its checksum. The entry shares the memory of `value`.
 ///
 /// # Errors
-/// [`Error::Corrupt`] naming the region and the index, unless this is exactly what [`encode_entry`] made for an entry with this
-/// index.
+/// [`Error::Corrupt`], with the region and the index, if `value` is not the output of [`encode_entry`] for an
+/// entry at `index`.
 pub fn decode_entry(region_id: RegionId, index: u64, value: Bytes) -> Result<Entry> {
     let bad = |what: &str| corrupt(format!("raft log of region {region_id}, entry {index}"), what);
     let Some(crc) = value.first_chunk::<CRC_BYTES>() else { return Err(bad("it is too short")) };
@@ -137,7 +142,7 @@ pub fn decode_entry(region_id: RegionId, index: u64, value: Bytes) -> Result<Ent
     Ok(entry)
 }
 
-/// One log entry, from raftdb; `None` if it is not there.
+/// Loads the log entry at `index` from raftdb. Returns `None` if it does not exist.
 pub fn load_entry(raftdb: &dyn Read, region_id: RegionId, index: u64) -> Result<Option<Entry>> {
     match raftdb.get(Cf::Raft, &keys::raft_log_key(region_id, index))? {
         None => Ok(None),

@@ -1,4 +1,5 @@
-//! What a store knows about all its regions together: which keys belong to which of them, and which are spoken for.
+//! The in-memory index of all regions on a store: the key ranges that they hold, and the ranges that are
+//! reserved for incoming snapshots.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -13,40 +14,43 @@ use super::region::{find_peer, find_peer_by_id, ranges_overlap};
 use crate::clock::Micros;
 use crate::raftstore::{Error, RegionId, Result, StoreId};
 
-/// What it takes to read a region under its leader's lease, anywhere in the store.
+/// A copy of a leader's state that lets any thread serve reads of its region under the leader's lease.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReadDelegate {
-    /// The region.
+    /// The region's range and epoch.
     pub region: Arc<Region>,
-    /// Raft id of its leader, which is on this store.
+    /// Raft id of the region's leader, which is on this store.
     pub peer_id: u64,
     /// The leader's term.
     pub term: u64,
-    /// At least so much is applied.
+    /// A lower bound of the leader's applied index.
     pub applied_index: u64,
-    /// Nobody else can lead before this.
+    /// The time at which the lease expires. No other peer can become the leader before then.
     pub lease_until: Micros,
 }
 
-/// The regions of a store. Shared by the store FSM and all peers; volatile, rebuilt at the start.
+/// The metadata of all regions on a store, which the store FSM and all peers share. It is not persisted, and
+/// is rebuilt from kvdb at startup.
 ///
-/// A region comes and goes, grows and shrinks in one step, here and nowhere else. Looking something up takes as long as a search
-/// in a map, however many regions there are.
+/// Adding a region, removing it and changing its range are each one atomic update of this structure. Lookups
+/// by id or by key take logarithmic time in the number of regions.
 ///
 /// Invariants:
-/// 1. every range in the index belongs to a region in `regions`, and starts where that region does;
-/// 2. no two ranges of the index overlap, nor does a claim overlap another region's range.
+/// 1. Every range in the index belongs to a region in `regions`, and starts at that region's start key.
+/// 2. Ranges in the index do not overlap, and a claimed range does not overlap the range of another region.
 #[derive(Debug, Default)]
 pub struct StoreMeta {
-    /// Regions that hold keys here.
+    /// The initialized regions on this store, by id.
     regions: BTreeMap<RegionId, Known>,
-    /// Their ranges: start key → region.
+    /// The range index, which maps each region's start key to its id.
     ranges: BTreeMap<Bytes, RegionId>,
-    /// Peers that a message has created, and that know neither range nor members so far.
+    /// The uninitialized peers, which a Raft message has created and which know neither their range nor their
+    /// members.
     pub newcomers: Newcomers,
     /// The budget and the queue of consistency checks.
     pub(crate) checks: CheckBudget,
-    /// Ranges of snapshots that were accepted and are not installed yet, by number.
+    /// The ranges that are reserved for snapshots which were accepted but are not installed yet, by claim
+    /// number.
     claims: BTreeMap<u64, Arc<Region>>,
     last_claim: u64,
 }
@@ -54,13 +58,15 @@ pub struct StoreMeta {
 #[derive(Debug)]
 struct Known {
     region: Arc<Region>,
-    /// Raft id of the leader that the peer here has last told; 0 none.
+    /// Raft id of the leader that the local peer last reported. 0 means no leader, and `None` means no report
+    /// yet.
     leader_id: Option<u64>,
-    /// While a leader here has a lease.
+    /// The read delegate, which is set while the local peer is the leader and has a lease.
     reader: Option<ReadDelegate>,
 }
 
-/// Keeps other regions out of a range that a snapshot is going to fill. Dropping it gives the range up.
+/// Reserves the key range of an incoming snapshot, so that no other region can take it. Dropping the claim
+/// releases the range.
 #[derive(Debug)]
 pub struct RangeClaim {
     store_meta: Arc<Mutex<StoreMeta>>,
@@ -74,10 +80,10 @@ impl Drop for RangeClaim {
 }
 
 impl RangeClaim {
-    /// Speaks for the range of `region` in `store_meta`.
+    /// Reserves the range of `region` in `store_meta`.
     ///
     /// # Errors
-    /// The other region that holds, or claims, some of its keys.
+    /// Returns the id of another region that holds or has reserved an overlapping range.
     pub fn new(
         store_meta: &Arc<Mutex<StoreMeta>>,
         region: Region,
@@ -94,7 +100,7 @@ impl RangeClaim {
 }
 
 impl StoreMeta {
-    /// A region that holds keys here is there, or has changed: its range, its members, or both.
+    /// Adds an initialized region, or updates it after its range or its members have changed.
     pub fn set_region(&mut self, region: impl Into<Arc<Region>>) {
         let region = region.into();
         self.remove_range(region.id);
@@ -102,8 +108,9 @@ impl StoreMeta {
         self.put_region(region);
     }
 
-    /// A region has been split into `parts`, one of which is the region itself. A newcomer that is born by that stays one until it has
-    /// heard of it.
+    /// Replaces a region that was split with `parts`, one of which keeps the original id. If the split
+    /// initializes an uninitialized peer, that peer stays in `newcomers` until it has handled the
+    /// notification.
     pub fn split_region(&mut self, parts: &[Arc<Region>]) {
         parts.iter().for_each(|part| self.remove_range(part.id));
         parts.iter().for_each(|part| self.put_region(Arc::clone(part)));
@@ -117,7 +124,7 @@ impl StoreMeta {
         self.regions.insert(region.id, Known { region, leader_id, reader: None });
     }
 
-    /// Forgets a region.
+    /// Removes a region and all state that is kept for it.
     pub fn remove_region(&mut self, region_id: RegionId) {
         self.remove_range(region_id);
         self.regions.remove(&region_id);
@@ -125,17 +132,17 @@ impl StoreMeta {
         self.newcomers.forget(region_id);
     }
 
-    /// A region, if it holds keys here.
+    /// Returns the region with this id, if it has an initialized peer on this store.
     pub fn region(&self, region_id: RegionId) -> Option<&Arc<Region>> {
         self.regions.get(&region_id).map(|known| &known.region)
     }
 
-    /// All regions that hold keys here, by id.
+    /// Returns all regions that have an initialized peer on this store, in ascending order of id.
     pub fn regions(&self) -> impl Iterator<Item = &Arc<Region>> {
         self.regions.values().map(|known| &known.region)
     }
 
-    /// The region that holds `key`, if it is on this store.
+    /// Returns the region that contains `key`, if it is on this store.
     pub fn region_of_key(&self, key: &[u8]) -> Option<&Arc<Region>> {
         let (_, region_id) =
             self.ranges.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()?;
@@ -143,14 +150,15 @@ impl StoreMeta {
         (region.end_key.is_empty() || key < &region.end_key[..]).then_some(region)
     }
 
-    /// Another region of this store that shares keys with `region`: one that is here, or one whose snapshot was accepted.
+    /// Returns another region whose range overlaps that of `region`. It is either on this store, or has
+    /// reserved its range for an accepted snapshot.
     pub fn overlapping(&self, region: &Region) -> Option<&Arc<Region>> {
         let claimed = self.claims.values();
         let mut claimed = claimed.filter(|other| other.id != region.id && ranges_overlap(other, region));
         self.held(region).next().or_else(|| claimed.next())
     }
 
-    /// The other regions here that share keys with `region`, in the order of their keys.
+    /// Returns the other regions on this store whose ranges overlap that of `region`, in key order.
     fn held(&self, region: &Region) -> impl Iterator<Item = &Arc<Region>> {
         let start = &region.start_key[..];
         let before = self.ranges.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(start))).next_back();
@@ -161,7 +169,8 @@ impl StoreMeta {
             .filter(|other| other.id != region.id && ranges_overlap(other, region))
     }
 
-    /// The regions next to `region` on this store, up to `count` on either side as long as there is no gap, and `region` itself.
+    /// Returns `region` with up to `count` adjacent regions of this store on each side, in key order. Each
+    /// side ends at the first gap in the key space.
     pub fn neighbourhood(&self, region: &Region, count: usize) -> Vec<Region> {
         let start = &region.start_key[..];
         let before = self.ranges.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(start))).rev();
@@ -186,31 +195,31 @@ impl StoreMeta {
         found
     }
 
-    /// A leader's lease was renewed.
+    /// Publishes the read delegate of a leader whose lease was renewed.
     pub fn set_reader(&mut self, delegate: ReadDelegate) {
         if let Some(known) = self.regions.get_mut(&delegate.region.id) {
             known.reader = Some(delegate);
         }
     }
 
-    /// A leader has lost its lease.
+    /// Removes a region's read delegate, because its leader has lost the lease.
     pub fn remove_reader(&mut self, region_id: RegionId) {
         if let Some(known) = self.regions.get_mut(&region_id) {
             known.reader = None;
         }
     }
 
-    /// The delegate of a region whose leader has a lease now.
+    /// Returns a region's read delegate if its lease is still valid at `now`.
     pub fn reader(&self, region_id: RegionId, now: Micros) -> Option<&ReadDelegate> {
         self.regions.get(&region_id)?.reader.as_ref().filter(|delegate| now < delegate.lease_until)
     }
 
-    /// The same, whether its lease is over or not.
+    /// Returns a region's read delegate even if its lease has expired.
     pub fn any_reader(&self, region_id: RegionId) -> Option<&ReadDelegate> {
         self.regions.get(&region_id)?.reader.as_ref()
     }
 
-    /// The peer of a region has heard of another leader; 0 none.
+    /// Records the leader that the region's local peer knows. A `leader_id` of 0 means that it knows none.
     pub fn set_leader(&mut self, region_id: RegionId, leader_id: u64) {
         if let Some(known) = self.regions.get_mut(&region_id) {
             known.leader_id = Some(leader_id);
@@ -231,10 +240,13 @@ impl StoreMeta {
         }
     }
 
-    /// The region, for a write by somebody who knows it as of `epoch`; `None` if too little is known of it to tell.
+    /// Checks early whether this store can accept a write to a region from a client that knows `epoch`.
+    /// Returns the region, or `None` if the store does not know the region or its peer has not reported a
+    /// leader yet.
     ///
     /// # Errors
-    /// `NotLeader` if the peer on `store_id` knows that it does not lead, `EpochNotMatch` if the region's range has changed.
+    /// `NotLeader` if the peer on `store_id` is not the leader, or `EpochNotMatch` if the region's range has
+    /// changed.
     pub fn writable_region(
         &self,
         region_id: RegionId,
@@ -254,15 +266,17 @@ impl StoreMeta {
         Ok(Some(region.clone()))
     }
 
-    /// `region`, and what else a client has to learn that knew it as of `epoch`: the regions that were split off since, as far as they
-    /// are here. Each split has raised the version by the number of regions that came into being.
+    /// Returns the regions for an `EpochNotMatch` error to a client that knows `epoch`: `region` itself, and
+    /// its neighbors on this store that may have been split off since. The difference of the versions bounds
+    /// their number, because a split raises the version by the number of new regions.
     pub fn regions_since(&self, epoch: RegionEpoch, region: &Region) -> Vec<Region> {
         let version = region.region_epoch.unwrap_or_default().version;
         let splits = usize::try_from(version.saturating_sub(epoch.version)).unwrap_or(usize::MAX);
         self.neighbourhood(region, splits.min(SIBLINGS_MAX))
     }
 
-    /// The ranges that no region holds, in order; an empty end is beyond all keys.
+    /// Returns the key ranges that no region on this store holds, in key order. An empty end key means no
+    /// upper bound.
     pub fn gaps(&self) -> Vec<(Bytes, Bytes)> {
         let mut gaps = Vec::new();
         let mut covered = Bytes::new();
@@ -288,7 +302,8 @@ impl StoreMeta {
     }
 }
 
-/// A client is told of so many regions on either side at the most: one that knows less asks the scheduler.
+/// Maximum number of neighbors per side in an `EpochNotMatch` error. A client that needs more asks the
+/// scheduler.
 const SIBLINGS_MAX: usize = 16;
 
 #[cfg(test)]

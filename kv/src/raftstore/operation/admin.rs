@@ -1,4 +1,4 @@
-//! Entries that change how a region is kept: who carries out which.
+//! Dispatches each committed admin command to the function that applies it.
 
 use proto::raft_cmdpb::{AdminCmdType, AdminResponse};
 
@@ -9,10 +9,11 @@ use crate::raftstore::command::AdminCommand;
 use crate::raftstore::error::{Error, Result};
 
 impl Apply {
-    /// Carries out an administrative command.
+    /// Applies a committed admin command, and returns its response.
     ///
     /// # Errors
-    /// `Invalid` for what cannot be, and whatever the command itself refuses.
+    /// `Invalid` for a leader transfer, which must never be in the log. Otherwise, the errors of the
+    /// command's handler.
     pub fn exec_admin(&mut self, ctx: &mut ApplyContext, admin: AdminCommand) -> Result<AdminResponse> {
         match admin {
             AdminCommand::CompactLog(last) => {

@@ -221,7 +221,7 @@ impl Apply {
     /// is over its budget.
     ///
     /// # Errors
-    /// None; the signature is that of all commands.
+    /// Never fails. It returns a `Result` to match the other admin command handlers.
     pub fn exec_compute_hash(&mut self, ctx: &mut ApplyContext) -> Result<AdminResponse> {
         self.flush(ctx);
         let (store, region, index) = (&ctx.store, self.region().clone(), self.applied_index() + 1);
@@ -243,7 +243,7 @@ impl Apply {
     /// Passes a result entry on to the peer.
     ///
     /// # Errors
-    /// None; the signature is that of all commands.
+    /// Never fails. It returns a `Result` to match the other admin command handlers.
     pub fn exec_verify_hash(&mut self, index: u64, hash: Bytes) -> Result<AdminResponse> {
         self.follow_up(ExecResult::VerifyHash { index, hash });
         let verify_hash = Some(VerifyHashResponse {});

@@ -1,25 +1,27 @@
-//! Peers that come into being while the store runs: by a message, or by a split.
+//! Creates peers while the store is running, either for an incoming Raft message or after a split.
 //!
-//! A leader speaks to peers that do not exist yet: they were just added. Its first words, and requests for votes, bring the region's
-//! range along, so that the store that hears them can tell whether it may create the peer ([`create_by_message`]). Such a peer knows
-//! nothing but who it is; it votes, and waits for its first snapshot.
+//! After a peer is added to a region, the leader sends it messages before it exists. The first heartbeats and
+//! all vote requests carry the region's range, so that the receiving store can decide whether it may create
+//! the peer ([`create_by_message`]). The new peer is *uninitialized*: it knows only its ids. It can vote, and
+//! it waits for its first snapshot.
 //!
-//! A split creates peers that have all that they need ([`bring_to_life`]).
+//! A split creates peers that already have their range, members and data ([`bring_to_life`]).
 //!
-//! Both happen on the store FSM and nowhere else, so that nobody is created twice.
+//! Only the store FSM creates peers in either way, so that no peer is created twice.
 //!
-//! # Who is told what
-//! Three peers, 1 leads. (Cases as TiKV's `check_msg` numbers them.)
+//! # Messages from and to removed peers
+//! Each case starts with peers 1, 2 and 3, of which 1 is the leader. The letters follow the cases in TiKV's
+//! `check_msg`.
 //!
-//! | | what has happened | what comes then | what is done |
+//! | | history | message | handling |
 //! |---|---|---|---|
-//! | a | 1 has removed 2 | 2 answers an append, late | ignored; 2 ends when it applies its removal |
-//! | b | 2 was cut off, and removed | 2 asks for votes | it is told that it is gone |
-//! | c | 2 is cut off from 1 only, 3 was removed | 2 asks 3, which is gone, for its vote | ignored: 2 is a member |
-//! | d | as c, and then 2 was removed as well | the same | told by whoever knows it |
-//! | e | 2 was cut off; 4, 5, 6 were added, 3 and 1 removed | 2 asks 1 and 3 | ignored; 4 will speak to 2 |
-//! | f | as e, and then 4 has removed 2 | the same | nobody is left who knows: 2 asks the scheduler in the end |
-//! | g | of 1 and 2, 1 has removed itself; 2 does not know that this is committed | 2 asks 1 for its vote | 1's tombstone tells it |
+//! | a | 1 removed 2 | a late append response from 2 | dropped; 2 is destroyed when it applies its removal |
+//! | b | 2 was partitioned, and then removed | 2 requests votes | 2 gets a tombstone message |
+//! | c | 2 is partitioned only from 1, and 3 was removed | 2 requests a vote from the destroyed peer 3 | no tombstone message, because 2 is a member |
+//! | d | as in c, and then 2 was removed too | 2 requests a vote from the destroyed peer 3 | 2 gets a tombstone message from any peer that knows of its removal |
+//! | e | 2 was partitioned; 4, 5 and 6 were added; 3 and 1 were removed | 2 requests votes from 1 and 3 | no tombstone message; the new leader 4 will contact 2 |
+//! | f | as in e, and then 4 removed 2 | 2 requests votes from 1 and 3 | neither knows of the removal, so 2 eventually asks the scheduler |
+//! | g | only 1 and 2 were members; 1 removed itself, and 2 does not know that this is committed | 2 requests a vote from 1 | the tombstone of 1 rejects the request, and reports its applied index |
 
 use std::sync::Arc;
 
@@ -37,26 +39,28 @@ use crate::raftstore::msg::{ApplyMsg, Birth, CasualMsg, PeerMsg};
 use crate::raftstore::peer::Peer;
 use crate::raftstore::peer_message::{PeerContent, PeerMessage};
 
-/// A message came for a region without a peer here: creates the peer if it may, and passes the message on.
+/// Handles a message for a region that has no peer on this store. If the message may create the peer, creates
+/// an uninitialized peer and forwards the message to it. Otherwise drops, buffers or rejects the message.
 ///
 /// # Errors
-/// The engine's.
+/// Fails if the storage engine fails.
 pub fn create_by_message(ctx: &StoreContext, message: Box<PeerMessage>) -> Result<()> {
     let PeerContent::Raft(content) = &message.content else { return Ok(()) };
     let (region_id, peer) = (message.region_id, message.to);
     if let Some(state) = states::load_region_state(&*ctx.engines.kv, region_id)? {
         if state.state() != PeerState::Tombstone {
-            // It was split off a moment ago, and is about to be brought to life.
+            // A split has just created the region, and its peer is about to be started.
             if is_vote_msg(content) {
                 ctx.lock_meta().newcomers.keep_vote(message);
             }
             return Ok(());
         }
         let mut region = state.region.unwrap_or_default();
-        // Ids tell whom a message means. Epochs do not: a word to the ended peer may speak as of its removal.
+        // Compare peer ids to see whether the message is for the destroyed peer. Epochs cannot show that,
+        // because such a message may carry the epoch of the removal.
         if peer.id <= take_ended(&mut region, ctx.store_id) {
             let epoch = region.region_epoch.unwrap_or_default();
-            log::debug!("region {region_id} had a peer here: a message for peer {} is dropped", peer.id);
+            log::debug!("region {region_id}: dropped a message for destroyed peer {}", peer.id);
             if is_vote_msg(content) && is_stranger(&message, &region) {
                 tell_gone(ctx, &message, epoch);
             } else if let Some(applied) = state.applied {
@@ -66,7 +70,7 @@ pub fn create_by_message(ctx: &StoreContext, message: Box<PeerMessage>) -> Resul
         }
     }
     if !is_initial_msg(content) {
-        log::debug!("region {region_id} has no peer here: a message for it is dropped");
+        log::debug!("region {region_id} has no peer on this store: dropped a message for it");
         return Ok(());
     }
     let range = Region {
@@ -78,16 +82,16 @@ pub fn create_by_message(ctx: &StoreContext, message: Box<PeerMessage>) -> Resul
     {
         let mut meta = ctx.lock_meta();
         if meta.region(region_id).is_some() {
-            log::debug!("region {region_id} was split off meanwhile: a message for it is dropped");
+            log::debug!("region {region_id} was just created by a split: dropped a message for it");
             return Ok(());
         }
         if let Some(other) = meta.overlapping(&range) {
             log::debug!(
-                "region {} holds keys of region {region_id}: no peer is created for it yet",
+                "region {} overlaps region {region_id}: its peer cannot be created yet",
                 other.id
             );
             if is_vote_msg(content) {
-                // Most likely the split that both come from is still to be applied here.
+                // Most likely, this store has not yet applied the split that separates the two regions.
                 meta.newcomers.keep_vote(message);
             }
             return Ok(());
@@ -96,20 +100,22 @@ pub fn create_by_message(ctx: &StoreContext, message: Box<PeerMessage>) -> Resul
     }
     ctx.mailboxes.create_peer(ctx, Region { id: region_id, ..Region::default() }, peer)?;
     if ctx.mailboxes.send_peer(region_id, PeerMsg::RaftMessage(message)).is_err() {
-        log::debug!("region {region_id} misses its first message");
+        log::debug!("region {region_id}: the first message for the new peer could not be delivered");
     }
     Ok(())
 }
 
-/// Regions were split off: brings their peers here to life.
+/// Starts this store's peers of the regions that a split has created, and delivers their buffered vote
+/// requests.
 ///
 /// # Errors
-/// As [`Peer::new`].
+/// The errors of [`Peer::new`].
 pub fn bring_to_life(ctx: &StoreContext, births: Vec<Birth>) -> Result<()> {
     for Birth { region, campaigns } in births {
         let region_id = region.id;
         let own = Peer::find_own(&region, ctx.store_id)?;
-        // A message may have created it before. Then it has perhaps voted, and must not forget that.
+        // A Raft message may have created the peer already. Reuse it, because it must not forget a vote that
+        // it cast.
         if let Err(SendError::Disconnected(_)) =
             ctx.mailboxes.force_send_peer(region_id, PeerMsg::Born(Arc::clone(&region)))
         {
@@ -120,23 +126,25 @@ pub fn bring_to_life(ctx: &StoreContext, births: Vec<Birth>) -> Result<()> {
         let campaign = campaigns.then_some(PeerMsg::CasualMsg(CasualMsg::Campaign));
         for message in campaign.into_iter().chain(votes) {
             if ctx.mailboxes.force_send_peer(region_id, message).is_err() {
-                log::debug!("region {region_id} has just left");
+                log::debug!("the peer of region {region_id} was just destroyed");
             }
         }
     }
     Ok(())
 }
 
-/// Whether a message is of somebody who was a member before, and is none of `region` any more. Nobody is, if its members are not known.
+/// Returns whether `message` comes from a removed peer: its epoch is stale, and its sender is not a member of
+/// `region`. Returns `false` if the members of `region` are not known yet.
 pub fn is_stranger(message: &PeerMessage, region: &Region) -> bool {
     !region.peers.is_empty()
         && is_epoch_stale(&message.epoch, &region.region_epoch.unwrap_or_default())
         && find_peer_by_id(region, message.from.id).is_none()
 }
 
-/// Tells the sender of a message that it is no member of the region as of `epoch`.
+/// Sends a tombstone message to the sender of `message`. It tells the sender that it is not a member of the
+/// region as of `epoch`, so that it destroys itself.
 pub fn tell_gone(ctx: &StoreContext, message: &PeerMessage, epoch: RegionEpoch) {
-    log::info!("region {}: peer {} is told that it is gone", message.region_id, message.from.id);
+    log::info!("region {}: notifying peer {} that it was removed", message.region_id, message.from.id);
     ctx.transport.send(RaftMessage {
         region_id: message.region_id,
         from_peer: Some(message.to),
@@ -147,14 +155,16 @@ pub fn tell_gone(ctx: &StoreContext, message: &PeerMessage, epoch: RegionEpoch) 
     });
 }
 
-/// A member asks an ended peer for its vote, and may not know that what ended it is committed: where two voters were, nobody else can tell
-/// it, and it would ask for ever. So the tombstone refuses, and says how far the peer had applied its log (as every refusal does, see
-/// [`raft`]).
+/// Rejects a vote request on behalf of a destroyed peer, and reports that peer's applied index as the commit
+/// index. Every vote rejection carries a commit index (see [`raft`]).
+///
+/// The candidate may not know that the peer's removal is committed. If the region had only two voters, no
+/// other peer can tell it, and it would campaign forever.
 fn tell_applied(ctx: &StoreContext, message: &PeerMessage, epoch: RegionEpoch, applied: RaftTruncatedState) {
     let PeerContent::Raft(request) = &message.content else { return };
     let (msg_type, term) = match request.msg_type() {
         MessageType::MsgRequestVote => (MessageType::MsgRequestVoteResponse, request.term),
-        // It asks for the term after its own.
+        // A pre-vote request carries the candidate's term plus one.
         MessageType::MsgRequestPreVote => {
             (MessageType::MsgRequestPreVoteResponse, request.term.saturating_sub(1))
         }
@@ -184,9 +194,11 @@ fn tell_applied(ctx: &StoreContext, message: &PeerMessage, epoch: RegionEpoch, a
 }
 
 impl Peer {
-    /// A split has given this peer its region: it starts anew, with that, and with the vote that it has perhaps given before.
+    /// Initializes this peer with the `region` that a split has created. The peer is reloaded from disk, so
+    /// it keeps any vote that it has persisted.
     ///
-    /// What Raft has done since the last round is forgotten. Nobody has heard of it.
+    /// Raft state that has changed since the last round is discarded. That is safe, because no message that
+    /// depends on it has been sent.
     pub fn on_born(&mut self, ctx: &StoreContext, region: &Region) {
         let reborn = Peer::find_own(region, ctx.store_id).and_then(|own| Peer::new(ctx, region.clone(), own));
         match reborn {
@@ -196,7 +208,7 @@ impl Peer {
         ctx.lock_meta().newcomers.forget(region.id);
         let registration = ApplyMsg::Registration(Box::new(self.registration()));
         if ctx.mailboxes.force_send_apply(self.region_id(), registration).is_err() {
-            log::debug!("{} has no apply side any more", self.tag());
+            log::debug!("{} has no apply FSM any more", self.tag());
         }
         self.on_start(ctx);
     }

@@ -1,19 +1,21 @@
-//! The end of a peer.
+//! Destroys a peer that is no longer a member of its region.
 //!
-//! # How it comes to that
-//! - It has applied its own removal ([`super::change_peer`]).
-//! - Others tell it that it is no member any more: it was away when it was removed ([`super::step`]).
-//! - A message is for a later peer of its region on this store.
-//! - Nobody has led it for long, and the scheduler does not know it.
+//! # Causes
+//! - The peer has applied its own removal ([`super::change_peer`]).
+//! - Another peer sends it a tombstone message, because it was offline when it was removed ([`super::step`]).
+//! - A message arrives for a newer peer of the same region on this store.
+//! - The peer has had no leader for a long time, and the scheduler reports that it is not a member.
 //!
-//! # In two phases
-//! The apply side goes first: it may be at work on the data. The commands that wait for it hear that their outcome is unknown: they are
-//! in the log, and others may still commit them. When it has ended, and no snapshot is being installed, the states are deleted, and a
-//! *tombstone* stays in their place: the region as the peer knew it last, the peer itself, and how far it had applied its log. Whoever
-//! speaks to this peer does not bring it back; it would have forgotten whom it has voted for, and what it has acknowledged.
+//! # Two phases
+//! 1. The apply FSM is stopped, because it may be writing the region's data. Its pending commands are
+//!    completed with *outcome unknown*: they are in the log, and the other peers may still commit them.
+//! 2. When the apply FSM has stopped and no snapshot is being installed, the peer's states are replaced by a
+//!    *tombstone*. It records the region as the peer last knew it, the peer itself, and its applied index.
+//!    The tombstone prevents later messages from recreating the peer, which would have forgotten its votes
+//!    and the entries that it acknowledged.
 //!
-//! Its data is deleted in the background. Until that is done nobody else gets the range: the region worker does one task after the
-//! other, and data of another region only comes by a task of that worker.
+//! The region worker deletes the data in the background. No other region can write to the range before that:
+//! its data could only arrive through a task of the same worker, which runs tasks in order.
 
 use proto::metapb::Region;
 use proto::raft_serverpb::RaftTruncatedState;
@@ -29,29 +31,31 @@ use crate::raftstore::peer_storage::{RoundWrites, clear_ended};
 use crate::raftstore::task::RegionTask;
 
 impl Peer {
-    /// This peer has applied its own removal: it says what it has to say still, and then it ends.
+    /// Starts the shutdown of a peer that has applied its own removal. The peer sends its remaining messages,
+    /// and is then destroyed.
     pub fn begin_to_leave(&mut self) {
         self.life.leave();
     }
 
-    /// First phase: this peer is none of its region's members any more. It falls silent, answers what waits, and asks its
-    /// apply side to end.
+    /// Starts the first phase of destroying this peer. The peer stops taking part in Raft, rejects its
+    /// pending reads, and asks its apply FSM to stop.
     pub fn begin_destroy(&mut self, ctx: &StoreContext) {
         if self.life.has_begun_to_end() || !ctx.lock_meta().newcomers.begin_end(self.region_id()) {
             return;
         }
-        log::info!("{} ends: it is no member any more", self.tag());
+        log::info!("{} is being destroyed, because it was removed from the region", self.tag());
         self.life.begin_end();
         self.fall_silent(ctx);
         self.mut_store().cancel_applying_snap();
         if ctx.mailboxes.force_send_apply(self.region_id(), ApplyMsg::Destroy).is_err() {
-            // The store stops, or the apply side has never got so far.
+            // The store is stopping, or the apply FSM does not exist.
             self.on_apply_destroyed(ctx);
         }
         self.wake(ctx);
     }
 
-    /// Nobody reads here any more, and what waits is answered; commands are by the apply side, when that ends.
+    /// Stops serving: revokes the lease and rejects the pending reads. Passes new proposals to the apply FSM,
+    /// which completes them when it stops.
     pub(super) fn fall_silent(&mut self, ctx: &StoreContext) {
         self.lease.revoke(ctx, self.region_id());
         let gone = Error::RegionNotFound(self.region_id());
@@ -61,33 +65,35 @@ impl Peer {
         self.send_proposals(ctx);
     }
 
-    /// A peer that was removed has said all that it had to.
+    /// Starts to destroy a peer that has applied its own removal, once Raft has nothing left to send or
+    /// persist.
     pub fn maybe_leave(&mut self, ctx: &StoreContext) {
         if self.life.is_leaving() && !self.raft_group.has_ready() {
             self.begin_destroy(ctx);
         }
     }
 
-    /// The apply side has ended.
+    /// Handles the apply FSM's confirmation that it has stopped.
     pub fn on_apply_destroyed(&mut self, ctx: &StoreContext) {
-        log::info!("{} has no apply side any more", self.tag());
+        log::info!("{} has stopped its apply FSM", self.tag());
         self.life.on_apply_ended();
         if self.life.is_halted() {
             self.finish_halt(ctx);
         }
     }
 
-    /// Second phase: if nobody touches the data any more, adds to the round's writes that the peer's states go, and that a tombstone
-    /// takes their place. Returns whether the peer is ending at all, and takes no part in the round.
+    /// Runs the second phase of destroying this peer. Once neither the apply FSM nor the region worker can
+    /// touch the data, adds the deletion of the peer's states and its tombstone to `writes`. Returns `true`
+    /// if the peer is halted or being destroyed, in which case it must skip the rest of the round.
     ///
     /// # Crash
-    /// kvdb is synced first. If raftdb does not come to forget the log, the next start finds the tombstone, and sees to it; and to the
-    /// data, which no region holds then.
+    /// kvdb is fsynced first. After a crash before raftdb is written, the next start finds the tombstone and
+    /// deletes the log. It also deletes the data, which then belongs to no region.
     pub fn collect_end(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) -> bool {
         if self.life.speaks() {
             return false;
         }
-        // The worker, or the apply side, wakes this peer when it is out of the way.
+        // The region worker or the apply FSM wakes this peer when it has stopped.
         if !self.life.may_fade() || !self.mut_store().cancel_applying_snap() {
             return true;
         }
@@ -104,7 +110,8 @@ impl Peer {
         true
     }
 
-    /// Deletes the states, but for what the region was promised. Returns how far the log was applied.
+    /// Adds the deletion of the peer's states to `writes`, but keeps its term and vote. Returns the index and
+    /// term of the last applied entry.
     fn forget_states(
         &self,
         ctx: &StoreContext,
@@ -115,12 +122,15 @@ impl Peer {
         Ok(applied)
     }
 
-    /// The tombstone is durable: the data goes, and then others may have the range. Returns whether the peer is ending at all.
+    /// Completes the destruction after the tombstone is durable: schedules the deletion of the data, and then
+    /// releases the key range. Returns `true` if the peer is halted or being destroyed, in which case it must
+    /// skip the rest of the round.
     pub fn finish_end(&mut self, ctx: &StoreContext) -> bool {
         if self.life.speaks() {
             return false;
         }
-        // Once: others may have the range from now on, while messages still come for this peer.
+        // This must run only once. Another region may take the range while messages still arrive for this
+        // peer.
         if self.life.maybe_finish() {
             let (region_id, peer_id) = (self.region_id(), self.peer_id());
             if self.get_store().is_initialized() {
@@ -130,7 +140,8 @@ impl Peer {
             }
             ctx.lock_meta().remove_region(region_id);
             self.incoming_snapshots.discard_to(u64::MAX);
-            // One that it was installing when the store started is held by nobody here.
+            // This also covers a snapshot that was being installed when the store started, for which the peer
+            // holds no pin.
             ctx.snap_manager.forget_region(region_id);
             ctx.observer.on_event(StoreEvent::PeerDestroyed { region_id, peer_id });
         }

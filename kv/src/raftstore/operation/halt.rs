@@ -20,7 +20,7 @@ use crate::raftstore::peer::Peer;
 /// state.
 ///
 /// # Errors
-/// The engine's.
+/// Fails if the storage engine fails.
 pub fn set_corruption_mark(kv: &dyn Engine, region_id: RegionId, is_corrupt: bool) -> engine::Result<()> {
     let Some(state) = states::load_region_state(kv, region_id)? else { return Ok(()) };
     let mut batch = WriteBatch::new();

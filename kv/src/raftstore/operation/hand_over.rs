@@ -1,11 +1,13 @@
-//! Handing over all that a store leads, because it is about to stop.
+//! Transfers the leadership of all regions away from a store before a graceful shutdown.
 //!
 //! # Propose
-//! Not an entry: each leader of the store chooses an heir and tells Raft ([`super::transfer_leader`] is the same wish for one
-//! region and one peer). Whether leadership moves is for the store's owner to see, who repeats the wish until it has.
+//! No log entry is needed. Each leader on the store chooses a transfer target and passes it to Raft.
+//! ([`super::transfer_leader`] does the same for one region and a given target.) The server watches whether
+//! leadership has moved, and repeats the request until it has.
 //!
-//! From then on commands are sent to the heir. What was proposed before is in the heir's log when it is elected, since Raft
-//! brings it up to date first: it is committed by the heir, applied here, and answered here.
+//! During the transfer, clients are redirected to the target. Raft brings the target up to date before it is
+//! elected, so its log contains all earlier proposals. The new leader commits them, and this store applies
+//! them and responds to their clients.
 
 use proto::metapb;
 use raft::ProgressState;
@@ -14,20 +16,22 @@ use crate::raftstore::error::Error;
 use crate::raftstore::peer::Peer;
 
 impl Peer {
-    /// The store is about to stop: hands leadership over, if this peer leads and another voter can follow it. An heir has an
-    /// election timeout to take over (Raft's rule); the next call chooses another one then.
+    /// Starts a leader transfer before a shutdown, if this peer is the leader and there is another voter.
+    /// Raft gives the target one election timeout to take over. After that, the next call chooses another
+    /// target.
     pub fn on_hand_over(&mut self) {
         let transferee = self.raft_group.transferee();
         if !self.is_leader() || transferee != raft::NONE {
             return;
         }
         let Some(heir) = self.choose_heir() else { return };
-        log::info!("{} hands over to peer {heir}, as its store stops", self.tag());
+        log::info!("{} transfers leadership to peer {heir}, because its store is stopping", self.tag());
         self.raft_group.transfer_leader(heir);
     }
 
-    /// The voter with the longest log, of those that keep up; of those that were not asked yet, if there are any. `None` if
-    /// this peer votes alone.
+    /// Chooses the transfer target among the other voters that have not been tried yet. Prefers voters in the
+    /// `Replicate` state, and among them the one with the longest log. Returns `None` if this peer is the
+    /// only voter.
     fn choose_heir(&mut self) -> Option<u64> {
         let others: Vec<u64> =
             self.raft_group.conf_state().voters.into_iter().filter(|id| *id != self.peer_id()).collect();
@@ -37,17 +41,19 @@ impl Peer {
         })
     }
 
-    /// Whom to send commands to instead, while leadership is handed over because the store stops.
+    /// Returns the target of the leader transfer that is in progress because the store is stopping, if there
+    /// is one.
     pub fn heir(&self) -> Option<metapb::Peer> {
         let transferee = self.raft_group.transferee();
         let is_heir = transferee != raft::NONE && self.heirs.was_asked(transferee);
         if is_heir { self.get_peer_from_cache(transferee) } else { None }
     }
 
-    /// That another peer is about to lead: a leader that is handing over can do nothing for its clients but send them on.
+    /// Checks that this peer is not transferring leadership before a shutdown. Such a leader only redirects
+    /// its clients.
     ///
     /// # Errors
-    /// `NotLeader`, with the heir.
+    /// `NotLeader`, which names the transfer target as the leader.
     pub fn check_not_handing_over(&self) -> Result<(), Error> {
         match self.heir() {
             None => Ok(()),

@@ -1,24 +1,30 @@
-//! Idle regions sleep: no ticks, no heartbeats, until something needs them. A store may hold thousands of regions of which a few are
-//! in use.
+//! Hibernation: idle regions stop their ticks and heartbeats until they are needed again. This matters
+//! because a store may hold thousands of regions, of which only a few are in use.
 //!
-//! A leader that was quiet for `hibernate_ticks` asks the others to sleep, and sleeps when all of them do ([`Peer::maybe_hibernate`]).
-//! Whatever comes for a peer wakes it up, a tick apart ([`crate::raftstore::fsm::peer`]): a command, a message of another peer, the
-//! store's wish to hand over.
+//! A leader that has been idle for `hibernate_ticks` asks the other peers to hibernate, and hibernates itself
+//! when all of them have confirmed ([`Peer::maybe_hibernate`]). Almost any message except a tick wakes a peer
+//! up ([`crate::raftstore::fsm::peer`]), for example a command, a Raft message, or the request to transfer
+//! leadership before a shutdown.
 //!
-//! A peer that was removed while it slept, and was cut off, hears of it from nobody, even if it led. So all ask the scheduler now and then,
+//! A hibernating peer, even a former leader, that was removed during a network partition is not notified by
+//! any other peer. So hibernating peers periodically ask the scheduler whether they are still members,
 //! without waking up ([`Peer::ask_in_sleep`]).
 //!
-//! # Why that is safe
-//! Raft's time stands still for a sleeping peer. Its promises last longer then, and it elects nobody. What a leader was promised ends by
-//! the clock ([`crate::raftstore::lease`]), whether it hears ticks or not.
+//! # Safety
+//! Raft's logical clock stops in a hibernating peer. So the peer starts no election, and the period in which
+//! it ignores vote requests only gets longer. A leader's lease expires by the real clock
+//! ([`crate::raftstore::lease`]), whether or not the leader receives ticks.
 //!
-//! # If the leader is gone
-//! The first command wakes up the peer that it comes to, which campaigns if it hears nothing for an
-//! election timeout; that wakes up the others, and the leader, if it lives. A peer without a vote cannot campaign: when it has started
-//! and nobody tells it who leads, it wakes them up with a word of its own ([`Peer::maybe_wake_leader`]).
+//! # Leader failure
+//! The first command wakes the peer that receives it. If that peer gets no message from a leader for an
+//! election timeout, it campaigns, which wakes the other peers, including the leader if it is alive. A
+//! learner cannot campaign. If it has started and knows no leader, it sends wake-up messages instead
+//! ([`Peer::maybe_wake_leader`]).
 //!
-//! But no command may ever come, and only a leader has a lost replica made anew. So every `leader_missing_ticks`, at the *roll call* of its
-//! store, a sleeping leader asks the others to sleep on; and a follower that misses that for long wakes up by itself.
+//! A region needs a leader even if no command arrives, because lost replicas are only replaced through the
+//! leader. So each store runs a *liveness check* every `leader_missing_ticks`, at which its hibernating
+//! leaders repeat their hibernate request. A follower that misses several of these requests wakes up by
+//! itself.
 
 use proto::raft_serverpb::{ExtraMessage, ExtraMessageType, RaftMessage};
 use raft::ProgressState;
@@ -27,8 +33,9 @@ use crate::raftstore::context::StoreContext;
 use crate::raftstore::peer::Peer;
 
 impl Peer {
-    /// A tick has passed: if nothing has happened for long, the leader asks the others to sleep. Returns whether Raft is to hear the
-    /// tick: a leader that has asked keeps silent.
+    /// Advances the hibernation state by one tick. A leader that has been idle for long enough asks the other
+    /// peers to hibernate. Returns whether Raft should be ticked. It must not be while the leader waits for
+    /// their responses, because heartbeats would wake them.
     pub fn maybe_hibernate(&mut self, ctx: &StoreContext) -> bool {
         if ctx.config.hibernate_ticks == 0 {
             return true;
@@ -47,7 +54,8 @@ impl Peer {
         !self.hibernation.is_asking()
     }
 
-    /// A tick has passed: a peer that may not campaign, and knows no leader, asks for one from time to time.
+    /// Sends a wake-up message to all other peers once per election timeout, if this peer is a learner that
+    /// knows no leader. Called on each tick.
     pub fn maybe_wake_leader(&self, ctx: &StoreContext) {
         let is_time = self.ticker.now().is_multiple_of(u64::from(ctx.config.raft_election_timeout_ticks));
         let is_lost = self.peer().is_learner() && self.leader_id() == raft::NONE;
@@ -56,7 +64,9 @@ impl Peer {
         }
     }
 
-    /// Time has passed that this peer has slept through. It may have been removed meanwhile, or have lost its leader.
+    /// Runs the periodic liveness check of a hibernating peer. Asks the scheduler whether the peer is still a
+    /// member. A leader also repeats its hibernate request, and a follower wakes up if its leader has stopped
+    /// sending these.
     pub fn ask_in_sleep(&mut self, ctx: &StoreContext) {
         if !self.hibernation.is_asleep() || !self.is_alive() {
             return;
@@ -72,7 +82,8 @@ impl Peer {
             .for_each(|id| self.say(ctx, id, ExtraMessageType::MsgHibernateRequest, index));
     }
 
-    /// The leader wants this peer to sleep, as the log ends at `index`. It does if it sees no reason to be awake.
+    /// Handles the hibernate request of the leader `from`, whose log ends at `index`. This peer hibernates
+    /// and confirms if it is idle and its log ends at the same index.
     pub fn on_hibernate_request(&mut self, ctx: &StoreContext, from: u64, index: u64) {
         if self.leader_id() == from && self.is_quiet() && self.raft_group.last_index() == index {
             self.hibernation.sleep();
@@ -80,17 +91,19 @@ impl Peer {
         }
     }
 
-    /// Another peer sleeps, and its log ends at `index`.
+    /// Handles the confirmation that peer `from` hibernates with its log ending at `index`. The leader
+    /// hibernates once all other peers have confirmed.
     pub fn on_hibernate_response(&mut self, from: u64, index: u64) {
         if self.is_leader() && self.is_quiet() && self.raft_group.last_index() == index {
             let others = self.others();
             if self.hibernation.on_asleep(from, others) {
-                log::debug!("{} sleeps", self.tag());
+                log::debug!("{} hibernates", self.tag());
             }
         }
     }
 
-    /// Whether nothing waits for anything here, and all that is in the log is applied.
+    /// Returns whether this peer is idle: its whole log is applied, and no request, snapshot or leader
+    /// transfer is pending.
     fn is_quiet(&self) -> bool {
         let (raft, last) = (&self.raft_group, self.raft_group.last_index());
         let is_applied = raft.commit_index() == last && self.get_store().applied_index() == last;

@@ -1,16 +1,18 @@
-//! The life of a peer: its start, and its base ticks. How it comes into being, and how it ends, stands in [`super::create`] and
-//! [`super::destroy`].
+//! Starts a peer and runs its periodic jobs on each base tick. See [`super::create`] and [`super::destroy`]
+//! for the creation and destruction of peers.
 
 use crate::raftstore::context::{StoreContext, StoreEvent};
 use crate::raftstore::msg::ApplyMsg;
 use crate::raftstore::peer::Peer;
 use crate::raftstore::ticker::PeerTick;
 
-/// Election timeouts without a leader after which nobody waits for what was proposed here.
+/// Number of election timeouts without a leader after which pending proposals are completed with *outcome
+/// unknown*.
 const PATIENCE: u64 = 3;
 
 impl Peer {
-    /// The first thing that a peer does.
+    /// Handles a peer's first message: starts its Raft timer, and campaigns at once if it is the region's
+    /// only member.
     pub fn on_start(&mut self, ctx: &StoreContext) {
         let (region_id, peer_id) = (self.region_id(), self.peer_id());
         ctx.observer.on_event(StoreEvent::PeerStarted { region_id, peer_id });
@@ -24,7 +26,7 @@ impl Peer {
         }
     }
 
-    /// Campaigns at once. Raft decides whether it may.
+    /// Asks Raft to start an election now. Raft decides whether this peer may campaign.
     pub fn campaign(&mut self) {
         if self.is_alive()
             && let Err(error) = self.raft_group.campaign()
@@ -33,11 +35,12 @@ impl Peer {
         }
     }
 
-    /// A base tick has passed: does the periodic jobs that are due. None is while a snapshot is on its way in: Raft's log begins
-    /// behind its end then, and a campaign would be nonsense.
+    /// Handles a base tick, and runs the periodic jobs that are due. No job runs while a snapshot is being
+    /// installed: Raft's log then starts after the snapshot, whose data is not in place yet, so the peer must
+    /// not campaign.
     pub fn on_base_tick(&mut self, ctx: &StoreContext) {
         if self.life.is_halted() {
-            // It is silent: whoever removes it from the region cannot tell it.
+            // A halted peer takes no part in Raft, so it learns of its removal only from the scheduler.
             self.ticker.tick_clock();
             self.ask_if_member(ctx);
         }
@@ -53,7 +56,8 @@ impl Peer {
         if self.ticker.is_on_tick(PeerTick::Raft) {
             self.ticker.schedule(PeerTick::Raft, &ctx.config);
             if self.maybe_hibernate(ctx) {
-                // Both or none: the age of a promise is told in Raft's ticks, and looked up among those of the lease.
+                // The lease and Raft must be ticked together. Raft reports the lease's age in ticks, and the
+                // lease converts that age to a time with its own record of the ticks.
                 self.lease.on_tick(ctx.clock.now());
                 self.raft_group.tick();
             }
@@ -74,14 +78,15 @@ impl Peer {
         self.look_for_followers(ctx);
     }
 
-    /// Notes for how long those have been silent whom it leads.
+    /// Advances the timers with which a leader detects followers that are down.
     fn look_for_followers(&mut self, ctx: &StoreContext) {
         let (own, leads) = (self.peer_id(), self.is_leader());
         let members = self.raft_group.storage().region().peers.iter().map(|peer| peer.id);
         self.silences.on_tick(members.filter(|id| leads && *id != own), ctx.config.peer_down_ticks);
     }
 
-    /// Notes whether somebody leads. What Raft believes does not count: who has no vote never doubts its leader.
+    /// Tracks the time since this peer last had contact with a leader, and reacts if it gets too long. Raft's
+    /// leader id cannot be used for this, because a learner never times out and so never forgets its leader.
     fn look_for_leader(&mut self, ctx: &StoreContext) {
         let now = self.ticker.now();
         let patience = PATIENCE * u64::from(ctx.config.raft_election_timeout_ticks);
@@ -94,27 +99,29 @@ impl Peer {
         }
     }
 
-    /// A peer that has heard no leader for long may have been removed while it was away, and everybody who knows it may be gone as well:
-    /// it asks the scheduler.
+    /// Asks the scheduler whether this peer is still a member, if it has had no leader for
+    /// `leader_missing_ticks`. It may have been removed while it was offline, and all peers that it knows may
+    /// have been removed since.
     fn ask_if_member(&mut self, ctx: &StoreContext) {
         let now = self.ticker.now();
         if self.contact.silence(now) >= u64::from(ctx.config.leader_missing_ticks) {
             self.contact.renew(now);
-            log::info!("{} misses a leader, and asks whether it is still a member", self.tag());
+            log::info!("{} has no leader, and asks the scheduler whether it is still a member", self.tag());
             ctx.placement.validate_peer(self.region().clone(), self.peer());
         }
     }
 
-    /// The commands that were proposed here wait for an entry of the next leader, which may not come for as long as a majority is away. They
-    /// take room meanwhile that other regions need.
+    /// Tells the apply FSM to complete all pending proposals with *outcome unknown*. They would otherwise
+    /// wait for the next leader, which cannot be elected while a majority is down, and hold memory that other
+    /// regions need.
     fn abandon_proposals(&self, ctx: &StoreContext) {
         ctx.observer.on_event(StoreEvent::Deserted { region_id: self.region_id() });
         if ctx.mailboxes.force_send_apply(self.region_id(), ApplyMsg::Abandon).is_err() {
-            log::debug!("{} has no apply side any more", self.tag());
+            log::debug!("{} has no apply FSM any more", self.tag());
         }
     }
 
-    /// Tells the observer what this peer looks like, if that has changed.
+    /// Reports this peer's status to the observer, if it has changed.
     pub fn tell_status(&mut self, ctx: &StoreContext) {
         if let Some(status) = self.take_changed_status() {
             ctx.observer.on_peer(status);

@@ -1,27 +1,29 @@
-//! What peers do, one operation a file, each told from its beginning to its end although several state machines run its
-//! parts: *propose* (peer FSM, on the leader), *apply* (apply FSM, on every replica), *after apply* (peer FSM again).
+//! The behavior of peers, with one operation per file. Each file covers all phases of its operation, although
+//! they run in different FSMs: *propose* (peer FSM of the leader), *apply* (apply FSM of every replica) and
+//! *after apply* (peer FSM of every replica).
 //!
 //! | operation | file |
 //! |---|---|
-//! | the way into the log: checks, policy, proposal | [`propose`], [`check`] |
+//! | checking a command and proposing it to Raft | [`propose`], [`check`] |
 //! | put, delete, delete range | [`mod@write`] |
-//! | get, snapshot of the data | [`read`] |
-//! | questions to this store alone | [`status`] |
-//! | messages of other peers | [`step`] |
-//! | a `Ready`: write, send, hand on | [`ready`] |
-//! | committed entries | [`apply_committed`] |
-//! | shortening the log | [`compact_log`] |
-//! | snapshots: making, receiving, installing | [`snapshot`] |
-//! | disks that are almost full | [`room`] |
-//! | handing over leadership | [`transfer_leader`], [`hand_over`] |
-//! | members that come and go | [`change_peer`], [`live_quorum`] |
-//! | one region becomes several | [`split`], [`size`] |
-//! | comparing the replicas | [`consistency`], [`halt`] |
-//! | start and base ticks of a peer | [`life`] |
-//! | idle regions | [`hibernate`] |
-//! | peers that come into being, and that end | [`create`], [`destroy`] |
+//! | get, and taking a view of the data | [`read`] |
+//! | status queries, which need no log entry | [`status`] |
+//! | receiving Raft messages | [`step`] |
+//! | processing a `Ready`: persist, send, apply | [`ready`] |
+//! | applying committed entries | [`apply_committed`] |
+//! | log compaction | [`compact_log`] |
+//! | generating, receiving and installing snapshots | [`snapshot`] |
+//! | handling disks that are almost full | [`room`] |
+//! | leader transfer | [`transfer_leader`], [`hand_over`] |
+//! | membership changes | [`change_peer`], [`live_quorum`] |
+//! | region splits and split checks | [`split`], [`size`] |
+//! | consistency checks | [`consistency`], [`halt`] |
+//! | starting a peer, and its base ticks | [`life`] |
+//! | hibernation of idle regions | [`hibernate`] |
+//! | creating and destroying peers | [`create`], [`destroy`] |
 //!
-//! Each is an `impl Peer` or an `impl Apply` block: the tables in [`super::fsm`] call them and hold no logic of their own.
+//! The files add methods to `Peer` and `Apply`. The FSMs in [`super::fsm`] dispatch their messages to these
+//! methods.
 
 pub mod admin;
 pub mod apply_committed;

@@ -1,11 +1,13 @@
-//! What is done about disks that are almost full ([`crate::raftstore::disk`] has the marks).
+//! Handles disks that are almost full. [`crate::raftstore::disk`] defines the thresholds.
 //!
 //! # Propose
-//! Writes of clients are refused while too few voters have room for them ([`Peer::check_room`]). Deletions, too: they are entries
-//! like others, and an engine gives room back long after them. Reads go on, and so do entries of administration, on the fullest disk: a
-//! region must be able to shorten its log, and to move away.
+//! The leader rejects writes while too few voters have free disk space ([`Peer::check_room`]). That includes
+//! deletes, because they also need log entries, and the engine reclaims their space much later. Reads and
+//! admin commands work even on a full disk, because a region must be able to compact its log and to move to
+//! another store.
 //!
-//! A leader on such a disk hands over to a peer that has room, if there is one ([`Peer::leave_full_disk`]).
+//! A leader whose disk is almost full transfers leadership to a peer with free space, if there is one
+//! ([`Peer::leave_full_disk`]).
 
 use prost::Message as _;
 use proto::eraftpb::{Entry, EntryType, Message, MessageType};
@@ -16,7 +18,8 @@ use crate::raftstore::context::StoreContext;
 use crate::raftstore::error::{Error, Result};
 use crate::raftstore::peer::Peer;
 
-/// Whether nobody's data is in an entry: that of a new leader, a change of members, or any other command of administration.
+/// Returns whether `entry` holds no user data: it is a new leader's empty entry, a membership change, or
+/// another admin command.
 fn is_of_administration(entry: &Entry) -> bool {
     entry.data.is_empty()
         || entry.entry_type() == EntryType::EntryConfChange
@@ -24,10 +27,11 @@ fn is_of_administration(entry: &Entry) -> bool {
 }
 
 impl Peer {
-    /// Checks that a majority of the voters, with this one as their leader, has room for a write.
+    /// Checks that this leader and a majority of the voters have enough free disk space for a write.
     ///
     /// # Errors
-    /// `NotLeader` if another voter is about to lead instead; otherwise `DiskFull`, with the stores that have no room.
+    /// `NotLeader` if leadership is about to move to a voter with free space. Otherwise `DiskFull`, with the
+    /// stores that lack space.
     pub fn check_room(&self, ctx: &StoreContext) -> Result<()> {
         let voters = self.region().peers.iter().filter(|peer| !peer.is_learner());
         let peers: Vec<&metapb::Peer> = voters.collect();
@@ -55,8 +59,9 @@ impl Peer {
         self.mate_disks.has_room(peer_id, self.ticker.now(), ticks)
     }
 
-    /// Who should lead instead of a peer whose disk is almost full: of the others that have room, the one that is nearest. `None`
-    /// if this one has room itself, or nobody has. Who needs a snapshot waits for this one to make it.
+    /// Chooses the transfer target for a leader whose disk is almost full: the voter with the longest log
+    /// among those with free space. Voters that need a snapshot are skipped, because this store would have to
+    /// generate it. Returns `None` if this store has free space itself, or if no voter qualifies.
     fn heir_with_room(&self, ctx: &StoreContext) -> Option<u64> {
         if ctx.disk.has_room() {
             return None;
@@ -69,17 +74,17 @@ impl Peer {
         could.max_by_key(|id| matched(*id))
     }
 
-    /// Hands leadership over if the disk here is almost full, and another voter has room.
+    /// Transfers leadership if this store's disk is almost full and another voter has free space.
     pub fn leave_full_disk(&mut self, ctx: &StoreContext) {
         if ctx.disk.has_room() || !self.is_leader() || self.raft_group.transferee() != raft::NONE {
             return;
         }
         let Some(heir) = self.heir_with_room(ctx) else { return };
-        log::warn!("{} hands over to peer {heir}, as the disk here is almost full", self.tag());
+        log::warn!("{} transfers leadership to peer {heir}, because its disk is almost full", self.tag());
         self.raft_group.transfer_leader(heir);
     }
 
-    /// Whether a message must be lost here because the disk is full: one that brings what clients write.
+    /// Returns whether `message` must be dropped, because it appends user data and this store's disk is full.
     pub fn has_no_room_for(&self, ctx: &StoreContext, message: &Message) -> bool {
         ctx.disk.is_full()
             && message.msg_type() == MessageType::MsgAppend

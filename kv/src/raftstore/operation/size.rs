@@ -1,8 +1,9 @@
-//! Regions that have grown too large are split.
+//! The split check, which finds regions that have grown too large and requests their split.
 //!
-//! The leader has a worker look at its data from time to time, when enough was written for that to be worth while
-//! ([`Peer::on_split_check_tick`]). The worker finds the size, and the keys at which to cut. The scheduler gives ids for what is new, and
-//! proposes the split in its own time; it comes back as a command like any other ([`super::split`]).
+//! The leader periodically asks a worker to scan the region, if enough data has been written since the last
+//! scan ([`Peer::on_split_check_tick`]). The worker computes the size and the split keys. The leader then
+//! asks the scheduler for the ids of the new regions and peers. The split arrives later as an ordinary admin
+//! command ([`super::split`]).
 
 use bytes::Bytes;
 
@@ -13,16 +14,18 @@ use crate::raftstore::task::SnapshotTask;
 use crate::raftstore::ticker::PeerTick;
 
 impl Peer {
-    /// The leader has somebody look at the size of its region, if enough was written since the last time.
+    /// Schedules a scan of the region's size, if this peer is the leader and enough data has been written
+    /// since the last scan.
     pub fn on_split_check_tick(&mut self, ctx: &StoreContext) {
         self.ticker.schedule(PeerTick::SplitCheck, &ctx.config);
         let config = &ctx.config;
         if config.region_bytes_max == 0 || !self.is_leader() || self.is_splitting() {
             return;
         }
-        // A sixteenth more changes nothing that matters.
+        // Growth by less than a sixteenth of the size limit is not worth another scan.
         if !self.size.begin_look(config.region_bytes_max / 16) {
-            // The last question may have got lost, or the split.
+            // Repeat the request if the region is too large: the previous request or its split may have been
+            // lost.
             return self.ask_for_split(ctx);
         }
         let (region, snapshot) = (self.region().clone(), ctx.engines.kv.snapshot());
@@ -33,18 +36,20 @@ impl Peer {
             split_bytes: config.region_split_bytes,
         };
         if ctx.schedulers.snapshot.schedule(task).is_err() {
-            log::debug!("{} is not measured: the store stops", self.tag());
+            log::debug!("{} skips a split check: the store is stopping", self.tag());
         }
     }
 
-    /// The worker has looked; `None` if it could not.
+    /// Records the result of a split check, and requests a split if the region is too large. `found` is
+    /// `None` if the scan failed.
     pub fn on_size_found(&mut self, ctx: &StoreContext, found: Option<SizeFound>) {
         let version = self.region().region_epoch.unwrap_or_default().version;
         self.size.end_look(found.filter(|found| found.version == version));
         self.ask_for_split(ctx);
     }
 
-    /// Where this region is to be cut; nowhere unless it is known to be too large.
+    /// Returns the keys at which to split this region. Empty unless a split check has found the region too
+    /// large.
     pub(super) fn split_keys(&self) -> &[Bytes] {
         self.size.split_keys(self.region().region_epoch.unwrap_or_default().version)
     }
@@ -53,7 +58,7 @@ impl Peer {
         let keys = self.split_keys();
         if !keys.is_empty() && self.is_leader() {
             log::info!(
-                "{} holds {} bytes: it asks for a split in {}",
+                "{} holds {} bytes, and requests a split into {} regions",
                 self.tag(),
                 self.size.bytes(),
                 keys.len() + 1

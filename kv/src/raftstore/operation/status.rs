@@ -1,4 +1,5 @@
-//! Questions that a peer answers by itself, without the log: who leads, and what the region is. The answer may be old.
+//! Status queries for a region's leader and metadata. A peer responds from its local state, without the Raft
+//! log, so the response may be stale.
 
 use proto::metapb::Region;
 use proto::raft_cmdpb::{
@@ -10,7 +11,7 @@ use crate::raftstore::command::StatusQuestion;
 use crate::raftstore::peer::Peer;
 
 impl Peer {
-    /// The answer to a question.
+    /// Builds the response to a status query from this peer's local state.
     pub fn answer_status(&self, question: StatusQuestion) -> RaftCmdResponse {
         let leader = self.get_peer_from_cache(self.leader_id());
         let mut answer =

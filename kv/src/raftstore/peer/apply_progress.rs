@@ -3,36 +3,40 @@
 use proto::eraftpb::Entry;
 use raft::LogId;
 
-/// The entries that a peer has sent to its apply FSM. Volatile.
+/// Tracks the entries that a peer has sent to its apply FSM. Not persisted.
 ///
-/// Invariants: entries are handed on once, in order and without a gap; `compacting` only moves on; one report at most is asked for
-/// at a time.
+/// Invariants:
+/// - Each entry is sent once, in order and without gaps.
+/// - `compacting` never moves backwards.
+/// - At most one request for a progress report is outstanding.
 #[derive(Debug, Default)]
 pub struct ApplyProgress {
-    /// Last entry that was handed on.
+    /// Index of the last entry that was sent to the apply FSM.
     last_index: u64,
-    /// About how many bytes of entries that were handed on the log still holds.
+    /// Approximate size in bytes of the entries that were sent to the apply FSM and are not compacted yet.
     bytes: u64,
-    /// Last entry that this peer, as leader of that term, has asked to compact.
+    /// The index of the latest log compaction that this peer proposed, and its term as the leader at that
+    /// time.
     compacting: LogId,
-    /// Whether something waits until more is applied.
+    /// Whether the peer is waiting for the applied index to advance.
     wants_report: bool,
-    /// Whether the apply side was asked to tell at once what has been applied, and has not told yet.
+    /// Whether the peer has requested a progress report from the apply FSM and has not received it yet.
     report_asked: bool,
 }
 
 impl ApplyProgress {
-    /// Of a peer that starts: everything up to `applied_index` has been applied, and the log holds so many bytes of it.
+    /// Creates the state of a starting peer that has applied its log up to `applied_index`. `bytes` is the
+    /// size of the applied entries that are still in the log.
     pub fn new(applied_index: u64, bytes: u64) -> ApplyProgress {
         ApplyProgress { last_index: applied_index, bytes, ..ApplyProgress::default() }
     }
 
-    /// A snapshot has taken the place of the log up to `applied_index`.
+    /// Resets the state after a snapshot has replaced the log up to `applied_index`.
     pub fn restart(&mut self, applied_index: u64) {
         (self.last_index, self.bytes) = (applied_index, 0);
     }
 
-    /// Entries are handed on: those behind the last ones.
+    /// Records `entries` as sent to the apply FSM. Panics unless they directly follow the previous ones.
     pub fn push(&mut self, entries: &[Entry]) {
         for entry in entries {
             let (last, next) = (self.last_index, entry.index);
@@ -42,50 +46,56 @@ impl ApplyProgress {
         }
     }
 
-    /// Last entry that was handed on.
+    /// Returns the index of the last entry that was sent to the apply FSM.
     pub fn last_index(&self) -> u64 {
         self.last_index
     }
 
-    /// About how many bytes of entries that were handed on the log still holds.
+    /// Returns the approximate size in bytes of the entries that were sent to the apply FSM and are not
+    /// compacted yet.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Something waits until more is applied: the peer is to hear of that at once.
+    /// Notes that the peer is waiting for the applied index to advance, so that it requests a report from the
+    /// apply FSM at the end of the round.
     pub fn want_report(&mut self) {
         self.wants_report = true;
     }
 
-    /// Whether to ask the apply side for a report now; it counts as asked then. The last report has told of `applied_index`.
+    /// Returns whether to request a report from the apply FSM now, and records the request if so.
+    /// `applied_index` is the index from the previous report.
     pub fn maybe_ask_report(&mut self, applied_index: u64) -> bool {
-        // A question to which there is no answer would stay open, and keep the next one from being asked.
+        // Do not ask if everything is applied. No report would come, and the outstanding request would block
+        // later ones.
         let asks =
             std::mem::take(&mut self.wants_report) && !self.report_asked && applied_index != self.last_index;
         self.report_asked |= asks;
         asks
     }
 
-    /// The apply side has told how far it is.
+    /// Records that a report from the apply FSM has arrived.
     pub fn on_report(&mut self) {
         self.report_asked = false;
     }
 
-    /// The log began at `first_index`, and begins behind `truncated_index` now.
+    /// Reduces the size estimate after the entries from `first_index` to `truncated_index` (inclusive) were
+    /// compacted.
     pub fn truncate(&mut self, first_index: u64, truncated_index: u64) {
-        // Entries of equal size, as a guess: the true sizes are not known any more.
+        // Assume that all entries have the same size, because their actual sizes are no longer known.
         let before = u128::from(self.last_index.saturating_sub(first_index - 1));
         let left = u128::from(self.last_index.saturating_sub(truncated_index));
-        // Not more than before, so it fits.
+        // The result is at most the old value, so it fits into a `u64`.
         self.bytes = (u128::from(self.bytes) * left).checked_div(before).unwrap_or(0) as u64;
     }
 
-    /// This peer, as leader of `term`, asks to compact the log up to `index`.
+    /// Records that this peer, as the leader of `term`, has proposed to compact the log up to `index`.
     pub fn ask_compaction(&mut self, term: u64, index: u64) {
         self.compacting = LogId { term, index };
     }
 
-    /// Up to which entry this peer, as leader of `term`, has asked to compact the log; 0 if it has not.
+    /// Returns the index of the latest log compaction that this peer proposed in `term`, or 0 if there is
+    /// none.
     pub fn asked_compaction(&self, term: u64) -> u64 {
         if self.compacting.term == term { self.compacting.index } else { 0 }
     }

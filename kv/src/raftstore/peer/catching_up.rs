@@ -1,30 +1,33 @@
-//! The peers that a leader has sent a snapshot to: the log behind it has to be there when they have installed it.
+//! Tracks the followers to which a leader has sent a snapshot. The leader must keep the log entries after
+//! that snapshot until the follower has installed it and caught up.
 
 use std::collections::BTreeMap;
 
-/// Peers that have been sent a snapshot in the present term, and have not caught up since. Volatile: after a change of leaders such
-/// a peer may need another snapshot.
+/// The followers that were sent a snapshot in the current term and have not caught up yet. Not persisted, so
+/// such a follower may need another snapshot after a leader change.
 #[derive(Debug, Default)]
 pub struct CatchingUp {
     term: u64,
-    /// By peer: index of the last snapshot.
+    /// The index of the latest snapshot that was sent to each follower, by Raft id.
     snapshots: BTreeMap<u64, u64>,
-    /// What this peer had applied at its last periodic look at the log, in whichever term.
+    /// This peer's applied index at its latest periodic log compaction check, in any term.
     applied_at_look: u64,
 }
 
 impl CatchingUp {
-    /// The leader of `term` sends the snapshot at `index` to a peer.
+    /// Records that the leader of `term` is sending the snapshot at `index` to `peer_id`.
     pub fn sent(&mut self, term: u64, peer_id: u64, index: u64) {
         self.enter(term);
         self.snapshots.insert(peer_id, index);
     }
 
-    /// Last entry that none of them needs; `None` if all entries are like that. Forgets whoever has come to `caught_up`, and
-    /// whoever the log cannot help any more, as it begins behind `truncated`. `matched` is what the leader of `term` knows a
-    /// peer to hold; `None` if it is no member.
+    /// Returns the highest index up to which the log can be compacted without removing entries that a tracked
+    /// follower needs, or `None` if no follower is tracked. `matched` returns a follower's match index in
+    /// `term`, or `None` if it is not a member.
     ///
-    /// A peer that installs a snapshot says nothing meanwhile, so here it makes no difference whether it seems to be alive.
+    /// Stops tracking followers that have reached `caught_up`, that were removed, or that need entries at or
+    /// below `truncated`. It does not matter whether a follower seems alive, because a peer sends no messages
+    /// while it installs a snapshot.
     pub fn log_floor(
         &mut self,
         term: u64,
@@ -50,12 +53,13 @@ impl CatchingUp {
         self.term == term && self.snapshots.get(&peer_id).is_some_and(|index| matched < *index)
     }
 
-    /// This peer has its periodic look at the log, and has applied so much.
+    /// Records this peer's applied index at a periodic log compaction check.
     pub fn on_look(&mut self, applied_index: u64) {
         self.applied_at_look = applied_index;
     }
 
-    /// Whether a peer that holds the log up to `matched` lacks what others have had for a while.
+    /// Returns whether a follower with the match index `matched` lacks entries that this peer had already
+    /// applied at its latest log compaction check.
     pub fn is_far_behind(&self, matched: u64) -> bool {
         matched < self.applied_at_look
     }
@@ -72,7 +76,7 @@ impl CatchingUp {
 mod tests {
     use super::*;
 
-    /// Two peers, sent the snapshots at 20 and 30 in term 6; what they hold, how far the log reaches.
+    /// Returns the log floor for two followers that were sent the snapshots at indexes 20 and 30 in term 6.
     fn floor(matched: [Option<u64>; 2], truncated: u64, caught_up: u64) -> Option<u64> {
         let mut peers = CatchingUp::default();
         peers.sent(6, 2, 10);

@@ -14,22 +14,22 @@ pub struct Checksums {
     valid_from: u64,
 }
 
-/// What comes of them.
+/// The result of comparing this replica's checksum with the majority's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compared {
-    /// One of them is still to come, or will not come.
+    /// No comparison is possible, because the two checksums are not both available for the same index.
     Nothing,
-    /// They are equal.
+    /// The checksums are equal.
     Equal,
-    /// They differ.
+    /// The checksums differ.
     Different {
-        /// At this entry.
+        /// The log index as of which both checksums were computed.
         index: u64,
     },
 }
 
 impl Checksums {
-    /// The checksum at `index` was computed here.
+    /// Records this replica's own checksum at `index`, and compares it with the majority's if that is known.
     pub fn set_own(&mut self, index: u64, hash: Bytes) -> Compared {
         self.own = Some((index, hash));
         self.compare()

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
-/// Members that are *down*: silent for `peer_down_ticks`, whatever their stores tell the scheduler. Volatile: each leader counts anew.
+/// Detects followers that are *down*: they have sent no message for `peer_down_ticks`, even if their stores
+/// still send heartbeats to the scheduler. Not persisted, so each new leader starts counting from zero.
 #[derive(Debug, Default)]
 pub struct DownPeers {
-    /// By peer: base ticks for which it may still be silent.
+    /// For each follower's Raft id, the base ticks that remain until it counts as down.
     patience: BTreeMap<u64, u32>,
 }
 
 impl DownPeers {
-    /// A base tick has passed in which this peer has led `followers`: nobody, if it does not lead.
+    /// Advances the timers of `followers` by one base tick, and forgets all other peers. `followers` is empty
+    /// if this peer is not the leader.
     pub fn on_tick(&mut self, followers: impl Iterator<Item = u64> + Clone, down_ticks: u32) {
         self.patience.retain(|id, _| followers.clone().any(|follower| follower == *id));
         for id in followers {
@@ -19,12 +21,12 @@ impl DownPeers {
         }
     }
 
-    /// A peer has said something.
+    /// Resets the timer of `peer_id`, because a message from it has arrived.
     pub fn on_heard(&mut self, peer_id: u64) {
         self.patience.remove(&peer_id);
     }
 
-    /// Raft ids of those that are down.
+    /// Returns the Raft ids of the followers that are down.
     pub fn down(&self) -> impl Iterator<Item = u64> + '_ {
         self.patience.iter().filter(|(_, left)| **left == 0).map(|(id, _)| *id)
     }

@@ -1,40 +1,45 @@
-//! When a peer may sleep: what is known of that, by ticks and by the answers of the others.
+//! The state machine that decides when an idle peer hibernates and when it wakes up.
 
 use std::collections::BTreeSet;
 
-/// A leader speaks at each roll call of its own store. Two of another store may lie between two of those.
+/// Number of consecutive liveness checks that a hibernating follower tolerates without a message from its
+/// leader. The leader sends one at each check of its own store, and the follower's store may run two checks
+/// in between.
 const SILENT_ROLL_CALLS_MAX: u32 = 2;
 
-/// Whether a peer hears ticks. Volatile; a peer begins awake.
+/// Whether a peer is awake or hibernating. A hibernating peer receives no ticks. Not persisted: peers start
+/// awake.
 ///
 /// ```text
-///             quiet for so many ticks          all others sleep
+///             idle for hibernate_ticks         all others confirm
 ///   Awake ────────────────────────────▶ Asking ────────────────▶ Asleep
 ///     ▲  ▲                                │                        │
 ///     │  └────────────────────────────────┘                        │
-///     │    somebody does not answer, or something happens          │
+///     │    a peer does not confirm, or there is new work           │
 ///     └────────────────────────────────────────────────────────────┘
-///         something needs it, or its leader stays silent
+///         a message arrives, or the leader stays silent
 /// ```
 ///
-/// Only a leader asks. Its followers sleep when they are asked to, and are asked again at each roll call.
+/// Only a leader enters *Asking*. Followers hibernate when the leader requests it, and the leader repeats the
+/// request at each periodic liveness check.
 #[derive(Debug)]
 pub enum Hibernation {
-    /// It hears ticks, and has been quiet for so many of them.
+    /// The peer receives ticks.
     Awake {
-        /// Ticks since something happened.
+        /// Number of consecutive ticks for which the peer has been idle.
         quiet: u32,
     },
-    /// A leader has asked the others to sleep, and says nothing else meanwhile: it would wake them up.
+    /// The leader has asked the other peers to hibernate. It sends no heartbeats, because they would wake
+    /// those peers.
     Asking {
-        /// Those that sleep.
+        /// Raft ids of the peers that have confirmed that they hibernate.
         asleep: BTreeSet<u64>,
-        /// Ticks since.
+        /// Ticks since the leader sent the request.
         waited: u32,
     },
-    /// No tick reaches it.
+    /// The peer hibernates and receives no ticks.
     Asleep {
-        /// Roll calls of its store since it was last asked to sleep.
+        /// Number of the store's periodic liveness checks since the leader's last hibernate request.
         roll_calls: u32,
     },
 }
@@ -46,8 +51,9 @@ impl Default for Hibernation {
 }
 
 impl Hibernation {
-    /// A tick has passed, and the peer is quiet, or not. Returns whether a leader should ask the others to sleep now: it was quiet for
-    /// `limit` ticks. It waits as long for the answers.
+    /// Advances the state by one tick. Returns `true` if the leader has been idle (`is_quiet`) for `limit`
+    /// ticks, and should now ask the other peers to hibernate. It then waits up to `limit` ticks for their
+    /// responses.
     pub fn on_tick(&mut self, is_quiet: bool, limit: u32) -> bool {
         match self {
             Hibernation::Awake { quiet } if is_quiet && *quiet < limit => *quiet += 1,
@@ -61,7 +67,8 @@ impl Hibernation {
         false
     }
 
-    /// Another peer sleeps. Returns whether all `others` do, so that this one sleeps now, too.
+    /// Records that `peer_id` hibernates. If all `others` do, this leader hibernates too, and the result is
+    /// `true`.
     pub fn on_asleep(&mut self, peer_id: u64, others: impl IntoIterator<Item = u64>) -> bool {
         let Hibernation::Asking { asleep, .. } = self else { return false };
         asleep.insert(peer_id);
@@ -72,12 +79,13 @@ impl Hibernation {
         true
     }
 
-    /// The peer sleeps from now on.
+    /// Puts the peer into hibernation, and resets its count of liveness checks.
     pub fn sleep(&mut self) {
         *self = Hibernation::Asleep { roll_calls: 0 };
     }
 
-    /// The store of a sleeping follower holds its roll call. The follower wakes up if its leader has been silent for too many of them.
+    /// Counts a periodic liveness check in a hibernating follower. Wakes the follower if its leader has been
+    /// silent for too many checks.
     pub fn on_roll_call(&mut self) {
         match self {
             Hibernation::Asleep { roll_calls } if *roll_calls < SILENT_ROLL_CALLS_MAX => *roll_calls += 1,
@@ -85,7 +93,7 @@ impl Hibernation {
         }
     }
 
-    /// Something has happened that needs the peer. Returns whether it slept.
+    /// Wakes the peer if it is hibernating, and returns whether it was.
     pub fn wake(&mut self) -> bool {
         let slept = self.is_asleep();
         if slept {
@@ -94,12 +102,12 @@ impl Hibernation {
         slept
     }
 
-    /// Whether it hears no ticks.
+    /// Returns whether the peer is hibernating.
     pub fn is_asleep(&self) -> bool {
         matches!(self, Hibernation::Asleep { .. })
     }
 
-    /// Whether it keeps silent so that the others can fall asleep.
+    /// Returns whether this leader is waiting for the other peers to confirm that they hibernate.
     pub fn is_asking(&self) -> bool {
         matches!(self, Hibernation::Asking { .. })
     }

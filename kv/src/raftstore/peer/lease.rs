@@ -1,17 +1,19 @@
-//! The one owner of a leader's lease: how long it lasts by the clock, and who may read under it.
+//! The leader's lease: when it expires by the clock, and the read delegate that lets other threads use it.
 //!
-//! Raft says in ticks how old the promise of a quorum is ([`raft::RawNode::lease_age`]). Here that becomes time, and here the
-//! delegate is published under which others read on their own threads ([`crate::raftstore::local_reader`]), and taken back.
+//! Raft reports the lease's age in ticks since the last heartbeat that a quorum acknowledged
+//! ([`raft::RawNode::lease_age`]). This module converts that age to an expiry time. It also publishes and
+//! revokes the delegate with which other threads serve reads ([`crate::raftstore::local_reader`]).
 //!
-//! # How long it lasts
-//! A peer that has heard a heartbeat elects nobody for `n - 1` of its ticks, where `n` is the election timeout: the first of the
-//! `n` ticks that it waits for may come at once. Its ticks may be up to a tenth faster than our clock. So the lease ends
-//! `(n - 1) · base · 9/10` after the heartbeat was sent, and never later.
+//! # Duration
+//! Let `n` be the election timeout in ticks, and `base` the tick interval. A follower that has received a
+//! heartbeat grants no vote for `n - 1` tick intervals, because the first of its `n` ticks may come
+//! immediately. Its ticks may be up to 10 % faster than the leader's clock. So the lease expires no later
+//! than `(n - 1) · base · 9/10` after the heartbeat was sent.
 //!
-//! When it was sent is known from the tick before: what counts is when that tick came by the clock, not how many have come since.
-//! Ticks that are late, bunched or missing, as those of a process that was stopped, make the lease end earlier, and never later.
-//! A driver must not deliver ticks faster than a tenth above its clock, and above all must not make up for ticks that it has
-//! missed: others count on it.
+//! The send time is taken to be the clock time of the last tick before the heartbeat. The number of ticks
+//! since then does not matter. So ticks that are late, bunched or missing, for example in a paused process,
+//! can only shorten the lease. Other stores' leases depend on this store's ticks: a driver must not tick more
+//! than 10 % faster than its clock, and must never make up for missed ticks.
 
 use std::collections::VecDeque;
 
@@ -23,22 +25,23 @@ use crate::raftstore::RegionId;
 use crate::raftstore::context::StoreContext;
 use crate::raftstore::meta::store_meta::ReadDelegate;
 
-/// What a peer knows about its lease, if it leads. It alone publishes read delegates, and takes them back; apart from it, they
-/// only go when the region itself changes or goes ([`crate::raftstore::meta::store_meta::StoreMeta`]).
+/// The state of a leader's lease. Only this type publishes and revokes read delegates, except that
+/// [`crate::raftstore::meta::store_meta::StoreMeta`] also drops a delegate when its region changes or is
+/// removed.
 #[derive(Debug)]
 pub struct Lease {
-    /// When the last ticks came, the newest last. Before the first tick, when this peer began.
+    /// The times of the most recent ticks, oldest first. The peer's start time counts as the first tick.
     ticks: VecDeque<Micros>,
-    /// Raft trusts promises that are younger than this.
+    /// The age in ticks at which Raft stops trusting a lease.
     max_age: usize,
-    /// How long a promise lasts.
+    /// The duration of the lease, in microseconds.
     length_micros: u64,
     /// Whether a delegate may be in the store's metadata.
     is_published: bool,
 }
 
 impl Lease {
-    /// Of a peer that begins now.
+    /// Creates the lease state of a peer that starts at `now`.
     pub fn new(config: &RaftStoreConfig, now: Micros) -> Lease {
         let max_age = config.lease_ticks() as usize;
         let length_micros = config.lease_micros();
@@ -47,7 +50,8 @@ impl Lease {
         lease
     }
 
-    /// A base tick. To be told before Raft is: what Raft sends because of it is sent later.
+    /// Records the time of a base tick. Must be called before Raft is ticked, so that the recorded time
+    /// precedes all messages that the tick causes.
     pub fn on_tick(&mut self, now: Micros) {
         self.ticks.push_back(now);
         if self.ticks.len() > self.max_age {
@@ -55,34 +59,34 @@ impl Lease {
         }
     }
 
-    /// Until when nobody else can lead, if the promise of a quorum is so old; perhaps that is over. `None` if there is no promise,
-    /// or Raft itself does not trust one of this age.
+    /// Returns the expiry time of a lease that is `age` ticks old. That time may be in the past. Returns
+    /// `None` if there is no lease, or if it is so old that Raft no longer trusts it.
     pub fn until(&self, age: Option<Ticks>) -> Option<Micros> {
         let sent_after = self.ticks.iter().rev().nth(age?.0 as usize)?;
         Some(Micros(sent_after.0.saturating_add(self.length_micros)))
     }
 
-    /// Whether Raft trusts a promise of this age, as few ticks have passed, and the clock says that it is over. What Raft says
-    /// about reads is not to be trusted then.
+    /// Returns whether a lease of `age` ticks has expired by the clock, although Raft still trusts it because
+    /// few ticks have passed. In that case, Raft's confirmation of a read must not be used.
     pub fn is_overrun(&self, age: Option<Ticks>, now: Micros) -> bool {
         self.until(age).is_some_and(|until| until <= now)
     }
 
-    /// Lets others read on their own threads.
+    /// Publishes `delegate`, so that other threads can serve reads under the lease.
     pub fn publish(&mut self, ctx: &StoreContext, delegate: ReadDelegate) {
         self.is_published = true;
         ctx.lock_meta().set_reader(delegate);
     }
 
-    /// Takes the delegate back if there is no promise any more. To be called before anything is sent: what ends a promise is a
-    /// message that this peer sends.
+    /// Revokes the read delegate if Raft no longer reports a usable lease `age`. Must be called before the
+    /// peer sends messages, because one of them, such as `MsgTimeoutNow`, may end the lease.
     pub fn revoke_unless_promised(&mut self, ctx: &StoreContext, region_id: RegionId, age: Option<Ticks>) {
         if self.until(age).is_none() {
             self.revoke(ctx, region_id);
         }
     }
 
-    /// Takes the delegate back: nobody finds it any more when this returns.
+    /// Revokes the read delegate. After this returns, no reader can find it.
     pub fn revoke(&mut self, ctx: &StoreContext, region_id: RegionId) {
         if std::mem::take(&mut self.is_published) {
             ctx.lock_meta().remove_reader(region_id);
@@ -113,8 +117,8 @@ mod tests {
         lease.until(Some(Ticks(age)))
     }
 
-    /// 1000: a heartbeat leaves, and its sender is cut off. A voter that has heard it at once, and whose next tick came at once,
-    /// may vote at 1400 by a clock like ours.
+    /// The leader sends a heartbeat at 1000 ms and is then partitioned. A voter that receives it immediately,
+    /// just before its next tick, may vote at 1400 ms if its clock runs at the same rate.
     #[test]
     fn a_lease_ends_before_the_first_voter_is_free() {
         let mut lease = lease(5, at(0));
@@ -158,11 +162,12 @@ mod tests {
         gaps: Vec<u64>,
         /// Ticks since the heartbeat.
         age: usize,
-        /// Microseconds between the tick and the heartbeat, in thousandths of what there is.
+        /// Time from the tick to the heartbeat, in thousandths of the interval to the next tick.
         sent: u64,
-        /// Microseconds that the heartbeat needed.
+        /// Network delay of the heartbeat, in microseconds.
         under_way: u64,
-        /// Microseconds until the voter's next tick, and how much longer than they may be all others are.
+        /// Microseconds until the voter's next tick. `longer` holds the delay of each later tick beyond the
+        /// shortest allowed interval.
         first: u64,
         longer: Vec<u64>,
     }
@@ -194,7 +199,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { cases: 2000, failure_persistence: None, ..ProptestConfig::default() })]
 
-        /// Whenever the leader's ticks come, and whatever the phase of a voter's.
+        /// The lease expires before any voter can vote, for any timing of the leader's ticks and of the
+        /// voter's ticks.
         #[test]
         fn no_voter_is_free_before_the_lease_ends(story in story()) {
             let mut now = at(1000);

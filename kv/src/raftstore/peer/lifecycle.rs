@@ -3,116 +3,122 @@
 /// The stage between a peer's creation and its destruction.
 ///
 /// ```text
-///            removed from       its last words       the apply side     its states are       that is
-///            its region         have gone out        has ended          being deleted        durable
+///            applied its own    last messages       apply FSM        states are being     deletion is
+///            removal            are sent            has stopped      deleted              durable
 ///   Alive ──────────────► Leaving ──────────► Ending ──────────► Ended ──────────► Fading ──────────► Destroyed
 ///     │ │                                       ▲
 ///     │ └───────────────────────────────────────┤
-///     │   told that it is gone, or replaced     │
+///     │   notified of its removal, or replaced  │
 ///     └─────────► Halted ───────────────────────┘
-///      its data is wrong
+///      failed a consistency check
 /// ```
 #[derive(Clone, Copy, Debug)]
 pub struct Lifecycle(Stage);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// It takes part.
+    /// The peer operates normally.
     Alive,
-    /// It hears nobody any more, and says only what it has to: who has led a region until its own removal tells the others that this is
-    /// committed.
+    /// The peer has applied its own removal. It ignores incoming messages, but still sends its pending ones,
+    /// so that a removed leader can tell the others that the removal is committed.
     Leaving,
-    /// Its data is not what it should be: it does nothing any more, and stays for somebody to look at it.
+    /// The peer has failed a consistency check. It does nothing, and its data is kept for inspection.
     Halted,
-    /// It is silent, and waits for its apply side to end.
+    /// The peer sends no more messages, and waits for its apply FSM to stop.
     Ending,
-    /// Nobody touches its data any more: its states may be deleted.
+    /// The apply FSM has stopped, so the peer's states may be deleted.
     Ended,
-    /// The deletion of its states is in the batches of the current round.
+    /// The deletion of the peer's states is in the write batches of the current round.
     Fading,
-    /// Nothing of it is left but messages that still wait in its mailbox.
+    /// The peer is destroyed. Only messages in its mailbox may remain.
     Destroyed,
 }
 
 impl Lifecycle {
-    /// Of a peer that starts; `differs` if its data has been found wrong before.
+    /// Returns the stage of a starting peer: halted if `differs` says that it has failed a consistency check,
+    /// and alive otherwise.
     pub fn at_start(differs: bool) -> Lifecycle {
         Lifecycle(if differs { Stage::Halted } else { Stage::Alive })
     }
 
-    /// It has applied its own removal.
+    /// Records that the peer has applied its own removal.
     pub fn leave(&mut self) {
         self.advance(Stage::Alive, Stage::Leaving);
     }
 
-    /// Its data is wrong.
+    /// Records that the peer has failed a consistency check.
     pub fn halt(&mut self) {
         self.advance(Stage::Alive, Stage::Halted);
     }
 
-    /// It asks its apply side to end.
+    /// Records that the peer's destruction has begun, and that it is waiting for its apply FSM to stop.
     pub fn begin_end(&mut self) {
         if !self.has_begun_to_end() {
             self.0 = Stage::Ending;
         }
     }
 
-    /// The apply side has ended. That brings a peer on which has asked for it, and is nothing to any other.
+    /// Records that the apply FSM has stopped. Has no effect unless the peer's destruction was waiting for
+    /// that.
     pub fn on_apply_ended(&mut self) {
         self.advance(Stage::Ending, Stage::Ended);
     }
 
-    /// The deletion of its states is in the batches of the round.
+    /// Records that the deletion of the peer's states has been added to the round's write batches.
     pub fn fade(&mut self) {
         self.advance(Stage::Ended, Stage::Fading);
     }
 
-    /// A round is durable. Returns whether that was the end of it: true once.
+    /// Records that a round's writes are durable. Returns `true` exactly once, if they completed the peer's
+    /// destruction.
     pub fn maybe_finish(&mut self) -> bool {
         self.advance(Stage::Fading, Stage::Destroyed)
     }
 
-    /// Whether it takes part.
+    /// Returns whether the peer operates normally.
     pub fn is_alive(self) -> bool {
         self.0 == Stage::Alive
     }
 
-    /// Whether it only says what it has to still.
+    /// Returns whether the peer has applied its own removal and is sending its last messages.
     pub fn is_leaving(self) -> bool {
         self.0 == Stage::Leaving
     }
 
-    /// Whether it waits for somebody to look at its data.
+    /// Returns whether the peer is halted, because it has failed a consistency check.
     pub fn is_halted(self) -> bool {
         self.0 == Stage::Halted
     }
 
-    /// Whether it writes and sends what Raft wants.
+    /// Returns whether the peer still processes `Ready`s, that is, persists Raft's state and sends its
+    /// messages.
     pub fn speaks(self) -> bool {
         matches!(self.0, Stage::Alive | Stage::Leaving)
     }
 
-    /// Whether it matters to a peer that it is none of its region's members: one that is on its way out knows.
+    /// Returns whether the peer must act on a notice of its removal. A peer that is already leaving or being
+    /// destroyed ignores it.
     pub fn hears_of_its_end(self) -> bool {
         matches!(self.0, Stage::Alive | Stage::Halted)
     }
 
-    /// Whether it is being destroyed, or has been.
+    /// Returns whether the peer is being destroyed or has been destroyed.
     pub fn has_begun_to_end(self) -> bool {
         !self.speaks() && !self.is_halted()
     }
 
-    /// Whether its states may be deleted now.
+    /// Returns whether the apply FSM has stopped and the peer's states may be deleted now.
     pub fn may_fade(self) -> bool {
         self.0 == Stage::Ended
     }
 
-    /// Whether nothing of it is left, or will be after this round.
+    /// Returns whether the peer is destroyed, or will be at the end of the current round.
     pub fn is_destroyed(self) -> bool {
         matches!(self.0, Stage::Fading | Stage::Destroyed)
     }
 
-    /// News may come late: of a removal, when others have told the peer of it already. It changes nothing then.
+    /// Moves to stage `to` if the current stage is `from`, and returns whether it did. Late events are thus
+    /// ignored, for example a removal that is applied after another peer has already reported it.
     fn advance(&mut self, from: Stage, to: Stage) -> bool {
         let is_due = self.0 == from;
         if is_due {
@@ -122,32 +128,34 @@ impl Lifecycle {
     }
 }
 
-/// A peer's last contact with its region. Volatile; both figures only grow.
+/// A peer's last contact with the rest of its region. Not persisted. Both fields only increase.
 #[derive(Debug, Default)]
 pub struct LeaderContact {
-    /// Base tick at which it last led, heard its leader, or asked the scheduler for want of one.
+    /// The base tick at which the peer last was the leader, heard from the leader, or asked the scheduler
+    /// about its membership.
     at: u64,
-    /// Before its first snapshot: the latest `conf_ver` as of which somebody has counted it as a member.
+    /// For an uninitialized peer, the highest `conf_ver` at which another peer has addressed it as a member.
     counted_at: u64,
 }
 
 impl LeaderContact {
-    /// It has been in touch at this base tick.
+    /// Records a contact at base tick `now`.
     pub fn renew(&mut self, now: u64) {
         self.at = self.at.max(now);
     }
 
-    /// Base ticks since then.
+    /// Returns the number of base ticks from the last contact until `now`.
     pub fn silence(&self, now: u64) -> u64 {
         now - self.at
     }
 
-    /// Somebody who knows the members as of `conf_ver` speaks to it as to one of them.
+    /// Records that a peer whose epoch has `conf_ver` has addressed this peer as a member.
     pub fn on_counted(&mut self, conf_ver: u64) {
         self.counted_at = self.counted_at.max(conf_ver);
     }
 
-    /// The latest such `conf_ver`; 0 if nobody has.
+    /// Returns the highest `conf_ver` at which another peer has addressed this peer as a member, or 0 if none
+    /// has.
     pub fn counted_at(&self) -> u64 {
         self.counted_at
     }

@@ -1,74 +1,78 @@
-//! Reads that do not go through the log, and where they wait.
+//! The queues of ReadIndex reads, which are served without a log entry.
 
 use std::collections::VecDeque;
 
 use crate::raftstore::command::{CommandHeader, ReadOp};
 use crate::raftstore::msg::Callback;
 
-/// A read that does not go through the log.
+/// A read command that waits to be served through ReadIndex, without a log entry.
 #[derive(Debug)]
 pub struct PendingRead {
-    /// For whom it is meant.
+    /// The command's header, with its target peer, epoch and term.
     pub header: CommandHeader,
-    /// What to read.
+    /// The reads in the command.
     pub reads: Vec<ReadOp>,
-    /// Gets it.
+    /// The callback that receives the result.
     pub callback: Callback,
 }
 
-/// Reads that do not go through the log, on their way.
+/// The pending ReadIndex reads of a leader, in three queues.
 ///
 /// ```text
-///   push ──▶ gathered ── one question to Raft at a time ──▶ asked ── confirmed at an index ──▶ confirmed ──▶ served
-///                │                                           │                                    │
-///                └───────────── this peer leads no more: `NotLeader` ─────────────────────────────┘
+///   push ──▶ gathered ── one ReadIndex request at a time ──▶ asked ── read index known ──▶ confirmed ──▶ served
+///                │                                             │                               │
+///                └───────────── leadership is lost: `NotLeader` ───────────────────────────────┘
 /// ```
 ///
-/// A question costs a message to each other peer and back, however many reads it is for. So those that come in while Raft is being
-/// asked wait for the answer, and then go together: the busier the store, the fewer questions a read.
+/// A ReadIndex request costs a round trip to each other peer, however many reads it covers. So reads that
+/// arrive while a request is in flight wait for its response, and then share the next request. The busier the
+/// store is, the fewer requests each read needs.
 #[derive(Debug, Default)]
 pub struct PendingReads {
     gathered: Vec<PendingRead>,
-    /// In the order of their numbers.
+    /// The batches whose ReadIndex request is in flight, in ascending order of their numbers.
     asked: VecDeque<Asked>,
-    /// By the index that each waits for; it rises.
+    /// The confirmed batches, each with the read index that must be applied first, in ascending order.
     confirmed: VecDeque<(u64, Vec<PendingRead>)>,
     last_number: u64,
 }
 
-/// Reads that Raft was asked about together.
+/// A batch of reads that share one ReadIndex request.
 #[derive(Debug)]
 struct Asked {
-    /// Names them; rises.
+    /// The sequence number that identifies the request.
     number: u64,
-    /// Base tick of the question.
+    /// The base tick at which the request was made.
     at: u64,
     reads: Vec<PendingRead>,
 }
 
 impl PendingReads {
-    /// Adds a read.
+    /// Queues a read for the next ReadIndex request.
     pub fn push(&mut self, read: PendingRead) {
         self.gathered.push(read);
     }
 
-    /// Whether Raft is about to answer a question. An answer that does not come within a base tick may have got lost, and keeps
-    /// nobody waiting.
+    /// Returns whether a ReadIndex request from the current base tick `now` is in flight. An older request
+    /// may have been lost, so it does not delay new reads.
     pub fn expect_answer(&self, now: u64) -> bool {
         self.asked.back().is_some_and(|last| last.at == now)
     }
 
-    /// Whether reads wait for the answer to a question, of whatever tick: it is what they are served by.
+    /// Returns whether any ReadIndex request is in flight, however old it is. Its response can still confirm
+    /// reads.
     pub fn await_answer(&self) -> bool {
         !self.asked.is_empty()
     }
 
-    /// Whether Raft is to be asked for the gathered reads.
+    /// Returns whether a ReadIndex request should be made now: reads are queued, and no request from the
+    /// current base tick is in flight.
     pub fn are_to_be_asked(&self, now: u64) -> bool {
         !self.gathered.is_empty() && !self.expect_answer(now)
     }
 
-    /// Gives the gathered reads a number, if they are to be asked for.
+    /// Turns the queued reads into a batch if a ReadIndex request should be made now, and returns the number
+    /// for that request.
     pub fn ask(&mut self, now: u64) -> Option<u64> {
         if !self.are_to_be_asked(now) {
             return None;
@@ -79,29 +83,30 @@ impl PendingReads {
         Some(number)
     }
 
-    /// Raft has confirmed the reads of this number, and with them all that were asked before.
+    /// Records that Raft has confirmed request `number` with the read index `index`. This also confirms all
+    /// earlier requests.
     pub fn confirm(&mut self, number: u64, index: u64) {
         while let Some(asked) = self.asked.pop_front_if(|asked| asked.number <= number) {
             self.confirmed.push_back((index, asked.reads));
         }
     }
 
-    /// Takes out those that Raft was not asked about.
+    /// Removes and returns the reads for which no ReadIndex request has been made yet.
     pub fn take_gathered(&mut self) -> Vec<PendingRead> {
         std::mem::take(&mut self.gathered)
     }
 
-    /// Whether no read waits for anything.
+    /// Returns whether there are no pending reads.
     pub fn is_empty(&self) -> bool {
         self.gathered.is_empty() && self.asked.is_empty() && self.confirmed.is_empty()
     }
 
-    /// Whether confirmed reads wait until more is applied.
+    /// Returns whether any confirmed read is waiting for the applied index to reach its read index.
     pub fn wait_for_apply(&self) -> bool {
         !self.confirmed.is_empty()
     }
 
-    /// Takes out the reads that wait for nothing behind `applied`.
+    /// Removes and returns the confirmed reads whose read index is at most `applied`.
     pub fn take_ready(&mut self, applied: u64) -> Vec<PendingRead> {
         let mut ready = Vec::new();
         while let Some((_, reads)) = self.confirmed.pop_front_if(|(index, _)| *index <= applied) {
@@ -110,7 +115,7 @@ impl PendingReads {
         ready
     }
 
-    /// Takes out all.
+    /// Removes and returns all pending reads.
     pub fn take_all(&mut self) -> Vec<PendingRead> {
         let asked = self.asked.drain(..).flat_map(|asked| asked.reads);
         let mut all: Vec<PendingRead> = asked.collect();
@@ -124,7 +129,8 @@ impl PendingReads {
 mod tests {
     use super::*;
 
-    /// Adds reads, and returns what Raft is asked then, in this base tick.
+    /// Queues `count` reads at base tick `now`, and returns the number of the resulting ReadIndex request, if
+    /// any.
     fn ask_after(reads: &mut PendingReads, count: usize, now: u64) -> Option<u64> {
         let read = || PendingRead {
             header: CommandHeader::default(),

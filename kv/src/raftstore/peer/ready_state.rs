@@ -26,48 +26,51 @@ pub struct ReadyState(State);
     reason = "a peer has one of them, and a box would be an allocation a round"
 )]
 enum State {
-    /// None is at hand.
+    /// No `Ready` is being processed.
     #[default]
     Idle,
-    /// It brings a snapshot, and waits until the apply side is idle.
+    /// The `Ready` contains a snapshot, and waits until the apply FSM is idle.
     Postponed(Ready),
-    /// Its writes are in the batches of the current round.
+    /// The writes of the `Ready` are in the batches of the current round.
     Writing(Writing),
-    /// Its snapshot is being installed; the rest of it waits for that.
+    /// The snapshot of the `Ready` is being installed. Its messages and committed entries wait for that.
     Installing(Held),
 }
 
 /// A `Ready` whose writes are in the batches of the round.
 #[derive(Debug)]
 pub struct Writing {
-    /// All of it.
+    /// The `Ready` that is being persisted.
     pub ready: Ready,
-    /// The states that it leads to.
+    /// The peer's states as they will be once the writes are durable.
     pub invoke: InvokeContext,
 }
 
-/// The rest of a `Ready` whose snapshot is being installed.
+/// The parts of a `Ready` that are deferred until its snapshot is installed.
 #[derive(Debug, Default)]
 pub struct Held {
-    /// To be sent afterwards.
+    /// The messages to send after the installation.
     pub messages: Vec<Message>,
-    /// To be applied afterwards: they follow the snapshot.
+    /// The committed entries that follow the snapshot, to be applied after the installation.
     pub committed: Vec<Entry>,
 }
 
 impl ReadyState {
-    /// Of a peer that starts: it goes on with the installation that a crash has interrupted, if there was one. What was held back
-    /// then is lost, as messages may be, and entries that are still in the log.
+    /// Returns the state of a starting peer. `is_installing` means that it resumes a snapshot installation
+    /// that a crash interrupted. Losing the deferred parts in the crash is harmless: Raft tolerates lost
+    /// messages, and the entries are still in the log.
     pub fn at_start(is_installing: bool) -> ReadyState {
         ReadyState(if is_installing { State::Installing(Held::default()) } else { State::Idle })
     }
 
-    /// The writes of a `Ready` are in the batches of the round.
+    /// Stores a `Ready` whose writes have been added to the round's batches. Panics if another `Ready` is in
+    /// progress.
     pub fn begin(&mut self, writing: Writing) {
         self.leave_idle(State::Writing(writing));
     }
 
-    /// Takes the `Ready` whose writes were in the batches of the round, if there is one.
+    /// Takes the `Ready` that [`ReadyState::begin`] stored, if there is one, after the round's batches were
+    /// written.
     pub fn finish(&mut self) -> Option<Writing> {
         match std::mem::take(&mut self.0) {
             State::Writing(writing) => Some(writing),
@@ -78,7 +81,7 @@ impl ReadyState {
         }
     }
 
-    /// The `Ready` whose writes are in the batches of the round, if there is one.
+    /// Returns the `Ready` whose writes are in the round's batches, if there is one.
     pub fn writing_mut(&mut self) -> Option<&mut Writing> {
         match &mut self.0 {
             State::Writing(writing) => Some(writing),
@@ -86,12 +89,12 @@ impl ReadyState {
         }
     }
 
-    /// A `Ready` with a snapshot has to wait.
+    /// Stores a `Ready` with a snapshot, which must wait until the apply FSM is idle.
     pub fn postpone(&mut self, ready: Ready) {
         self.leave_idle(State::Postponed(ready));
     }
 
-    /// Takes the `Ready` that had to wait, if there is one.
+    /// Takes the `Ready` that was waiting for the apply FSM to become idle, if there is one.
     pub fn take_postponed(&mut self) -> Option<Ready> {
         match std::mem::take(&mut self.0) {
             State::Postponed(ready) => Some(ready),
@@ -102,12 +105,13 @@ impl ReadyState {
         }
     }
 
-    /// The writes of a `Ready` with a snapshot are durable; its data is being put in place, and this has to wait for it.
+    /// Stores the messages and committed entries of a persisted `Ready` until its snapshot is installed.
     pub fn hold(&mut self, held: Held) {
         self.leave_idle(State::Installing(held));
     }
 
-    /// The snapshot is installed: takes what had to wait for it.
+    /// Takes the deferred messages and committed entries after the snapshot is installed. Panics if no
+    /// snapshot was being installed.
     pub fn take_held(&mut self) -> Held {
         match std::mem::take(&mut self.0) {
             State::Installing(held) => held,
@@ -115,12 +119,12 @@ impl ReadyState {
         }
     }
 
-    /// Whether a `Ready` with a snapshot waits for the apply side.
+    /// Returns whether a `Ready` with a snapshot is waiting for the apply FSM to become idle.
     pub fn is_postponed(&self) -> bool {
         matches!(self.0, State::Postponed(_))
     }
 
-    /// Whether a snapshot is being installed.
+    /// Returns whether a snapshot is being installed.
     pub fn is_installing(&self) -> bool {
         matches!(self.0, State::Installing(_))
     }

@@ -1,35 +1,38 @@
-//! How large a region is, roughly, and when that is worth another look.
+//! Estimates a region's size, and decides when to measure it again.
 
 use bytes::Bytes;
 
 use crate::raftstore::msg::SizeFound;
 
-/// The size of a region's data: what the last look has found, and what was written since. Volatile.
+/// The estimated size of a region's data: the result of the last scan, plus the bytes written since. Not
+/// persisted.
 ///
 /// ```text
-///              enough was written, or nobody has looked yet
+///              enough was written, or it was never measured
 ///   known ─────────────────────────────────────────────────▶ being measured
 ///     ▲                                                            │
 ///     └────────────────────────────────────────────────────────────┘
 /// ```
 #[derive(Debug, Default)]
 pub struct RegionSize {
-    /// What was found when somebody looked.
+    /// The result of the last successful scan.
     measured: Option<SizeFound>,
-    /// Bytes written since that look began.
+    /// Bytes written since the last scan began.
     written: u64,
     is_being_measured: bool,
-    /// Last entry by which this peer, as leader, has proposed to split the region; 0 if it has not.
+    /// Log index of the latest split that this peer proposed as the leader, or 0 if there is none.
     split_proposed_at: u64,
 }
 
 impl RegionSize {
-    /// So many bytes were written.
+    /// Records that `bytes` bytes were written to the region.
     pub fn on_written(&mut self, bytes: u64) {
         self.written = self.written.saturating_add(bytes);
     }
 
-    /// Whether to have a look now: nobody has had one yet, or `threshold` bytes were written since. The look begins then.
+    /// Returns whether a scan should start now, and records its start if so. A scan is due if the size is
+    /// unknown, or if at least `threshold` bytes were written since the last one. Only one scan runs at a
+    /// time.
     pub fn begin_look(&mut self, threshold: u64) -> bool {
         let is_due = self.measured.is_none() || self.written >= threshold;
         if !is_due || self.is_being_measured {
@@ -39,34 +42,35 @@ impl RegionSize {
         true
     }
 
-    /// The look has found this; `None` if it has failed.
+    /// Records the result of a scan. `None` means that the scan failed, and keeps the previous result.
     pub fn end_look(&mut self, found: Option<SizeFound>) {
         self.is_being_measured = false;
         self.measured = found.or(self.measured.take());
     }
 
-    /// Where the region is to be cut, if it has been found too large in this `version`.
+    /// Returns the split keys from the last scan. Empty unless the scan found the region too large at epoch
+    /// `version`.
     pub fn split_keys(&self, version: u64) -> &[Bytes] {
         let found = self.measured.as_ref().filter(|found| found.version == version);
         found.map_or(&[], |found| &found.split_keys)
     }
 
-    /// This peer proposes a split, by the entry at `index`.
+    /// Records that this peer has proposed a split at log index `index`.
     pub fn on_split_proposed(&mut self, index: u64) {
         self.split_proposed_at = index;
     }
 
-    /// Whether such an entry stands behind `applied_index`.
+    /// Returns whether this peer has proposed a split that comes after `applied_index` in the log.
     pub fn is_splitting(&self, applied_index: u64) -> bool {
         self.split_proposed_at > applied_index
     }
 
-    /// The region has lost or gained keys: nobody knows its size.
+    /// Discards the estimate, because the region's range or data has been replaced.
     pub fn forget(&mut self) {
         (self.measured, self.written) = (None, 0);
     }
 
-    /// About how many bytes it holds; 0 if nobody knows.
+    /// Returns the region's estimated size in bytes, or 0 if it has not been measured.
     pub fn bytes(&self) -> u64 {
         self.measured.as_ref().map_or(0, |measured| measured.bytes + self.written)
     }

@@ -1,11 +1,13 @@
 //! The targets of leadership transfers before a graceful shutdown.
 
-/// The peers that were asked to lead. No peer is asked again before all others were. Volatile.
+/// The peers that were already tried as targets of a leader transfer. A peer is tried again only after all
+/// other voters were tried. Not persisted.
 #[derive(Debug, Default)]
 pub struct TransferTargets(Vec<u64>);
 
 impl TransferTargets {
-    /// Picks the next target: the voter of the highest `rank` that was not asked in this turn.
+    /// Picks and records the next target: the voter with the highest `rank` among those that have not been
+    /// tried. Starts over once all have been tried.
     pub fn ask<R: Ord>(&mut self, voters: &[u64], rank: impl Fn(u64) -> R) -> Option<u64> {
         if voters.iter().all(|id| self.was_asked(*id)) {
             self.0.clear();
@@ -15,7 +17,7 @@ impl TransferTargets {
         Some(heir)
     }
 
-    /// Whether this peer was asked in the present turn.
+    /// Returns whether `peer_id` has been tried since the selection last started over.
     pub fn was_asked(&self, peer_id: u64) -> bool {
         self.0.contains(&peer_id)
     }

@@ -1,4 +1,5 @@
-//! The end of a log, in memory: followers are fed, and committed entries applied, without reading the disk.
+//! The entry cache, which keeps the tail of a Raft log in memory. It lets a peer replicate and apply recent
+//! entries without reading the disk.
 
 use std::collections::VecDeque;
 
@@ -6,9 +7,9 @@ use proto::eraftpb::Entry;
 
 use crate::raftstore::cache_budget::CacheBudget;
 
-/// The last entries of a log, at most so many bytes of them. Volatile.
+/// The most recent entries of a Raft log, limited in size by a shared budget. Not persisted.
 ///
-/// Invariant: the entries follow each other without a gap, and end with the last one that was appended.
+/// Invariant: the cached entries are consecutive, and end with the last entry that was appended.
 #[derive(Debug)]
 pub(super) struct EntryCache {
     entries: VecDeque<Entry>,
@@ -16,34 +17,35 @@ pub(super) struct EntryCache {
     budget: CacheBudget,
 }
 
-/// What an entry costs beyond its data, roughly.
+/// Estimated memory use of a cached entry apart from its data, in bytes.
 const ENTRY_OVERHEAD_BYTES: u64 = 48;
 
 impl EntryCache {
-    /// An empty cache, with a share of `budget`.
+    /// Creates an empty cache that shares `budget`.
     pub(super) fn new(budget: CacheBudget) -> EntryCache {
         budget.join();
         EntryCache { entries: VecDeque::new(), bytes: 0, budget }
     }
 
-    /// Index of the first entry here; `None` if there is none.
+    /// Returns the index of the first cached entry, or `None` if the cache is empty.
     pub(super) fn first_index(&self) -> Option<u64> {
         self.entries.front().map(|entry| entry.index)
     }
 
-    /// The entry at `index`, if it is here.
+    /// Returns the entry at `index`, if it is cached.
     pub(super) fn get(&self, index: u64) -> Option<&Entry> {
         let first = self.first_index()?;
         self.entries.get(usize::try_from(index.checked_sub(first)?).ok()?)
     }
 
-    /// Puts `entries` at the end, in place of what stood there from the first of them on.
+    /// Appends `entries`, which replace all cached entries at or after their first index. Evicts the oldest
+    /// entries if the cache exceeds its budget.
     pub(super) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         while self.entries.back().is_some_and(|last| last.index >= first.index) {
             self.forget_last();
         }
-        // Behind a gap, what is here is not the end of the log any more.
+        // The new entries leave a gap, so the cached ones are no longer the tail of the log.
         if self.entries.back().is_some_and(|last| last.index + 1 < first.index) {
             self.clear();
         }
@@ -159,7 +161,7 @@ mod tests {
     fn all_caches_of_a_store_stay_within_its_budget() {
         let budget = CacheBudget::new(100 * (100 + ENTRY_OVERHEAD_BYTES));
         let mut caches: Vec<_> = (0..5).map(|_| EntryCache::new(budget.clone())).collect();
-        // The first one is never compacted, as its follower is away.
+        // The first cache is never compacted, as if one of its region's followers were offline.
         (1..=200).for_each(|index| caches[0].append(&[entry(index, 1, 100)]));
         assert!(caches[0].entries.len() >= 50, "{}", caches[0].entries.len());
         for index in 1..=200 {

@@ -1,7 +1,8 @@
-//! What a peer finds on disk when it starts: recovery after a crash, checks, and the first states of a new region.
+//! Loads a peer's state from disk at startup: crash recovery, consistency checks, and the initial states of a
+//! new region.
 //!
-//! What does not fit together is [`Error::Corrupt`], by name: a peer whose disk has forgotten what it promised must not take
-//! part, as it could vote away committed entries.
+//! Any inconsistency is reported as an [`Error::Corrupt`] that describes it. A peer that has lost votes or
+//! acknowledged entries must not run, because it could help elect a leader that lacks committed entries.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -24,12 +25,14 @@ use crate::snap::SnapKey;
 use crate::worker::Scheduler;
 
 impl PeerStorage {
-    /// Opens the storage of a peer of `region`: the region that kvdb knows, or one with nothing but an id for a peer that a
-    /// message creates. An installation of a snapshot that a crash interrupted is taken up again: the task is scheduled, and
-    /// [`PeerStorage::is_applying_snapshot`] holds. Entries are cached up to `cache_bytes_max`.
+    /// Opens the storage of a peer of `region`. `region` comes from kvdb, or has only an id if a Raft message
+    /// is creating the peer. The entry cache holds at most `cache_bytes_max` bytes.
+    ///
+    /// If a crash interrupted the installation of a snapshot, schedules the installation again, and
+    /// [`PeerStorage::is_applying_snapshot`] returns `true`.
     ///
     /// # Errors
-    /// The engine's, and [`Error::Corrupt`] if states and log do not fit together.
+    /// [`Error::Corrupt`] if the states and the log are inconsistent. Also fails if the storage engine fails.
     pub fn new(
         engines: Engines,
         region: Region,
@@ -61,7 +64,7 @@ impl PeerStorage {
     }
 }
 
-/// What is on disk, recovered and checked.
+/// A peer's states as loaded from disk, after crash recovery and validation.
 struct Found {
     applying: bool,
     raft_state: RaftLocalState,
@@ -69,13 +72,13 @@ struct Found {
     terms: LogTerms,
 }
 
-/// What reading the log once tells.
+/// The values that are computed by scanning the log at startup.
 struct LogTerms {
     /// Term of the entry applied last.
     applied: u64,
     /// Term of the last entry.
     last: u64,
-    /// Bytes of data of the applied entries.
+    /// Total size in bytes of the data of the applied entries that are still in the log.
     applied_bytes: u64,
 }
 
@@ -94,19 +97,20 @@ impl Found {
     }
 }
 
-/// Takes up the installation of a snapshot in raftdb, if the power went between the sync of kvdb and the write of raftdb: the log
-/// that is still there goes, and the Raft state becomes the one that kvdb kept.
+/// Completes the raftdb part of a snapshot installation, if a crash came between the fsync of kvdb and the
+/// write to raftdb. Deletes the old log, and restores the Raft state from its copy in kvdb.
 ///
 /// # Crash
 ///
-/// One synced batch. As long as it is not down, the next start does the same again.
+/// The changes are one fsynced batch. Until that batch is durable, each start repeats this step.
 fn resume_snapshot(engines: &Engines, region_id: RegionId) -> Result<()> {
     let Some(at_snapshot) = states::load_snapshot_raft_state(&*engines.kv, region_id)? else {
         let what = format!("region {region_id} is installing a snapshot, but its raft state is not there");
         return Err(Error::Corrupt(what));
     };
     let in_raftdb = states::load_raft_state(&*engines.raft, region_id)?.unwrap_or_default();
-    // Before the installation, the commit index was below the snapshot; since then, it is not.
+    // The commit index was below the snapshot's index before the installation. If it no longer is, raftdb was
+    // already written.
     if commit_of(&in_raftdb) >= commit_of(&at_snapshot) {
         return Ok(());
     }
@@ -120,14 +124,17 @@ fn resume_snapshot(engines: &Engines, region_id: RegionId) -> Result<()> {
     Ok(())
 }
 
-/// The Raft state of a peer of `region`; written, without a sync, if it is the first one of a region with members.
+/// Loads the Raft state of a peer of `region`. If the region has members but no log yet, creates the initial
+/// state and writes it without an fsync.
 ///
-/// A region with members and no log has been split off; its log starts at [`RAFT_INIT_LOG_INDEX`]. If messages have reached
-/// the peer before the split did, it may have voted: a term that is not below [`RAFT_INIT_LOG_TERM`] is kept, with its vote.
+/// Such a region was created by a split, and its log starts at [`RAFT_INIT_LOG_INDEX`]. The peer may have
+/// voted if messages reached it before the split was applied. So a stored term of at least
+/// [`RAFT_INIT_LOG_TERM`] is kept, together with its vote.
 fn init_raft_state(raftdb: &dyn Engine, region: &Region) -> Result<RaftLocalState> {
     let stored = states::load_raft_state(raftdb, region.id)?.unwrap_or_default();
     if region.peers.is_empty() && stored == initial_raft_state() {
-        // The power went while this store was given the region as the first of a cluster. It was given to another one since.
+        // This state is left over from a bootstrap that a crash interrupted. Another store has bootstrapped
+        // the region since, so ignore it.
         return Ok(RaftLocalState::default());
     }
     if stored.last_index > 0 || region.peers.is_empty() {
@@ -143,14 +150,14 @@ fn init_raft_state(raftdb: &dyn Engine, region: &Region) -> Result<RaftLocalStat
     Ok(state)
 }
 
-/// The apply state of a peer of `region`.
+/// Loads the apply state of a peer of `region`, or returns the initial apply state if none is stored.
 fn init_apply_state(kvdb: &dyn Read, region: &Region) -> Result<RaftApplyState> {
     let stored = states::load_apply_state(kvdb, region.id)?;
     let missing = || if region.peers.is_empty() { RaftApplyState::default() } else { initial_apply_state() };
     Ok(stored.unwrap_or_else(missing))
 }
 
-/// Whether region, Raft state and apply state can belong together.
+/// Checks that the region, its Raft state and its apply state are consistent with each other.
 fn check_states(region: &Region, raft: &RaftLocalState, apply: &RaftApplyState) -> Result<()> {
     let truncated = apply.truncated_state.unwrap_or_default().index;
     let (applied, last, commit) = (apply.applied_index, raft.last_index, commit_of(raft));
@@ -170,8 +177,8 @@ fn check_states(region: &Region, raft: &RaftLocalState, apply: &RaftApplyState) 
     Ok(())
 }
 
-/// Reads the log once, from the truncated to the last index, and returns what that tells. Each entry must be
-/// there and intact, with terms that do not go down.
+/// Scans the log from the truncated index to the last index, and returns the terms and the size that it
+/// finds. Checks that every entry is present and intact, and that terms never decrease.
 fn init_terms(
     raftdb: &dyn Read,
     region_id: RegionId,
@@ -213,20 +220,20 @@ fn init_terms(
     Ok(terms)
 }
 
-/// Adds the first Raft state of a bootstrapped region to a batch for raftdb.
+/// Adds the initial Raft state of a bootstrapped region to a batch for raftdb.
 pub fn write_initial_raft_state(raft: &mut WriteBatch, region_id: RegionId) {
     raft.put_msg(Cf::Raft, keys::raft_state_key(region_id), &initial_raft_state());
 }
 
-/// Adds the first apply state of a bootstrapped or split region to a batch for kvdb.
+/// Adds the initial apply state of a region that is created by bootstrap or by a split to a batch for kvdb.
 pub fn write_initial_apply_state(kv: &mut WriteBatch, region_id: RegionId) {
     kv.put_msg(Cf::Raft, keys::apply_state_key(region_id), &initial_apply_state());
 }
 
-/// The snapshots that kvdb says are being installed: their files must be kept.
+/// Returns the snapshots that are being installed according to kvdb. Their files must be kept at startup.
 ///
 /// # Errors
-/// The engine's.
+/// Fails if the storage engine fails.
 pub fn applying_snapshots(kvdb: &dyn Read) -> Result<BTreeSet<SnapKey>> {
     let mut keys = BTreeSet::new();
     for state in states::load_region_states(kvdb)? {
@@ -238,10 +245,11 @@ pub fn applying_snapshots(kvdb: &dyn Read) -> Result<BTreeSet<SnapKey>> {
     Ok(keys)
 }
 
-/// The snapshot that a region in state *Applying* is installing: the one that its apply state begins with.
+/// Returns the key of the snapshot that a region in state *Applying* is installing. The region's truncated
+/// state holds the snapshot's index and term.
 ///
 /// # Errors
-/// The engine's.
+/// Fails if the storage engine fails.
 pub fn applying_snapshot(kvdb: &dyn Read, region_id: RegionId) -> Result<Option<SnapKey>> {
     let apply_state = states::load_apply_state(kvdb, region_id)?;
     let truncated = apply_state.and_then(|state| state.truncated_state);
@@ -262,7 +270,7 @@ fn commit_of(state: &RaftLocalState) -> u64 {
     state.hard_state.unwrap_or_default().commit
 }
 
-/// Says of which peer something is corrupt, and what to do about it.
+/// Adds the peer's `tag` and recovery advice to a corruption error. Returns other errors unchanged.
 fn name_corruption(tag: &str, error: Error) -> Error {
     match error {
         Error::Corrupt(what) => Error::Corrupt(format!("{tag}: {what}; {AFTER_DAMAGE}")),

@@ -1,14 +1,15 @@
-//! One peer's log and states on disk: what Raft reads through [`raft::Storage`], and the one place that writes a `Ready`.
+//! One peer's log and states on disk. This module implements [`raft::Storage`], and turns each `Ready` into
+//! writes.
 //!
-//! | file | what it tells |
+//! | file | content |
 //! |---|---|
-//! | `init.rs` | what a peer finds on disk when it starts, the checks on it, and what a new region starts with |
-//! | `entries.rs` | log entries: appending, and reading them back |
-//! | `cache.rs` | the end of the log, in memory |
-//! | `round.rs` | what a round collects for both databases, and for memory after them |
-//! | `ready.rs` | one `Ready` as part of a round |
-//! | `snapshot.rs`, `snap_state.rs` | making a snapshot, and installing one |
-//! | `clear.rs` | forgetting a peer's log and states, and data outside its region |
+//! | `init.rs` | loading and validating the state at startup, and the initial state of a new region |
+//! | `entries.rs` | appending and reading log entries |
+//! | `cache.rs` | the in-memory cache of recent entries |
+//! | `round.rs` | the write batches of a round, and the states that take effect once they are durable |
+//! | `ready.rs` | adding one `Ready` to the round's batches |
+//! | `snapshot.rs`, `snap_state.rs` | generating and installing snapshots |
+//! | `clear.rs` | deleting a peer's log and states, and data outside its region |
 //!
 //! # One round
 //!
@@ -20,8 +21,9 @@
 //!                              then messages, then committed entries, then `advance`
 //! ```
 //!
-//! kvdb goes first because installing a snapshot deletes log entries: see [`PeerStorage::apply_snapshot`]. If a write or a sync
-//! fails, the store must stop: the entry cache already shows what was to be written.
+//! kvdb is written first, because installing a snapshot deletes log entries: see
+//! [`PeerStorage::apply_snapshot`]. If a write or an fsync fails, the store must stop, because the entry
+//! cache already contains the unwritten entries.
 
 mod cache;
 mod clear;
@@ -54,7 +56,7 @@ use crate::worker::Scheduler;
 use cache::EntryCache;
 use snap_state::SnapState;
 
-/// One peer's log and states.
+/// The persistent state of one peer: its Raft log, its Raft state, its apply state and its region.
 ///
 /// ```text
 ///     deleted │ still on disk, not needed │ the log
@@ -69,17 +71,19 @@ use snap_state::SnapState;
 pub struct PeerStorage {
     engines: Engines,
     region_scheduler: Scheduler<RegionTask>,
-    /// Region and peer, for messages to people.
+    /// The prefix that identifies the region and the peer in log and error messages.
     tag: String,
 
-    // ---- kvdb, written by the apply side, and by the installation of a snapshot ----
-    /// Under `region_state_key`. No peers: created by a message, and waiting for its first snapshot.
+    // ---- kvdb, written by the apply FSM and by the installation of a snapshot ----
+    /// The region, stored under `region_state_key`. It has no peers if this peer is uninitialized, that is,
+    /// was created by a Raft message and is waiting for its first snapshot.
     region: Arc<Region>,
-    /// Under `apply_state_key`. Behind what the apply side has written, until it reports.
+    /// The apply state, stored under `apply_state_key`. This copy lags behind kvdb until the apply FSM
+    /// reports.
     apply_state: RaftApplyState,
 
     // ---- raftdb, written with each `Ready` ----
-    /// Under `raft_state_key`.
+    /// The hard state and the last log index, stored under `raft_state_key`.
     raft_state: RaftLocalState,
 
     // ---- derived ----
@@ -91,84 +95,92 @@ pub struct PeerStorage {
     // ---- volatile ----
     /// Bytes of applied entries that the log held when it was opened.
     applied_bytes_at_start: u64,
-    /// Applied index when the last wish for a snapshot was handed on.
+    /// The applied index when the latest request for a snapshot was passed to the apply FSM.
     snapshot_wanted_at: u64,
     cache: EntryCache,
-    /// Why the log could not be read, from when it could not until somebody asks. Behind `&self`, as Raft reads by that.
+    /// The latest error from reading the log, until the peer takes it. It is in a `RefCell`, because Raft
+    /// reads through `&self`.
     unreadable: RefCell<Option<String>>,
-    /// Behind `&self`: Raft asks its storage for a snapshot, and asking starts one.
+    /// The state of snapshot generation or installation. It is in a `RefCell`, because Raft requests a
+    /// snapshot through `&self`, and the request starts the generation.
     snap: RefCell<SnapState>,
 }
 
 impl PeerStorage {
-    /// The region, as far as this peer knows: without peers (and range) until its first snapshot, if a message created it.
+    /// Returns the region's metadata as this peer knows it. If a Raft message created the peer, the region
+    /// has no peers and no range until the first snapshot arrives.
     pub fn region(&self) -> &Arc<Region> {
         &self.region
     }
 
-    /// The apply side has changed the region. Memory only: kvdb has it already.
+    /// Updates the in-memory region after the apply FSM has changed it. The apply FSM has already written it
+    /// to kvdb.
     pub fn set_region(&mut self, region: impl Into<Arc<Region>>) {
         let region = region.into();
         assert_eq!(region.id, self.region_id(), "{}: another region", self.tag);
         self.region = region;
     }
 
-    /// Id of the region.
+    /// Returns the id of the region.
     pub fn region_id(&self) -> RegionId {
         self.region.id
     }
 
-    /// Whether it has ever known the members of its region: whether it has, or has had, any data.
+    /// Returns whether the peer is initialized, that is, knows its region's members. An uninitialized peer
+    /// has no data.
     pub fn is_initialized(&self) -> bool {
         !self.region.peers.is_empty()
     }
 
-    /// Whether its region is new, and nobody has led it so far: the first leader raises the term.
+    /// Returns whether the region has never had a leader as far as this peer knows: its term is not above the
+    /// initial term.
     pub fn is_new(&self) -> bool {
         self.raft_state.hard_state.unwrap_or_default().term <= RAFT_INIT_LOG_TERM
     }
 
-    /// Hard state and last index, as written.
+    /// Returns the hard state and the last log index that were written to raftdb.
     pub fn raft_state(&self) -> &RaftLocalState {
         &self.raft_state
     }
 
-    /// What the apply side has written, as far as it has reported.
+    /// Returns the applied index and the truncated state, as last reported by the apply FSM.
     pub fn apply_state(&self) -> &RaftApplyState {
         &self.apply_state
     }
 
-    /// Last index that has been applied.
+    /// Returns the index of the last applied entry, as last reported by the apply FSM.
     pub fn applied_index(&self) -> u64 {
         self.apply_state.applied_index
     }
 
-    /// Term of the entry at `applied_index`.
+    /// Returns the term of the entry at the applied index.
     pub fn applied_term(&self) -> u64 {
         self.applied_term
     }
 
-    /// Last index that is not part of the log any more; entries up to it may still be on disk.
+    /// Returns the index of the last compacted entry. Entries up to it are not part of the log, but may still
+    /// be on disk.
     pub fn truncated_index(&self) -> u64 {
         self.truncated().index
     }
 
-    /// Term of the entry at `truncated_index`.
+    /// Returns the term of the last compacted entry.
     pub fn truncated_term(&self) -> u64 {
         self.truncated().term
     }
 
-    /// Bytes of data of the applied entries that the log held when it was opened.
+    /// Returns the size in bytes of the applied entries that were in the log when the storage was opened.
     pub fn applied_bytes_at_start(&self) -> u64 {
         self.applied_bytes_at_start
     }
 
-    /// Last index of the log, as written.
+    /// Returns the index of the last entry that was written to raftdb.
     pub fn last_written_index(&self) -> u64 {
         self.raft_state.last_index
     }
 
-    /// The apply side has applied and written entries. Memory only: kvdb has it already.
+    /// Updates the in-memory apply state from a report of the apply FSM, which has already written it to
+    /// kvdb.
     pub fn set_applied(&mut self, apply_state: RaftApplyState, applied_term: u64) {
         assert!(
             apply_state.applied_index >= self.applied_index(),
@@ -182,23 +194,23 @@ impl PeerStorage {
         self.check();
     }
 
-    /// Entries are cached out of a budget that others share. What was cached is dropped.
+    /// Replaces the entry cache with an empty one that shares `budget` with the caches of other peers.
     pub fn share_cache(&mut self, budget: CacheBudget) {
         self.cache = EntryCache::new(budget);
     }
 
-    /// Drops entries below `index` from memory; they are read from disk if somebody still asks.
+    /// Evicts the entries below `index` from the entry cache. Later reads of them go to disk.
     pub fn compact_cache_to(&mut self, index: u64) {
         self.cache.compact_to(index);
     }
 
-    /// Why Raft could not read the log, if that has happened since the last call. Raft itself goes on, and sends to nobody what it
-    /// cannot read.
+    /// Takes the latest error that Raft got from reading the log since the previous call. The peer must check
+    /// this, because Raft itself continues and just does not send the entries that it cannot read.
     pub fn take_unreadable(&self) -> Option<String> {
         self.unreadable.take()
     }
 
-    /// Remembers that the log could not be read.
+    /// Returns `read` unchanged, and records its error if the storage failed.
     fn noted<T>(&self, read: raft::Result<T>) -> raft::Result<T> {
         read.inspect_err(|error| {
             if let raft::Error::Storage(StorageError::Failed(why)) = error {
@@ -207,7 +219,7 @@ impl PeerStorage {
         })
     }
 
-    /// Asserts the invariants that the type lists, in debug builds.
+    /// Asserts the invariants that are listed on [`PeerStorage`], in debug builds.
     pub fn check(&self) {
         let (truncated, applied, last) =
             (self.truncated_index(), self.applied_index(), self.raft_state.last_index);
@@ -232,7 +244,8 @@ impl PeerStorage {
 impl raft::Storage for PeerStorage {
     fn initial_state(&self) -> raft::Result<RaftState> {
         let mut hard_state = self.raft_state.hard_state.unwrap_or_default();
-        // The commit index is written without a sync, so kvdb may remember more; what is applied is committed.
+        // The commit index is written without an fsync, so after a crash it may be below the applied index.
+        // Every applied entry is committed.
         hard_state.commit = hard_state.commit.max(self.applied_index());
         Ok(RaftState { hard_state, conf_state: conf_state_of(&self.region) })
     }
@@ -258,7 +271,7 @@ impl raft::Storage for PeerStorage {
     }
 }
 
-/// The members of a region in Raft's words.
+/// Converts the member list of `region` to Raft's `ConfState` of voters and learners.
 pub fn conf_state_of(region: &Region) -> ConfState {
     let ids = |learners: bool| {
         let those = region.peers.iter().filter(move |peer| peer.is_learner() == learners);
@@ -267,7 +280,7 @@ pub fn conf_state_of(region: &Region) -> ConfState {
     ConfState { voters: ids(false), learners: ids(true) }
 }
 
-/// What Raft is told when the engine cannot answer.
+/// Wraps a failure of the storage engine in Raft's error type.
 fn failed(error: impl std::fmt::Display) -> raft::Error {
     StorageError::Failed(error.to_string()).into()
 }

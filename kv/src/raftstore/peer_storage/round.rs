@@ -1,4 +1,5 @@
-//! What a round of the poller collects: writes for both databases, and what memory takes over once they are durable.
+//! The write batches that a raft poller collects in one round, and the in-memory states that take effect once
+//! those batches are durable.
 
 use std::sync::Arc;
 
@@ -13,20 +14,22 @@ use crate::engine::{Cf, WriteBatch};
 use crate::raftstore::RegionId;
 use crate::raftstore::meta::keys;
 
-/// Writes of one round, of all its peers. Whoever owns it writes `kv` first, and syncs it, if there is anything in it; then
-/// `raft`, synced if `sync_raft`; and only then acts on any of it.
+/// The writes of all peers in one round. The owner must proceed in this order:
+/// 1. Write and fsync `kv`, if it is not empty.
+/// 2. Write `raft`, and fsync it if `sync_raft` is set.
+/// 3. Only then send the messages and apply the entries that depend on these writes.
 #[derive(Debug, Default)]
 pub struct RoundWrites {
-    /// For kvdb: installations of snapshots, and peers that go away.
+    /// The batch for kvdb, with the states of peers that install a snapshot or are being destroyed.
     pub kv: WriteBatch,
-    /// For raftdb.
+    /// The batch for raftdb, with log entries and Raft states.
     pub raft: WriteBatch,
-    /// Whether some peer has promised something that rests on `raft`.
+    /// Whether `raft` must be fsynced, because some peer's term, vote or log has changed.
     pub sync_raft: bool,
 }
 
 impl RoundWrites {
-    /// Whether there is nothing to write.
+    /// Returns whether both batches are empty.
     pub fn is_empty(&self) -> bool {
         self.kv.is_empty() && self.raft.is_empty()
     }
@@ -35,20 +38,20 @@ impl RoundWrites {
 /// The states of one peer as they will be once the round's writes are durable.
 #[derive(Clone, Debug, PartialEq)]
 pub struct InvokeContext {
-    /// Its region.
+    /// Id of the peer's region.
     pub region_id: RegionId,
-    /// Hard state and last index.
+    /// The new hard state and last log index.
     pub raft_state: RaftLocalState,
-    /// Changed only by a snapshot.
+    /// The new apply state. It differs from the current one only if the `Ready` has a snapshot.
     pub apply_state: RaftApplyState,
-    /// Term of the last entry.
+    /// Term of the last log entry.
     pub last_term: u64,
-    /// Region as of the snapshot, if there is one.
+    /// The region's metadata from the snapshot, if the `Ready` has one.
     pub snap_region: Option<Region>,
 }
 
 impl InvokeContext {
-    /// The states as they are now.
+    /// Creates a context with a copy of the current states of `storage`.
     pub fn new(storage: &PeerStorage) -> InvokeContext {
         InvokeContext {
             region_id: storage.region_id(),
@@ -64,11 +67,13 @@ impl InvokeContext {
         raft.put_msg(Cf::Raft, keys::raft_state_key(self.region_id), &self.raft_state);
     }
 
-    /// Adds the Raft state as it is at the snapshot, without the entries that follow it, to the writes for kvdb.
+    /// Adds a copy of the Raft state as of the snapshot to the writes for kvdb. The copy excludes entries
+    /// that follow the snapshot.
     pub(super) fn save_snapshot_raft_state_to(&self, kv: &mut WriteBatch) {
         let last_index = self.apply_state.applied_index;
         let mut hard_state = self.raft_state.hard_state.unwrap_or_default();
-        // Entries that follow in the same `Ready` may be committed already, but they are not in this database.
+        // Later entries in the same `Ready` may already be committed, but they are written to raftdb, not to
+        // kvdb.
         hard_state.commit = last_index;
         let copy = RaftLocalState { hard_state: Some(hard_state), last_index };
         kv.put_msg(Cf::Raft, keys::snapshot_raft_state_key(self.region_id), &copy);
@@ -80,11 +85,12 @@ impl InvokeContext {
     }
 }
 
-/// A snapshot is down: its data is being put in place.
+/// The change of a region's metadata by a snapshot whose states are durable and whose data is being
+/// installed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApplySnapResult {
-    /// The region before.
+    /// The region before the snapshot.
     pub prev_region: Arc<Region>,
-    /// The region now.
+    /// The region from the snapshot.
     pub region: Arc<Region>,
 }

@@ -8,7 +8,7 @@ use proto::eraftpb::Snapshot;
 use crate::raftstore::msg::GenSnapTask;
 use crate::raftstore::task::Job;
 
-/// What a peer has to do with snapshots at the moment.
+/// The state of a peer's snapshot generation or installation.
 ///
 /// ```text
 ///            Raft asks for one                    a Ready brings one           it is in place
@@ -19,24 +19,24 @@ use crate::raftstore::task::Job;
 /// ```
 #[derive(Debug, Default)]
 pub(super) enum SnapState {
-    /// Nothing.
+    /// No snapshot is being generated or installed.
     #[default]
     Relax,
-    /// It waits for one that it can send.
+    /// The peer is waiting for a snapshot to be generated, in order to send it.
     Generating(Attempt),
-    /// It waits until the data of one that it received is in place.
+    /// The peer is waiting for the region worker to install a received snapshot.
     Applying(Arc<Job>),
-    /// It was told to stop installing one, because it goes away.
+    /// The installation was cancelled, because the peer is being destroyed.
     ApplyAborted,
 }
 
-/// An attempt at a snapshot to be sent.
+/// One attempt to generate a snapshot.
 #[derive(Debug)]
 pub(super) struct Attempt {
-    /// 1 for the first since the last one that gave a snapshot.
+    /// The number of this attempt, counted from 1 since the last successful one.
     pub(super) number: u32,
-    /// Until the apply side has it: the request.
+    /// The request for the apply FSM, until it has been sent.
     pub(super) request: Option<GenSnapTask>,
-    /// Where the snapshot comes; closed if it will not.
+    /// The channel on which the snapshot arrives. It is closed if generation fails.
     pub(super) snapshot: Receiver<Snapshot>,
 }

@@ -1,4 +1,5 @@
-//! Deleting a range of user data. The engines have no range deletion, and a batch must fit into memory.
+//! Deletes a range of user data in small batches. The engines have no range deletion, and each batch must fit
+//! into memory.
 
 use std::ops::Bound;
 
@@ -7,15 +8,16 @@ use bytes::Bytes;
 use crate::engine::{Cf, Engine, Result, WriteBatch};
 use crate::raftstore::meta::region::end_bound;
 
-/// Keys deleted at once.
+/// Maximum number of keys that one batch deletes.
 const KEYS_PER_BATCH: usize = 1024;
 
-/// Deletes the keys from `start` (inclusive) to `end` (exclusive; empty: to the end) in all data families, in batches and without
-/// a sync. Before each batch it asks `go_on`, and returns whether it came to the end.
+/// Deletes the keys from `start` (inclusive) to `end` (exclusive) in all data column families, in batches and
+/// without an fsync. An empty `end` means no upper bound. Calls `go_on` before each batch, and stops if it
+/// returns `false`. Returns whether the whole range was deleted.
 ///
 /// # Crash
 ///
-/// A part of the range may be deleted. Whoever needs it empty deletes it again.
+/// A crash may leave the range partly deleted. A caller that needs it empty must repeat the deletion.
 pub(super) fn delete_range(
     kvdb: &dyn Engine,
     start: &Bytes,
@@ -23,7 +25,8 @@ pub(super) fn delete_range(
     go_on: impl Fn() -> bool,
 ) -> Result<bool> {
     for cf in Cf::DATA {
-        // Behind what is deleted already: the dead keys at the beginning would be read again and again.
+        // Continue after the last deleted key. Otherwise each scan would skip over all earlier deletions
+        // again.
         let mut lower = Bound::Included(start.clone());
         loop {
             if !go_on() {
@@ -39,7 +42,8 @@ pub(super) fn delete_range(
     Ok(true)
 }
 
-/// The deletion of the first keys between the bounds, and the last of them.
+/// Returns a batch that deletes the first `KEYS_PER_BATCH` keys within the bounds, and the last key in that
+/// batch.
 fn next_batch(
     kvdb: &dyn Engine,
     cf: Cf,

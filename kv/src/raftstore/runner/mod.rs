@@ -1,18 +1,19 @@
-//! What the background workers of a store do: the parts of its work that read or write much.
+//! The background workers of a store, which run the tasks that read or write a lot of data.
 //!
 //! | file | worker | task |
 //! |---|---|---|
-//! | `snapshot.rs` | snapshot | makes snapshots, deletes their files, measures regions |
-//! | `survey.rs` | | a region's checksum, its size, and where to cut it |
-//! | `region.rs` | region | installs snapshots, clears ranges that no region holds |
-//! | `replace.rs` | | makes a region's data that of a snapshot |
-//! | `raftlog_gc.rs` | raftlog-gc | deletes log entries that are not needed any more |
-//! | `delete_range.rs` | | deletes many keys in many small batches |
+//! | `snapshot.rs` | snapshot | generates snapshots, deletes their files, and scans regions |
+//! | `survey.rs` | | computes a region's checksum, size and split keys |
+//! | `region.rs` | region | installs snapshots, and deletes ranges that no region holds |
+//! | `replace.rs` | | replaces a region's data with that of a snapshot |
+//! | `raftlog_gc.rs` | raftlog-gc | deletes compacted log entries |
+//! | `delete_range.rs` | | deletes a key range in small batches |
 //!
-//! Each has a queue and a thread of its own: a snapshot of one region is made while that of another is installed.
+//! Each worker has its own queue and thread, so one region's snapshot can be generated while another's is
+//! installed.
 //!
-//! A runner that meets a failing engine stops the store, as everybody else does. What concerns one snapshot only is logged, and Raft
-//! asks for another.
+//! If the storage engine fails, the worker stops the store. An error that affects only one snapshot is
+//! logged, and Raft later requests another snapshot.
 
 mod delete_range;
 mod raftlog_gc;
@@ -29,8 +30,9 @@ use super::RegionId;
 use super::context::Mailboxes;
 use super::msg::{CasualMsg, PeerMsg};
 
-/// Tells a peer of the end of what it has asked for.
+/// Notifies a region's peer that a task which it requested has finished.
 fn wake(mailboxes: &dyn Mailboxes, region_id: RegionId, message: CasualMsg) {
-    // A peer with a full mailbox is awake, and one that is gone needs nothing.
+    // A failed send is harmless: a peer with a full mailbox is polled anyway, and a destroyed peer needs no
+    // notice.
     let _ = mailboxes.send_peer(region_id, PeerMsg::CasualMsg(message));
 }

@@ -1,5 +1,5 @@
-//! Replacing the data of a region by that of a snapshot, with as few writes as that takes: a replica that was away for a minute has
-//! most of it already.
+//! Replaces a region's data with that of a snapshot, and writes only the differences. A replica that was
+//! offline briefly already has most of the data.
 
 use std::ops::Bound;
 
@@ -11,41 +11,42 @@ use crate::raftstore::meta::region::{check_key_in_region, end_bound};
 use crate::raftstore::{Error, Result};
 use crate::snap::Block;
 
-/// A batch is written when it has grown to so many bytes.
+/// Size in bytes at which a batch is written.
 const BATCH_BYTES: usize = 64 << 10;
 
-/// Walks along the region's data and the file's at the same time, in the order of the file: family by family, and key by key. Keys
-/// that the file does not have are deleted, others are written if they are missing or have another value. What takes memory
-/// is one block of the file, and one batch.
+/// Merges a snapshot file into a region's data. It iterates over both in the order of the file: by column
+/// family, then by key. It deletes keys that the file lacks, and writes keys that are missing or have a
+/// different value. It holds only one block of the file and one write batch in memory.
 ///
 /// # Crash
 ///
-/// Batches are written without a sync, and a part of the data may be replaced. Doing all of it again ends as if it had not
-/// been interrupted, since in the end each key of the range is as in the file.
+/// Batches are written without an fsync, so a crash may leave the data partly replaced. Repeating the whole
+/// replacement is safe, because afterwards every key in the range matches the file.
 pub(super) struct Replacement<'a, G: Fn() -> bool> {
     kvdb: &'a dyn Engine,
     region: &'a Region,
-    /// Asked before each batch.
+    /// Called before each batch is written. Returning `false` cancels the replacement.
     go_on: G,
-    /// Which of the families it is at.
+    /// Position of the current column family in `Cf::DATA`.
     family: usize,
-    /// What of that family is still to be walked along.
+    /// Lower bound of the keys in the current column family that have not been processed yet.
     lower: Bound<Bytes>,
     batch: WriteBatch,
 }
 
 impl<'a, G: Fn() -> bool> Replacement<'a, G> {
-    /// At the beginning of the region's data.
+    /// Creates a replacement that starts at the region's first key.
     pub(super) fn new(kvdb: &'a dyn Engine, region: &'a Region, go_on: G) -> Replacement<'a, G> {
         let lower = Bound::Included(region.start_key.clone());
         Replacement { kvdb, region, go_on, family: 0, lower, batch: WriteBatch::new() }
     }
 
-    /// Takes the next block of the file. Returns false if it is not to go on.
+    /// Merges the next block of the file into the region's data. Returns `false` if the replacement was
+    /// cancelled.
     ///
     /// # Errors
-    /// `Corrupt` for keys that are not the region's, as others' data is not for this file to touch, or that do not follow those
-    /// before them; the engine's.
+    /// `Corrupt` if a key is out of order, or is outside the region, where it would overwrite another
+    /// region's data. Also fails if the storage engine fails.
     pub(super) fn take(&mut self, block: Block) -> Result<bool> {
         let family = Cf::DATA.iter().position(|cf| *cf == block.cf).unwrap_or(0);
         while self.family < family {
@@ -60,10 +61,11 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
         self.walk((as_slice(&lower), Bound::Included(&last)), block.pairs)
     }
 
-    /// The file has ended. Returns false if it was not to go on.
+    /// Deletes the region's remaining keys after the file's last block. Returns `false` if the replacement
+    /// was cancelled.
     ///
     /// # Errors
-    /// The engine's.
+    /// Fails if the storage engine fails.
     pub(super) fn finish(mut self) -> Result<bool> {
         while self.family < Cf::DATA.len() {
             if !self.finish_family()? {
@@ -73,7 +75,7 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
         Ok(true)
     }
 
-    /// The file has nothing more of this family.
+    /// Deletes the region's remaining keys in the current column family, and moves on to the next one.
     fn finish_family(&mut self) -> Result<bool> {
         let start = Bound::Included(self.region.start_key.clone());
         let (lower, region) = (std::mem::replace(&mut self.lower, start), self.region);
@@ -82,7 +84,7 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
         Ok(goes_on)
     }
 
-    /// Makes what stands between the bounds equal to `wanted`.
+    /// Makes the pairs within the bounds equal to `wanted`. Returns `false` if the replacement was cancelled.
     fn walk(
         &mut self,
         (lower, upper): (Bound<&[u8]>, Bound<&[u8]>),
@@ -114,7 +116,7 @@ impl<'a, G: Fn() -> bool> Replacement<'a, G> {
                 return Ok(false);
             }
         }
-        // A block has its own batch: that much is lost, or left to do, when it is told to stop.
+        // Write after each block, so that a cancellation takes effect within one block.
         self.write()
     }
 
@@ -166,7 +168,7 @@ mod tests {
     use super::*;
     use crate::engine::{Iter, MemEngine, Op, Read, Result as EngineResult, Snapshot};
 
-    /// An engine that keeps what is written to it.
+    /// An engine that records every batch that is written to it.
     #[derive(Default)]
     struct Noted {
         engine: MemEngine,
@@ -303,7 +305,7 @@ mod tests {
 
     #[test]
     fn keys_of_others_and_keys_in_disorder_are_refused() {
-        // How many keys of the file are in place then: those of the blocks before.
+        // `placed` is the number of keys that earlier, valid blocks have written before the error.
         for (placed, blocks) in [
             (0, vec![block(Cf::Default, &[("a", "1")])]),
             (0, vec![block(Cf::Default, &[("c", "1"), ("y", "1")])]),

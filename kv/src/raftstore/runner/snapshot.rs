@@ -1,4 +1,4 @@
-//! Makes snapshots of regions, and deletes their files when nobody needs them any more.
+//! The snapshot worker, which generates snapshots, deletes unused snapshot files, and scans regions.
 
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex};
@@ -19,8 +19,9 @@ use crate::raftstore::task::SnapshotTask;
 use crate::snap::{self, Built, SnapKey, SnapManager};
 use crate::worker::Runnable;
 
-/// Works off [`SnapshotTask`]s. It reads views of the data and writes files, so it and the region worker need not wait for each
-/// other. Files that somebody has pinned, as each that is being installed, are not stale.
+/// Runs [`SnapshotTask`]s. It only reads engine snapshots and writes files, so it needs no coordination with
+/// the region worker. It never deletes a pinned file as stale, and every file that is being installed is
+/// pinned.
 pub struct SnapshotRunner {
     snaps: SnapManager,
     mailboxes: Arc<dyn Mailboxes>,
@@ -33,7 +34,7 @@ pub struct SnapshotRunner {
 }
 
 impl SnapshotRunner {
-    /// A runner for the store that has these.
+    /// Creates a runner that uses the given parts of a store.
     pub fn new(
         snaps: SnapManager,
         mailboxes: Arc<dyn Mailboxes>,
@@ -74,11 +75,12 @@ impl SnapshotRunner {
         }
     }
 
-    /// Writes the file of a snapshot, or takes the last one if it is still of use; hands the message that goes with it to the waiting
-    /// peer, and wakes it up. If that fails, the peer finds its channel closed, and asks again when Raft does.
+    /// Writes a snapshot file, or reuses the previous one if it is still valid. Sends the snapshot's
+    /// description to the waiting peer through `notifier`, and wakes the peer. On failure the peer finds the
+    /// channel closed, and retries when Raft requests a snapshot again.
     fn generate(&self, order: &Order, data: engine::Snapshot, notifier: SyncSender<Snapshot>) {
         if let Some((key, built)) = self.snaps.reusable(&order.region, order.truncated) {
-            // It did not get through, or another peer wants one, too.
+            // The previous transfer failed, or another follower also needs a snapshot.
             drop(data);
             let _ = notifier.try_send(order.message(&key, built));
             drop(notifier);
@@ -86,17 +88,17 @@ impl SnapshotRunner {
         }
         let key = order.key();
         let built = self.snaps.build(&key, &order.region, &*data);
-        // Not longer than it takes: it pins everything that was overwritten since.
+        // Release the engine snapshot early, because it keeps all overwritten versions alive.
         drop(data);
         match built {
             Ok(built) => {
                 let (region_id, index) = (key.region_id, key.index);
                 self.observer.on_event(StoreEvent::SnapshotGenerated { region_id, index });
-                // Nobody listens if the peer lost interest: it stepped down, or is gone.
+                // The send fails if the peer has stepped down or was destroyed, which is harmless.
                 let _ = notifier.try_send(order.message(&key, built));
             }
             Err(snap::Error::Engine(error)) => self.fatal.stop(format!("cannot read {key}: {error}")),
-            Err(error) => log::warn!("no snapshot of {key}: {error}"),
+            Err(error) => log::warn!("cannot generate the snapshot of {key}: {error}"),
         }
         drop(notifier);
         wake(&*self.mailboxes, key.region_id, CasualMsg::SnapshotGenerated);
@@ -133,12 +135,12 @@ impl Runnable for SnapshotRunner {
     }
 }
 
-/// What a snapshot is to be made of: a region, as of an applied entry.
+/// The region and the applied index and term for which a snapshot is requested.
 struct Order {
     region: Arc<Region>,
     index: u64,
     term: u64,
-    /// Last entry that the log does not hold any more.
+    /// Index of the last compacted log entry.
     truncated: u64,
 }
 
@@ -147,7 +149,8 @@ impl Order {
         SnapKey { region_id: self.region.id, term: self.term, index: self.index }
     }
 
-    /// What Raft sends with the file of `key`: position, members, and what the file holds.
+    /// Builds the Raft snapshot for the file of `key`: its log position, the region's members, and a
+    /// description of the file.
     fn message(&self, key: &SnapKey, built: Built) -> Snapshot {
         let data = RaftSnapshotData {
             region: Some(Region::clone(&self.region)),

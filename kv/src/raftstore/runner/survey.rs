@@ -1,4 +1,4 @@
-//! Reading all data of a region, to compute its checksum, or to find its size and where to cut it.
+//! Scans all data of a region to compute its checksum, or its size and split keys.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -15,10 +15,10 @@ fn pairs_of<'a>(data: &'a dyn Read, region: &Region, cf: Cf) -> Result<Iter<'a>>
     data.range(cf, Bound::Included(&region.start_key[..]), end_bound(&region.end_key))
 }
 
-/// Calls `visit` with each key and value of a region, in the order of the keys, whatever their families.
+/// Calls `visit` for each key and value of a region, in key order across all data column families.
 fn for_each_pair(data: &dyn Read, region: &Region, mut visit: impl FnMut(Bytes, &[u8])) -> Result<()> {
     let mut families = Vec::new();
-    // The next pair of each family, with its place among them.
+    // A min-heap of the next pair from each column family, with that family's position in `families`.
     let mut heads = BinaryHeap::new();
     for (place, cf) in Cf::DATA.into_iter().enumerate() {
         let mut pairs = pairs_of(data, region, cf)?;
@@ -35,7 +35,7 @@ fn for_each_pair(data: &dyn Read, region: &Region, mut visit: impl FnMut(Bytes, 
 /// Returns a checksum of all keys and values of a region, and their size in bytes.
 ///
 /// # Errors
-/// The engine's.
+/// Fails if the storage engine fails.
 pub(super) fn checksum(data: &dyn Read, region: &Region) -> Result<(Bytes, u64)> {
     let (mut hasher, mut bytes) = (crc32fast::Hasher::new(), 0);
     for cf in Cf::DATA {
@@ -43,7 +43,7 @@ pub(super) fn checksum(data: &dyn Read, region: &Region) -> Result<(Bytes, u64)>
             let (key, value) = pair?;
             bytes += (key.len() + value.len()) as u64;
             for part in [cf.name().as_bytes(), &key, &value] {
-                // With the lengths, so that no byte can wander from a key to its value.
+                // Hash the length too, so that moving a byte from a key to its value changes the checksum.
                 hasher.update(&(part.len() as u64).to_be_bytes());
                 hasher.update(part);
             }
@@ -52,11 +52,12 @@ pub(super) fn checksum(data: &dyn Read, region: &Region) -> Result<(Bytes, u64)>
     Ok((Bytes::copy_from_slice(&hasher.finalize().to_be_bytes()), bytes))
 }
 
-/// Bytes of keys and values of a region; and if they are more than `bytes_max`, the keys that cut it into parts of about
-/// `split_bytes`. The last part is not smaller than half of that.
+/// Returns the total size in bytes of a region's keys and values, and its split keys. There are split keys
+/// only if the size exceeds `bytes_max`. They divide the region into parts of about `split_bytes`, and the
+/// last part has at least half that size.
 ///
 /// # Errors
-/// The engine's.
+/// Fails if the storage engine fails.
 pub(super) fn measure(
     data: &dyn Read,
     region: &Region,
@@ -88,8 +89,8 @@ pub(super) fn measure(
     Ok((bytes, keys))
 }
 
-/// `key` without the version that a transaction has put behind it, so that no cut separates the versions of a key. What does not look
-/// like an encoded key with a version stays as it is.
+/// Strips the MVCC timestamp from `key`, so that a split never separates the versions of one key. Returns
+/// `key` unchanged if it does not look like an encoded key with a timestamp.
 fn whole_key(key: &Bytes) -> Bytes {
     match encoded_len(key) {
         Some(end) if key.len() == end + VERSION_BYTES => key.slice(..end),
@@ -97,7 +98,7 @@ fn whole_key(key: &Bytes) -> Bytes {
     }
 }
 
-/// A version behind an encoded key.
+/// Length in bytes of the MVCC timestamp that follows an encoded key.
 const VERSION_BYTES: usize = 8;
 
 #[cfg(test)]
