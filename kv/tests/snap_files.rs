@@ -1,4 +1,4 @@
-//! Snapshot files: format, damage, transfer, and which of them may go when.
+//! Tests snapshot files: their format, corruption, transfer and deletion.
 
 // Everything here is test code, helpers included.
 #![allow(clippy::unwrap_used)]
@@ -64,7 +64,7 @@ fn small() -> MemEngine {
     engine(&[(Cf::Default, b"a", b"1"), (Cf::Default, b"b", b""), (Cf::Write, b"a\0", b"3")])
 }
 
-/// The message that goes with the snapshot of `key`, built by `store`.
+/// Builds the snapshot of `key` on `store`, and returns its Raft snapshot message.
 fn build(store: &Store, key: SnapKey, region: &Region, data: &MemEngine) -> Snapshot {
     let built = store.snaps.build(&key, region, data).unwrap();
     let data = RaftSnapshotData {
@@ -115,7 +115,7 @@ fn pairs_of(engine: &MemEngine) -> Pairs {
     Cf::DATA.into_iter().flat_map(pairs).map(|(cf, (key, value))| (cf, key, value)).collect()
 }
 
-/// From one store to another, and read there.
+/// Builds a snapshot on one store, transfers it to another, and returns the pairs that are read there.
 fn round_trip(region: &Region, data: &MemEngine) -> Pairs {
     let (leader, follower) = (store(), store());
     let snapshot = build(&leader, key(30), region, data);
@@ -148,7 +148,7 @@ fn exactly_the_data_of_the_region_is_in_it() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 50, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Any data comes through, over block boundaries and families.
+    /// Arbitrary data survives a transfer, across block boundaries and column families.
     #[test]
     fn any_data_comes_through(
         pairs in prop::collection::vec(
@@ -177,7 +177,7 @@ fn every_flipped_bit_is_found() {
         let error = receive(&follower, &snapshot, &flipped).unwrap_err();
         assert!(matches!(error, Error::Corrupt { .. }), "bit {bit}: {error}");
         assert_eq!(follower.names(), Vec::<String>::new(), "nothing is left of it");
-        // And when it happens after the file was received.
+        // Corruption must also be detected if it happens after the file was received.
         follower.files.set_contents("rev_7_2_30.snap", flipped);
         assert!(matches!(read(&follower, key(30)), Err(Error::Corrupt { .. })), "bit {bit}");
         follower.files.delete("rev_7_2_30.snap").unwrap();
@@ -205,7 +205,7 @@ fn a_file_that_is_cut_or_longer_is_found() {
     assert!(matches!(read(&follower, key(30)), Err(Error::Corrupt { .. })));
 }
 
-/// Each block is right by itself, but one is missing, or there twice.
+/// Each block has a valid checksum, but one block is missing or duplicated.
 #[test]
 fn a_missing_and_a_repeated_block_are_found() {
     let (leader, follower) = (store(), store());
@@ -232,7 +232,7 @@ fn the_file_of_another_snapshot_is_found() {
         let error = receive(&follower, &snapshot, &sent(&leader, other)).unwrap_err().to_string();
         assert!(error.contains("region 7 at term 2, index 30"), "{error}");
     }
-    // The same position, but other data than the message describes, whole by itself.
+    // A valid file for the same log position, but with different data than the message describes.
     let forger = store();
     build(
         &forger,
@@ -269,7 +269,7 @@ fn malformed_messages_are_refused() {
 fn a_file_that_is_there_is_not_made_again() {
     let leader = store();
     let first = build(&leader, key(30), &region("", ""), &small());
-    // The data has moved on; the snapshot at 30 has not.
+    // The engine's data has changed, but the existing snapshot at index 30 is reused.
     let again = build(&leader, key(30), &region("", ""), &MemEngine::new());
     assert_eq!(first, again);
     leader.files.set_contents("gen_7_2_30.snap", b"damaged".to_vec());
@@ -344,7 +344,7 @@ fn there_is_no_room_for_more_than_allowed() {
     assert!(matches!(receiver.append(b"and more"), Err(Error::Corrupt { .. })), "no more than announced");
 }
 
-/// A follower that holds the file of a snapshot.
+/// Returns a follower that has received a snapshot file, with the snapshot's message and the file's contents.
 fn follower() -> (Store, Snapshot, Vec<u8>) {
     let (leader, follower) = (store(), store());
     let snapshot = build(&leader, key(30), &region("", ""), &small());
@@ -421,7 +421,7 @@ fn files_of_a_peer_that_is_gone_go() {
     assert_eq!(follower.names(), ["gen_7_2_20.snap", "gen_8_2_20.snap"], "one is being sent");
 }
 
-/// Files on a disk with so much room, whose deletions ask the manager something meanwhile.
+/// Snapshot files on a disk with limited space, which call into the manager during each deletion.
 #[derive(Clone, Default)]
 struct Watched {
     files: MemFiles,
@@ -445,7 +445,8 @@ impl SnapFiles for Watched {
 
     fn delete(&self, name: &str) -> std::io::Result<()> {
         if let Some(snaps) = self.snaps.get().filter(|_| name.ends_with(".snap")) {
-            // What a thread of Raft may do at this moment. It would wait for ever if the lock were held.
+            // A raft poller may make these calls during the deletion. They would deadlock if the lock were
+            // held.
             assert!(snaps.pin(&key(30)).is_none(), "{name} can be pinned while it is deleted");
             assert_eq!(snaps.stats().files, 0, "{name} counts while it is deleted");
             self.asked.lock().unwrap().push(name.to_owned());
@@ -462,7 +463,8 @@ impl SnapFiles for Watched {
     }
 }
 
-/// A follower that has received the snapshot of `key(30)`, and what it was sent.
+/// Returns a follower that has received the snapshot of `key(30)`, with the snapshot's message and the file's
+/// contents.
 fn watched_follower() -> (Watched, SnapManager, Snapshot, Vec<u8>) {
     let leader = store();
     let snapshot = build(&leader, key(30), &region("", ""), &small());

@@ -1,40 +1,42 @@
-//! What the batch system runs, and where it is at any time.
+//! The trait for the state machines that a batch system runs, and the ownership states of such a machine.
 
-/// A finite state machine: something that changes only when it is polled with messages.
+/// A finite state machine (FSM), whose state changes only while a poller passes messages to it.
 pub trait Fsm: Send + 'static {
-    /// What it is told.
+    /// The type of the messages that the FSM receives.
     type Message: Send + 'static;
 
-    /// About how many bytes of its sender's data a message holds. 0 means a word that holds none, such as a tick: words are taken
-    /// where data is refused ([`super::Capacity`]).
+    /// Returns the approximate size of the message's payload in bytes. A size of 0 marks a *control message*,
+    /// such as a tick, which a mailbox still accepts when it is too full for data ([`super::Capacity`]).
     fn bytes_of(message: &Self::Message) -> u64;
 
-    /// Whether this message may wait until the FSM is polled for another reason, which is near: to wake an idle FSM up costs more
-    /// than most messages do. Messages keep their order in any case.
+    /// Returns whether `message` can be queued without waking the idle FSM, because the FSM will soon be
+    /// polled for another reason. Waking an FSM costs more than handling most messages. Messages stay in
+    /// order either way.
     fn can_wait(&self, _message: &Self::Message) -> bool {
         false
     }
 
-    /// Whether time means nothing to it until another message comes: as long as it is idle, it is left out of
-    /// [`super::Router::tick`], and costs that nothing.
+    /// Returns whether the FSM is hibernating, so that it needs no ticks until another message arrives.
+    /// [`super::Router::tick`] skips an idle, hibernating FSM at no cost.
     fn is_asleep(&self) -> bool {
         false
     }
 
-    /// Whether it is done for good. It still gets the messages that wait for it, then it is dropped.
+    /// Returns whether the FSM has stopped permanently. It still receives its queued messages, and is then
+    /// dropped.
     fn is_stopped(&self) -> bool;
 }
 
-/// The name of an FSM within its batch system.
+/// The address of an FSM within its batch system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Address {
-    /// The one control FSM.
+    /// The control FSM, of which each batch system has exactly one.
     Control,
-    /// A normal FSM, by the number under which it is registered.
+    /// A normal FSM, identified by the number under which it was registered.
     Normal(u64),
 }
 
-/// Who owns the FSM of a mailbox. There is one `Box`, so it can never be in two places.
+/// The current owner of a mailbox's FSM. The FSM is a single `Box`, so it can never have two owners.
 ///
 /// ```text
 ///              a message arrives: to the ready list
@@ -50,16 +52,16 @@ pub enum Address {
 /// ```
 #[derive(Debug)]
 pub(crate) enum FsmState<F> {
-    /// Nothing to do: the mailbox keeps it.
+    /// The FSM has nothing to do, and the mailbox owns it.
     Idle(Box<F>),
-    /// Waiting for a poller, or with one.
+    /// The FSM is on the ready list, or a poller owns it.
     Notified,
-    /// Gone.
+    /// The FSM has been dropped.
     Dropped,
 }
 
 impl<F> FsmState<F> {
-    /// Whether the mailbox has it, and it need not be woken up for `message`.
+    /// Returns whether the FSM is idle and need not be woken for `message`.
     pub(crate) fn can_wait(&self, message: &F::Message) -> bool
     where
         F: Fsm,
@@ -67,7 +69,7 @@ impl<F> FsmState<F> {
         matches!(self, FsmState::Idle(fsm) if fsm.can_wait(message))
     }
 
-    /// Takes the FSM out if the mailbox has it; whoever gets it must bring it to a poller.
+    /// Takes the FSM out of the mailbox if it is idle. The caller must pass it to a poller.
     pub(crate) fn notify(&mut self) -> Option<Box<F>> {
         match std::mem::replace(self, FsmState::Notified) {
             FsmState::Idle(fsm) => Some(fsm),

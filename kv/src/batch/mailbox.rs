@@ -6,19 +6,19 @@ use std::sync::Arc;
 use super::fsm::{Address, Fsm, FsmState};
 use crate::sync::{Mutex, lock};
 
-/// Why a message did not reach a mailbox. Gives it back.
+/// The reason why a message could not be added to a mailbox. The error contains the message.
 #[derive(Debug, thiserror::Error)]
 pub enum SendError<T> {
-    /// There are too many messages before it: try again later, or let the client do so.
+    /// The mailbox is full. The sender should retry later, or tell its client to retry.
     #[error("the mailbox is full")]
     Full(T),
-    /// There is no such FSM (any more).
+    /// The mailbox does not exist or has been closed.
     #[error("there is no such mailbox")]
     Disconnected(T),
 }
 
 impl<T> SendError<T> {
-    /// The message.
+    /// Returns the message that could not be sent.
     pub fn into_inner(self) -> T {
         match self {
             SendError::Full(message) | SendError::Disconnected(message) => message,
@@ -26,29 +26,34 @@ impl<T> SendError<T> {
     }
 }
 
-/// What may wait in a mailbox before its senders are sent away.
+/// The limits above which a mailbox rejects messages (backpressure).
 ///
-/// Bulk must not keep words out: an FSM that does not hear in time that its leader lives would do something about it.
+/// Control messages have a higher limit, so that bulk data cannot crowd them out. For example, a follower
+/// that missed its leader's heartbeats would start an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capacity {
-    /// Messages that hold data. A word ([`Fsm::bytes_of`] is 0) is taken while less than twice as many messages wait.
+    /// The queue length at which messages with data are rejected. Control messages ([`Fsm::bytes_of`] is 0)
+    /// are rejected only at twice this length.
     pub messages: usize,
-    /// Bytes of data. One message fits, however long, where no data waits.
+    /// Maximum payload bytes in the queue. If the queue holds no payload, one message of any size is
+    /// accepted.
     pub bytes: u64,
 }
 
 impl Capacity {
-    /// For messages that are small, and of one size.
+    /// Returns a capacity that limits only the number of messages, for messages that are small and similar in
+    /// size.
     pub const fn of_messages(messages: usize) -> Capacity {
         Capacity { messages, bytes: u64::MAX }
     }
 }
 
-/// The queue of an FSM, and the FSM while nobody polls it. Clones are the same mailbox.
+/// The message queue of an FSM, which also holds the FSM while it is idle. Clones share the same mailbox.
 ///
-/// One lock guards both. Adding a message and finding the FSM idle is therefore one step, as is seeing the queue empty and
-/// laying the FSM down: no wake-up can fall between them. (TiKV has a lock-free queue and an atomic state, and must look
-/// again after each release.) No message and no FSM is dropped under the lock: their destructors may send.
+/// One lock guards both the queue and the FSM. So adding a message and finding the FSM idle is atomic, and so
+/// is finding the queue empty and storing the FSM. No wake-up can be lost in between. (TiKV uses a lock-free
+/// queue and an atomic state, and must check the queue again after each release.) Messages and FSMs are never
+/// dropped under the lock, because their destructors may send messages.
 pub(crate) struct BasicMailbox<F: Fsm> {
     address: Address,
     capacity: Capacity,
@@ -57,7 +62,7 @@ pub(crate) struct BasicMailbox<F: Fsm> {
 
 struct Contents<F: Fsm> {
     queue: VecDeque<F::Message>,
-    /// What the messages in `queue` hold.
+    /// Total payload bytes of the messages in `queue`.
     bytes: u64,
     fsm: FsmState<F>,
     open: bool,
@@ -69,7 +74,7 @@ impl<F: Fsm> Contents<F> {
         self.bytes += bytes;
     }
 
-    /// Whether a message that holds so many bytes may come in.
+    /// Returns whether `capacity` allows another message with `bytes` bytes of payload.
     fn has_room(&self, capacity: Capacity, bytes: u64) -> bool {
         if bytes == 0 {
             return self.queue.len() < capacity.messages.saturating_mul(2);
@@ -91,39 +96,42 @@ impl<F: Fsm> Clone for BasicMailbox<F> {
 }
 
 impl<F: Fsm> BasicMailbox<F> {
-    /// A mailbox with an idle FSM.
+    /// Creates a mailbox that holds `fsm` as idle.
     pub(crate) fn new(address: Address, fsm: Box<F>, capacity: Capacity) -> BasicMailbox<F> {
         let contents = Contents { queue: VecDeque::new(), bytes: 0, fsm: FsmState::Idle(fsm), open: true };
         BasicMailbox { address, capacity, contents: Arc::new(Mutex::new(contents)) }
     }
 
-    /// Whose it is.
+    /// Returns the address of the mailbox's FSM.
     pub(crate) fn address(&self) -> Address {
         self.address
     }
 
-    /// Whether both are the same mailbox, and not just two of the same address.
+    /// Returns whether `other` is a clone of this mailbox, as opposed to another mailbox with the same
+    /// address.
     pub(crate) fn is_same(&self, other: &BasicMailbox<F>) -> bool {
         Arc::ptr_eq(&self.contents, &other.contents)
     }
 
-    /// Adds a message, unless the mailbox is full. Returns the FSM if it was idle, and the message cannot wait ([`Fsm::can_wait`]):
-    /// the caller must put it on the ready list.
+    /// Adds a message unless the mailbox is full. Returns the FSM if it was idle and the message cannot wait
+    /// ([`Fsm::can_wait`]). The caller must then put the FSM on the ready list.
     pub(crate) fn send(&self, message: F::Message) -> Result<Option<Box<F>>, SendError<F::Message>> {
         self.add(message, Some(self.capacity))
     }
 
-    /// Like [`BasicMailbox::send`], however full it is. What it holds counts for those that are sent later.
+    /// Adds a message like [`BasicMailbox::send`], even if the mailbox is full. The message counts towards
+    /// the capacity for later messages.
     pub(crate) fn force_send(&self, message: F::Message) -> Result<Option<Box<F>>, SendError<F::Message>> {
         self.add(message, None)
     }
 
-    /// Whether the FSM lies here, and sleeps ([`Fsm::is_asleep`]).
+    /// Returns whether the FSM is idle and hibernating ([`Fsm::is_asleep`]).
     pub(crate) fn holds_sleeper(&self) -> bool {
         matches!(&lock(&self.contents).fsm, FsmState::Idle(fsm) if fsm.is_asleep())
     }
 
-    /// Adds a message, however full it is, and wakes nobody: an idle FSM finds it when it is next polled for another reason.
+    /// Adds a message even if the mailbox is full, without waking the FSM. An idle FSM receives the message
+    /// when it is next polled for another reason.
     pub(crate) fn leave(&self, message: F::Message) -> Result<(), SendError<F::Message>> {
         let bytes = F::bytes_of(&message);
         let mut contents = lock(&self.contents);
@@ -152,8 +160,8 @@ impl<F: Fsm> BasicMailbox<F> {
         Ok(if can_wait { None } else { contents.fsm.notify() })
     }
 
-    /// Moves up to `max` messages, oldest first, and no more once they hold `bytes_max` bytes. One is moved at least, if there is
-    /// one.
+    /// Moves up to `max` messages to `into`, oldest first, and stops once their payload reaches `bytes_max`.
+    /// Moves at least one message unless the queue is empty.
     pub(crate) fn take_messages(&self, max: usize, bytes_max: u64, into: &mut Vec<F::Message>) {
         let mut contents = lock(&self.contents);
         let (mut count, mut bytes) = (0, 0);
@@ -168,7 +176,7 @@ impl<F: Fsm> BasicMailbox<F> {
         contents.bytes -= bytes;
     }
 
-    /// Puts messages back in front of the others, in the same order.
+    /// Returns unhandled messages to the front of the queue, in their original order.
     pub(crate) fn put_back(&self, messages: &mut Vec<F::Message>) {
         if messages.is_empty() {
             return;
@@ -180,8 +188,9 @@ impl<F: Fsm> BasicMailbox<F> {
         }
     }
 
-    /// Lays the FSM down, or gives it back if more than `seen` messages wait by now. In a closed mailbox nothing can wake
-    /// it up any more: there it is dropped instead, with the messages that it would not take.
+    /// Stores the FSM in the mailbox as idle. If more than `seen` messages are queued, returns the FSM
+    /// instead, so that it is polled again. If the mailbox is closed, nothing could wake the FSM, so it is
+    /// dropped with its queued messages.
     pub(crate) fn release(&self, fsm: Box<F>, seen: usize) -> Option<Box<F>> {
         let mut contents = lock(&self.contents);
         if contents.queue.len() > seen {
@@ -198,7 +207,8 @@ impl<F: Fsm> BasicMailbox<F> {
         None
     }
 
-    /// Drops a stopped FSM and closes the mailbox, or gives the FSM back if messages wait: it must answer them.
+    /// Drops a stopped FSM and closes the mailbox. If messages are queued, returns the FSM instead, because
+    /// it must handle them first.
     pub(crate) fn retire(&self, fsm: Box<F>) -> Option<Box<F>> {
         let mut contents = lock(&self.contents);
         if !contents.queue.is_empty() {
@@ -211,8 +221,8 @@ impl<F: Fsm> BasicMailbox<F> {
         None
     }
 
-    /// Takes no more messages. An idle FSM is dropped, with any message that it would not take; one that is notified still
-    /// gets the messages that are here.
+    /// Closes the mailbox, so that it rejects new messages. An idle FSM is dropped together with its queued
+    /// messages. An FSM that has already been woken still receives them.
     pub(crate) fn close(&self) {
         let mut contents = lock(&self.contents);
         contents.open = false;
@@ -224,17 +234,17 @@ impl<F: Fsm> BasicMailbox<F> {
         }
     }
 
-    /// Whether it takes messages.
+    /// Returns whether the mailbox has not been closed.
     pub(crate) fn is_open(&self) -> bool {
         lock(&self.contents).open
     }
 
-    /// Bytes of data that wait in it.
+    /// Returns the total payload bytes of the queued messages.
     pub(crate) fn bytes(&self) -> u64 {
         lock(&self.contents).bytes
     }
 
-    /// The end of a notified FSM at shutdown: drops it and all messages, and takes no more.
+    /// Closes the mailbox at shutdown, and drops the woken `fsm` and all queued messages.
     pub(crate) fn discard(&self, fsm: Box<F>) {
         let mut contents = lock(&self.contents);
         contents.open = false;

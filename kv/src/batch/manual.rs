@@ -1,4 +1,4 @@
-//! The manual driver: everything on the caller's thread, in the order that the caller chooses.
+//! The manual driver, which polls FSMs on the caller's thread and in the order that the caller chooses.
 
 use std::collections::VecDeque;
 
@@ -7,23 +7,24 @@ use super::poller::{PollHandler, Polled, Poller};
 use super::ready::{Arrivals, Ready};
 use super::{BatchSystem, Router};
 
-/// A batch system without threads: whoever holds it says which of the ready FSMs is polled next. The same messages and the
-/// same choices give the same run. Dropping it shuts the batch system down.
+/// A batch system without threads, in which the caller chooses the ready FSMs to poll next. It is
+/// deterministic: the same messages and choices produce the same run. Dropping it shuts the batch system
+/// down.
 ///
-/// It may have several pollers, as a batch system with threads has. A round can be taken in two halves, and while one poller
-/// is between the two, others do rounds of their own: what threads do at the same time happens in an order that the caller
-/// chooses.
+/// It can have several pollers, like a threaded batch system. A round can be run in two halves, and other
+/// pollers can run rounds between them. This lets the caller choose an interleaving of work that threads
+/// would do concurrently.
 pub struct ManualPoller<N: Fsm, C: Fsm, H: PollHandler<N, C>> {
     router: Router<N, C>,
     pollers: Vec<OnePoller<N, C, H>>,
     control: Option<Ready<C>>,
-    /// In the order of their arrival.
+    /// The ready normal FSMs, in the order in which they became ready.
     normals: VecDeque<Ready<N>>,
 }
 
 struct OnePoller<N: Fsm, C: Fsm, H> {
     poller: Poller<N, C, H>,
-    /// The round that it is in the middle of.
+    /// The round that this poller has begun but not finished, if any.
     open: Option<Polled>,
 }
 
@@ -48,22 +49,23 @@ impl<N: Fsm, C: Fsm> BatchSystem<N, C> {
 }
 
 impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
-    /// The FSMs that could be polled now: the control FSM, then the others in the order in which they became ready. An
-    /// address comes twice if it was closed and registered anew while its first FSM was waiting.
+    /// Returns the addresses of the FSMs that can be polled now: the control FSM first, then the others in
+    /// the order in which they became ready. An address appears twice if it was closed and registered again
+    /// while its old FSM was waiting.
     pub fn ready(&mut self) -> Vec<Address> {
         self.collect();
         let control = self.control.iter().map(|ready| ready.mailbox.address());
         control.chain(self.normals.iter().map(|ready| ready.mailbox.address())).collect()
     }
 
-    /// Whether no FSM is ready.
+    /// Returns whether no FSM is ready.
     pub fn is_idle(&mut self) -> bool {
         self.collect();
         self.control.is_none() && self.normals.is_empty()
     }
 
-    /// Polls these FSMs, and no others, in one round, in this order. Each must be one of [`ManualPoller::ready`]. Those
-    /// that have more to do after it are ready again, behind those that were ready before.
+    /// Runs one round over exactly the FSMs in `choice`, in that order. Each must be listed by
+    /// [`ManualPoller::ready`]. FSMs that still have work afterwards move to the end of the ready list.
     ///
     /// # Panics
     /// If no poller is free.
@@ -72,13 +74,14 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
         self.finish(poller);
     }
 
-    /// Whether a poller is not in the middle of a round.
+    /// Returns whether at least one poller is not in the middle of a round.
     pub fn has_free(&self) -> bool {
         self.pollers.iter().any(|one| one.open.is_none())
     }
 
-    /// The first half of [`ManualPoller::poll`]: the FSMs have handled their messages, and [`PollHandler::end`] is still to
-    /// come. Returns the poller that they are with until [`ManualPoller::finish`].
+    /// Runs the first half of [`ManualPoller::poll`]: the FSMs handle their messages, but
+    /// [`PollHandler::end`] is not called yet. Returns the index of the poller, which owns these FSMs until
+    /// [`ManualPoller::finish`].
     ///
     /// # Panics
     /// If no poller is free.
@@ -102,7 +105,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
         poller
     }
 
-    /// The second half of the round of this poller. Does nothing if it is in none.
+    /// Runs the second half of the round that `poller` has begun. Does nothing if it has no open round.
     pub fn finish(&mut self, poller: usize) {
         let one = &mut self.pollers[poller];
         let Some(polled) = one.open.take() else { return };
@@ -113,7 +116,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
         }
     }
 
-    /// The handler of the first poller, to look at or to change between rounds.
+    /// Returns the handler of the first poller, so that the caller can inspect or change it between rounds.
     pub fn handler(&mut self) -> &mut H {
         self.pollers[0].poller.handler()
     }

@@ -1,8 +1,9 @@
-//! Runs thousands of state machines on a few threads, or on none. Knows nothing of Raft.
+//! The batch system, which runs thousands of state machines on a few threads, or without threads. It is
+//! independent of Raft.
 //!
-//! Each peer of a store is an [`Fsm`]: it changes only when it is polled with messages, so it needs no lock and never waits.
-//! Every FSM has a mailbox. The FSM itself travels: it lies in its mailbox while there is nothing to do, and a message
-//! brings it to a poller.
+//! Each peer of a store is an [`Fsm`], which works like an actor: its state changes only while it is polled
+//! with messages, so it needs no lock and never blocks. Every FSM has a mailbox. The mailbox owns the FSM
+//! while it is idle, and an arriving message moves the FSM to a poller.
 //!
 //! ```text
 //!             send                  idle FSM + message
@@ -14,29 +15,31 @@
 //!                                                             └─┘ next round: messages left, or more to do
 //! ```
 //!
-//! Whoever holds the `Box` of an FSM owns it, and there is only one `Box`: [`fsm`] has the states and the steps between
-//! them.
+//! Each FSM is a single `Box`, so it has exactly one owner at a time. [`fsm`] describes the ownership states
+//! and their transitions.
 //!
-//! A poller works in rounds over a *batch* of FSMs, because a round is what is written to disk at once: the handler gathers
-//! what all FSMs of the batch want written and writes and syncs it in [`PollHandler::end`].
+//! A poller works in *rounds*, each over a *batch* of FSMs, which allows group commit. The handler collects
+//! the writes of all FSMs in the batch, and writes and fsyncs them together in [`PollHandler::end`].
 //!
 //! | file | content |
 //! |---|---|
-//! | [`fsm`] | what an FSM is, and who owns it when |
-//! | `mailbox` | its messages; the hand-over between mailbox and poller |
-//! | [`router`] | from addresses to mailboxes |
-//! | `ready` | the FSMs that wait for a poller |
-//! | [`poller`] | one round; when an FSM stays, rests, makes room or leaves |
-//! | [`threads`] | driver for production: a pool of threads, each with a poller |
-//! | [`manual`] | driver for simulation: one poller, and the caller says whose turn it is |
+//! | [`fsm`] | the FSM trait, and the ownership states of an FSM |
+//! | `mailbox` | an FSM's message queue, and the transfer of the FSM between mailbox and poller |
+//! | [`router`] | the map from addresses to mailboxes |
+//! | `ready` | the queue of FSMs that wait for a poller |
+//! | [`poller`] | one round, and whether each FSM is then kept, released, rescheduled or dropped |
+//! | [`threads`] | the driver for production: a thread pool with one poller per thread |
+//! | [`manual`] | the driver for simulations, in which the caller chooses the FSMs to poll |
 //!
 //! # Fairness
-//! An FSM gets at most [`BatchConfig::messages_per_round`] messages in a round, or as many as hold
-//! [`BatchConfig::bytes_per_round`], and the batch is filled up after each one.
-//! An FSM that is polled round after round is *hot*; every second hot FSM goes back to the end of the ready list.
+//! In one round, an FSM receives at most [`BatchConfig::messages_per_round`] messages, and no further ones
+//! once their payload reaches [`BatchConfig::bytes_per_round`]. The batch is refilled from the ready list
+//! after each round. An FSM that is polled in many consecutive rounds is *hot*, and every second hot FSM is
+//! moved to the end of the ready list.
 //!
-//! # Left out
-//! TiKV's low-priority queue, its growing and shrinking thread pool, and the cache of mailboxes in each clone of the router.
+//! # Differences from TiKV
+//! There is no low-priority queue, no resizable thread pool, and no mailbox cache in each clone of the
+//! router.
 
 pub mod fsm;
 mod mailbox;
@@ -53,26 +56,28 @@ pub use poller::PollHandler;
 pub use router::Router;
 pub use threads::Threads;
 
-/// Sizes of a batch system.
+/// The size limits of a batch system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchConfig {
-    /// Normal FSMs that a poller works on at the same time; at least 1.
+    /// Maximum number of normal FSMs in a poller's batch. Must be at least 1.
     pub batch_size_max: usize,
-    /// Messages that an FSM gets in one round; at least 1.
+    /// Maximum number of messages that an FSM receives in one round. Must be at least 1.
     pub messages_per_round: usize,
-    /// It gets no more of them once they hold so many bytes of data.
+    /// The payload bytes after which an FSM receives no more messages in the same round.
     pub bytes_per_round: u64,
-    /// What may wait at the control FSM.
+    /// The capacity of the control FSM's mailbox.
     pub control_capacity: Capacity,
 }
 
-/// A batch system that has not been started: its FSMs can be registered and sent to, but nobody polls them yet.
+/// A batch system that has not been started. FSMs can be registered and can be sent messages, but are not
+/// polled yet.
 pub struct BatchSystem<N: Fsm, C: Fsm> {
     router: Router<N, C>,
     config: BatchConfig,
 }
 
-/// A batch system with its control FSM.
+/// Creates a batch system with the control FSM `control`. Returns its router, and the system, which is not
+/// started yet.
 pub fn create<N: Fsm, C: Fsm>(control: Box<C>, config: &BatchConfig) -> (Router<N, C>, BatchSystem<N, C>) {
     assert!(config.batch_size_max > 0, "a batch of no FSMs");
     assert!(config.messages_per_round > 0, "a round without messages");

@@ -1,4 +1,4 @@
-//! One round of work over a batch of FSMs: the same for both drivers.
+//! The poller, which runs rounds over a batch of FSMs. The thread driver and the manual driver both use it.
 
 use super::BatchConfig;
 use super::fsm::Fsm;
@@ -6,11 +6,11 @@ use super::mailbox::BasicMailbox;
 use super::ready::{Arrivals, Ready};
 use super::router::Router;
 
-/// An FSM that was polled in more rounds than this without a rest is hot.
+/// The number of consecutive rounds in a batch after which an FSM counts as hot and may be rescheduled.
 const HOT_ROUNDS: u32 = 3;
 
-/// What is done with FSMs that have messages. Each poller has a handler of its own, so what belongs to a round (batches of
-/// writes, messages to be sent) can be kept in it.
+/// The callbacks with which a poller processes FSMs and their messages. Each poller has its own handler, so
+/// the handler can keep the state of a round, such as write batches and outgoing messages.
 ///
 /// ```text
 /// loop {
@@ -22,58 +22,62 @@ const HOT_ROUNDS: u32 = 3;
 /// pause                 whenever there is nothing to do
 /// ```
 pub trait PollHandler<N: Fsm, C: Fsm>: Send {
-    /// A round begins, with so many FSMs.
+    /// Starts a round over `batch_size` FSMs.
     fn begin(&mut self, batch_size: usize);
 
-    /// Lets the control FSM work. The arguments and the answer are those of [`PollHandler::handle_normal`].
+    /// Handles the messages of the control FSM. The arguments and the result are as in
+    /// [`PollHandler::handle_normal`].
     fn handle_control(&mut self, control: &mut C, messages: &mut Vec<C::Message>) -> Option<usize>;
 
-    /// Lets an FSM work on its next messages, oldest first; there may be none, if it was kept by `None`. Messages left in
-    /// the vector go back to the mailbox, in front of the others; a stopped FSM's are dropped.
+    /// Handles the next `messages` of a normal FSM, which are ordered oldest first. There may be none if the
+    /// previous call returned `None`. Messages that are left in the vector return to the front of the
+    /// mailbox, or are dropped if the FSM has stopped.
     ///
-    /// `Some(n)`: do not poll it again before its mailbox holds more than `n` messages, those put back included. An FSM that
-    /// took all its messages says `Some(0)`. `None`: it has more to do, poll it again in the next round.
+    /// The result says when to poll the FSM again:
+    /// - `Some(n)`: when its mailbox holds more than `n` messages, including those that were left. An FSM
+    ///   that has handled all its messages returns `Some(0)`.
+    /// - `None`: in the next round, because it has more work.
     fn handle_normal(&mut self, normal: &mut N, messages: &mut Vec<N::Message>) -> Option<usize>;
 
-    /// A round ends, with these normal FSMs; none is polled by anybody else before this returns.
+    /// Ends a round over the FSMs in `normals`. No other poller can poll them before this returns.
     fn end(&mut self, normals: &mut [Box<N>]);
 
-    /// The poller has nothing to do, and may sleep now.
+    /// Called when the poller has no work and is about to block.
     fn pause(&mut self) {}
 }
 
 /// The FSMs that a poller works on. It keeps them over several rounds, until it releases them.
 struct Batch<N: Fsm, C: Fsm> {
     control: Option<Ready<C>>,
-    /// A slice of these is what `end` gets.
+    /// The normal FSMs. They are stored apart from `slots`, so that `end` can receive them as a slice.
     normals: Vec<Box<N>>,
-    /// What belongs to the FSM at the same position in `normals`.
+    /// The mailbox and the round count of the FSM at the same position in `normals`.
     slots: Vec<Slot<N>>,
 }
 
 struct Slot<N: Fsm> {
     mailbox: BasicMailbox<N>,
-    /// Rounds since it came.
+    /// Number of rounds since the FSM joined the batch.
     rounds: u32,
 }
 
-/// What becomes of an FSM at the end of a round.
+/// The action that the poller takes for an FSM at the end of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
-    /// Polled again in the next round.
+    /// Keep the FSM in the batch for the next round.
     Stay,
-    /// Laid down, unless more messages than these wait.
+    /// Return the FSM to its mailbox, unless more than this number of messages are queued.
     Release(usize),
-    /// Put at the end of the ready list, so that others get its place.
+    /// Move the FSM to the end of the ready list, so that another FSM can take its place.
     Reschedule,
-    /// Dropped, unless messages wait.
+    /// Drop the stopped FSM, unless messages are queued for it.
     Retire,
 }
 
-/// A round whose FSMs have handled their messages: what becomes of each when it ends.
+/// The outcomes of all FSMs in a round whose messages have been handled, but which has not ended yet.
 pub(crate) struct Polled {
     control: Option<Outcome>,
-    /// By position in the batch.
+    /// The outcome of each normal FSM, by its position in the batch.
     normals: Vec<Outcome>,
 }
 
@@ -83,13 +87,13 @@ pub(crate) struct Poller<N: Fsm, C: Fsm, H> {
     handler: H,
     config: BatchConfig,
     batch: Batch<N, C>,
-    /// The messages of the FSM that is being polled; empty in between.
+    /// A reusable buffer for the messages of the FSM that is being polled. It is empty otherwise.
     normal_messages: Vec<N::Message>,
     control_messages: Vec<C::Message>,
 }
 
 impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
-    /// A poller with an empty batch.
+    /// Creates a poller with an empty batch.
     pub(crate) fn new(router: Router<N, C>, handler: H, config: BatchConfig) -> Poller<N, C, H> {
         Poller {
             router,
@@ -101,20 +105,21 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
         }
     }
 
-    /// Works until the router is shut down.
+    /// Runs rounds until the router is shut down.
     pub(crate) fn run(&mut self) {
         while self.fetch() {
             self.round();
         }
     }
 
-    /// Begins a round with just these FSMs: they have handled their messages, and stay here until [`Poller::finish_once`].
+    /// Begins a round over exactly the `chosen` FSMs, and lets them handle their messages. The poller keeps
+    /// them until [`Poller::finish_once`].
     pub(crate) fn begin_once(&mut self, chosen: Arrivals<N, C>) -> Polled {
         self.batch.extend(chosen);
         self.begin_round()
     }
 
-    /// Ends the round. Returns the FSMs that are not released after it.
+    /// Ends the round that [`Poller::begin_once`] began. Returns the FSMs that still have work.
     pub(crate) fn finish_once(&mut self, polled: Polled) -> Arrivals<N, C> {
         self.end_round(polled);
         let normals = self.batch.normals.drain(..).zip(self.batch.slots.drain(..));
@@ -127,14 +132,16 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
         self.handler.pause();
     }
 
-    /// The handler.
+    /// Returns the poller's handler.
     pub(crate) fn handler(&mut self) -> &mut H {
         &mut self.handler
     }
 
-    /// Fills the batch up from the ready list; waits if there is nothing at all to do. False once the router is shut down.
+    /// Refills the batch from the ready list, and blocks if there is no work at all. Returns `false` once the
+    /// router is shut down.
     ///
-    /// This happens after every round, not only when the batch is empty: those that are ready must not wait for hot ones.
+    /// This runs after every round, not only when the batch is empty, so that ready FSMs do not wait for hot
+    /// ones.
     fn fetch(&mut self) -> bool {
         if !self.top_up() {
             return false;
@@ -152,7 +159,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
         }
     }
 
-    /// Fills the batch up from the ready list. False once the router is shut down.
+    /// Refills the batch from the ready list without blocking. Returns `false` once the router is shut down.
     pub(crate) fn top_up(&mut self) -> bool {
         let room = self.config.batch_size_max.saturating_sub(self.batch.normals.len());
         match self.router.ready().take(room) {
@@ -164,7 +171,7 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
         }
     }
 
-    /// Polls each FSM of the batch once, and lets go of those that are done.
+    /// Polls each FSM in the batch once, and releases those that have no more work.
     pub(crate) fn round(&mut self) {
         let polled = self.begin_round();
         self.end_round(polled);
@@ -181,7 +188,8 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
         if let Some(outcome) = control {
             self.settle_control(outcome);
         }
-        // Removal fills the gap with the last FSM: from the back, that is always one that is settled already.
+        // Iterate backwards: `swap_remove` moves the last FSM into the gap, and that FSM has then been
+        // settled already.
         for (index, outcome) in normals.into_iter().enumerate().rev() {
             self.settle_normal(index, outcome);
         }
@@ -198,8 +206,9 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
         Some(outcome(&**fsm, mailbox, wish, &mut self.control_messages))
     }
 
-    /// Of the hot FSMs every second one goes back to the ready list, so that not all of them come back in one batch. If no
-    /// other could come in otherwise, it begins with the first.
+    /// Lets each normal FSM handle its messages, and returns their outcomes. Reschedules every second hot
+    /// FSM, so that the hot FSMs do not all return in the same batch. If the batch is full, starts with the
+    /// first hot FSM, so that a waiting FSM can join.
     fn handle_normals(&mut self) -> Vec<Outcome> {
         let mut hot = usize::from(self.batch.normals.len() >= self.config.batch_size_max);
         let mut outcomes = Vec::with_capacity(self.batch.normals.len());
@@ -256,7 +265,8 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
     }
 }
 
-/// What becomes of an FSM that has just been polled. Takes care of the messages that it left.
+/// Returns the outcome for an FSM that has just been polled. Puts the messages in `left` back into its
+/// mailbox, or drops them if the FSM has stopped.
 fn outcome<F: Fsm>(
     fsm: &F,
     mailbox: &BasicMailbox<F>,
@@ -270,7 +280,7 @@ fn outcome<F: Fsm>(
     mailbox.put_back(left);
     match wish {
         Some(seen) => Outcome::Release(seen),
-        // Nobody will ever talk to it again, so it has no reason to go on.
+        // The mailbox is closed and can receive no more messages, so the FSM need not continue.
         None if !mailbox.is_open() => Outcome::Release(0),
         None => Outcome::Stay,
     }
@@ -292,7 +302,7 @@ impl<N: Fsm, C: Fsm> Batch<N, C> {
         }
     }
 
-    /// Takes an FSM out; the last one takes its place.
+    /// Removes the FSM at `index`, and moves the last FSM to that position.
     fn remove(&mut self, index: usize) -> (Box<N>, Slot<N>) {
         (self.normals.swap_remove(index), self.slots.swap_remove(index))
     }
@@ -307,7 +317,8 @@ impl<N: Fsm, C: Fsm> Batch<N, C> {
     }
 }
 
-/// The poller ends, by a shutdown or by a panic: nobody will poll these any more.
+/// Discards the batch's FSMs when the poller ends through a shutdown or a panic, because they will never be
+/// polled again.
 impl<N: Fsm, C: Fsm> Drop for Batch<N, C> {
     fn drop(&mut self) {
         self.control.take().into_iter().for_each(Ready::discard);

@@ -1,4 +1,4 @@
-//! The FSMs that wait for a poller.
+//! The ready list: the queue of FSMs that have work and wait for a poller.
 
 use std::collections::VecDeque;
 
@@ -6,20 +6,20 @@ use super::fsm::Fsm;
 use super::mailbox::BasicMailbox;
 use crate::sync::{Condvar, Mutex, MutexGuard, lock};
 
-/// An FSM on its way to a poller.
+/// An FSM that has been woken, together with its mailbox.
 pub(crate) struct Ready<F: Fsm> {
     pub(crate) fsm: Box<F>,
     pub(crate) mailbox: BasicMailbox<F>,
 }
 
 impl<F: Fsm> Ready<F> {
-    /// It will not be polled again: drops it with its messages.
+    /// Drops the FSM and its queued messages, and closes its mailbox.
     pub(crate) fn discard(self) {
         self.mailbox.discard(self.fsm);
     }
 }
 
-/// FSMs that change hands together.
+/// A group of ready FSMs that is passed to or from a poller.
 pub(crate) struct Arrivals<N: Fsm, C: Fsm> {
     pub(crate) control: Option<Ready<C>>,
     pub(crate) normals: Vec<Ready<N>>,
@@ -34,13 +34,14 @@ pub(crate) struct ReadyList<N: Fsm, C: Fsm> {
 struct Waiting<N: Fsm, C: Fsm> {
     control: Option<Ready<C>>,
     normals: VecDeque<Ready<N>>,
-    /// Pollers that wait for an arrival. Waking somebody up costs a system call even if nobody sleeps.
+    /// Number of pollers that are blocked on the list. It avoids the system call of a notification when there
+    /// are none.
     sleepers: usize,
     open: bool,
 }
 
 impl<N: Fsm, C: Fsm> ReadyList<N, C> {
-    /// An empty list.
+    /// Creates an empty ready list.
     pub(crate) fn new() -> ReadyList<N, C> {
         let waiting = Waiting { control: None, normals: VecDeque::new(), sleepers: 0, open: true };
         ReadyList { waiting: Mutex::new(waiting), arrived: Condvar::new() }
@@ -77,18 +78,19 @@ impl<N: Fsm, C: Fsm> ReadyList<N, C> {
         }
     }
 
-    /// Whether nobody waits.
+    /// Returns whether no FSM is on the list.
     pub(crate) fn is_empty(&self) -> bool {
         let waiting = lock(&self.waiting);
         waiting.control.is_none() && waiting.normals.is_empty()
     }
 
-    /// Takes the control FSM and up to `max` normal ones, if there are any. `None` once the list is closed.
+    /// Takes the control FSM, if it is ready, and up to `max` normal FSMs, without blocking. Returns `None`
+    /// once the list is closed.
     pub(crate) fn take(&self, max: usize) -> Option<Arrivals<N, C>> {
         lock(&self.waiting).take(max)
     }
 
-    /// Like [`ReadyList::take`], but waits until there is something.
+    /// Takes FSMs like [`ReadyList::take`], but blocks until an FSM is ready or the list is closed.
     pub(crate) fn wait(&self, max: usize) -> Option<Arrivals<N, C>> {
         let mut waiting = lock(&self.waiting);
         while waiting.open && waiting.control.is_none() && waiting.normals.is_empty() {
@@ -99,7 +101,7 @@ impl<N: Fsm, C: Fsm> ReadyList<N, C> {
         waiting.take(max)
     }
 
-    /// Sends the pollers home, and discards whoever waits.
+    /// Closes the list: wakes all blocked pollers so that they exit, and discards the waiting FSMs.
     pub(crate) fn close(&self) {
         let mut waiting = lock(&self.waiting);
         waiting.open = false;

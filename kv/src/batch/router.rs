@@ -1,4 +1,4 @@
-//! From an address to a mailbox.
+//! The router, which maps the address of each FSM to its mailbox.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,15 +8,17 @@ use super::mailbox::{BasicMailbox, Capacity, SendError};
 use super::ready::{Ready, ReadyList};
 use crate::sync::{Mutex, RwLock, lock};
 
-/// Brings messages to FSMs, and FSMs with messages to the pollers. Clones are the same router.
+/// Delivers messages to the mailboxes of FSMs, and puts the FSMs that they wake on the ready list. Clones
+/// share the same router.
 ///
-/// FSMs usually hold a router, and the router holds them: [`Router::shutdown`], which both drivers call when they end,
-/// unties that knot.
+/// FSMs usually hold a router while the router holds them. [`Router::shutdown`] breaks this reference cycle,
+/// and both drivers call it when they end.
 pub struct Router<N: Fsm, C: Fsm>(Arc<Shared<N, C>>);
 
 struct Shared<N: Fsm, C: Fsm> {
     normals: RwLock<Normals<N>>,
-    /// Addresses that the next tick goes to: a timing wheel with one slot, as whoever is awake wants every tick.
+    /// The addresses that receive the next tick. One set is enough, because every FSM that is awake needs
+    /// every tick.
     awake: Mutex<BTreeSet<u64>>,
     control: BasicMailbox<C>,
     ready: ReadyList<N, C>,
@@ -34,19 +36,21 @@ impl<N: Fsm, C: Fsm> Clone for Router<N, C> {
 }
 
 impl<N: Fsm, C: Fsm> Router<N, C> {
-    /// A router that knows only the control FSM.
+    /// Creates a router that has only the control FSM.
     pub(crate) fn new(control: Box<C>, control_capacity: Capacity) -> Router<N, C> {
         let control = BasicMailbox::new(Address::Control, control, control_capacity);
         let normals = RwLock::new(Normals { mailboxes: BTreeMap::new(), open: true });
         Router(Arc::new(Shared { normals, awake: Mutex::default(), control, ready: ReadyList::new() }))
     }
 
-    /// Makes an FSM reachable. An FSM that had this address before is closed as by [`Router::close`]. After [`Router::shutdown`] the FSM is dropped instead.
+    /// Registers `fsm` under `address`. If another FSM had that address, it is closed as by
+    /// [`Router::close`]. After [`Router::shutdown`], `fsm` is dropped instead.
     pub fn register(&self, address: u64, fsm: Box<N>, capacity: Capacity) {
         self.publish(BasicMailbox::new(Address::Normal(address), fsm, capacity));
     }
 
-    /// Like [`Router::register`], and `first` is the first message that the FSM gets, whoever else sends to it.
+    /// Registers an FSM like [`Router::register`], and guarantees that `first` is the first message that it
+    /// receives, even with concurrent senders.
     pub fn register_with(&self, address: u64, fsm: Box<N>, capacity: Capacity, first: N::Message) {
         let mailbox = BasicMailbox::new(Address::Normal(address), fsm, capacity);
         let idle = mailbox.force_send(first).ok().flatten();
@@ -68,8 +72,8 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
         }
     }
 
-    /// Makes an address unreachable. Its FSM is dropped: at once if it is idle, otherwise when it has got the messages that
-    /// were sent before.
+    /// Unregisters `address`. Its FSM is dropped immediately if it is idle, and otherwise after it has
+    /// handled its queued messages.
     pub fn close(&self, address: u64) {
         let mut normals = self.0.normals.write().expect("nothing panics while it holds this lock");
         let mailbox = normals.mailboxes.remove(&address);
@@ -82,8 +86,8 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
     /// Sends a message to a normal FSM.
     ///
     /// # Errors
-    /// Gives the message back if the mailbox is full, or if there is none: it is up to the sender to redirect the message
-    /// then, to the control FSM for instance.
+    /// Returns the message if the mailbox is full or does not exist. The sender may then redirect it, for
+    /// example to the control FSM.
     pub fn send(&self, address: u64, message: N::Message) -> Result<(), SendError<N::Message>> {
         let Some(mailbox) = self.mailbox(address) else { return Err(SendError::Disconnected(message)) };
         let idle = mailbox.send(message)?;
@@ -102,8 +106,8 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
         Ok(())
     }
 
-    /// Leaves a message for a normal FSM, which reads it when it is next polled: an idle one is not woken up. For news that can
-    /// wait until something else happens.
+    /// Queues a message for a normal FSM without waking it. The FSM receives the message when it is next
+    /// polled for another reason, so this suits only messages that are not urgent.
     ///
     /// # Errors
     /// Gives the message back if there is no such FSM.
@@ -137,15 +141,17 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
     /// Sends a message to every normal FSM, in the order of their addresses, even where the mailbox is full.
     pub fn broadcast(&self, mut make_message: impl FnMut() -> N::Message) {
         for address in self.addresses() {
-            // One that has left in the meantime needs no message.
+            // The send fails only if the FSM was removed in the meantime.
             _ = self.force_send(address, make_message());
         }
     }
 
-    /// Like [`Router::broadcast`], to those that are awake. One that is found asleep ([`Fsm::is_asleep`]) is not looked at again until
-    /// it has got another message. For one caller at a time: a store has one clock.
+    /// Sends a message like [`Router::broadcast`], but only to the FSMs that are awake. An FSM that is found
+    /// hibernating ([`Fsm::is_asleep`]) is skipped until it receives another message. Must not be called
+    /// concurrently.
     pub fn tick(&self, mut make_message: impl FnMut() -> N::Message) {
-        // Taken before anybody is looked at, and added to afterwards: whoever is woken up in between is not struck off.
+        // Take the set first and merge it back afterwards, so that an FSM that is woken in the meantime stays
+        // in the set.
         let mut awake = std::mem::take(&mut *lock(&self.0.awake));
         awake.retain(|&address| {
             let Some(mailbox) = self.mailbox(address).filter(|mailbox| !mailbox.holds_sleeper()) else {
@@ -156,20 +162,20 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
         lock(&self.0.awake).append(&mut awake);
     }
 
-    /// The addresses of the normal FSMs, in order.
+    /// Returns the addresses of all normal FSMs, in ascending order.
     pub fn addresses(&self) -> Vec<u64> {
         let normals = self.0.normals.read().expect("nothing panics while it holds this lock");
         normals.mailboxes.keys().copied().collect()
     }
 
-    /// Bytes of data that wait for the normal FSMs, all together.
+    /// Returns the total payload bytes in the mailboxes of all normal FSMs.
     pub fn waiting_bytes(&self) -> u64 {
         let normals = self.0.normals.read().expect("nothing panics while it holds this lock");
         normals.mailboxes.values().map(BasicMailbox::bytes).sum()
     }
 
-    /// Ends it: nobody can be reached any more, idle and waiting FSMs are dropped along with all messages, and pollers
-    /// stop after the round that they are in.
+    /// Shuts the batch system down. Closes all mailboxes, and drops the idle and the ready FSMs with their
+    /// messages. Pollers exit after their current round.
     pub fn shutdown(&self) {
         let mut normals = self.0.normals.write().expect("nothing panics while it holds this lock");
         normals.open = false;
@@ -180,12 +186,12 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
         mailboxes.values().for_each(BasicMailbox::close);
     }
 
-    /// The FSMs that wait for a poller.
+    /// Returns the list of FSMs that wait for a poller.
     pub(crate) fn ready(&self) -> &ReadyList<N, C> {
         &self.0.ready
     }
 
-    /// Forgets the mailbox of an FSM that has left, unless its address has a new owner.
+    /// Unregisters the mailbox of a stopped FSM, unless a new FSM has been registered under its address.
     pub(crate) fn forget(&self, gone: &BasicMailbox<N>) {
         let Address::Normal(address) = gone.address() else { return };
         let mut normals = self.0.normals.write().expect("nothing panics while it holds this lock");

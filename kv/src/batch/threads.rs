@@ -7,18 +7,19 @@ use crate::sync::thread;
 
 /// The poll threads of a batch system. Dropping it shuts the batch system down.
 ///
-/// A handler that panics takes its thread and the FSMs of its batch with it. The panic goes on in whoever shuts down; a
-/// server should not wait for that, but end with the panic.
+/// If a handler panics, its thread exits and the FSMs in its batch are dropped. The panic resumes in the
+/// thread that shuts the system down. A server should not wait for that, but exit at the panic.
 pub struct Threads<N: Fsm, C: Fsm> {
     router: Router<N, C>,
     threads: Vec<thread::JoinHandle<()>>,
 }
 
 impl<N: Fsm, C: Fsm> BatchSystem<N, C> {
-    /// Starts the thread driver: `threads` threads called `name-0`, `name-1`, …, each with a handler of its own.
+    /// Starts the thread driver: `threads` threads called `name-0`, `name-1`, …, each with a handler of its
+    /// own.
     ///
     /// # Errors
-    /// If the operating system refuses a thread. Those that were started are stopped again.
+    /// Fails if a thread cannot be spawned. The threads that were already started are then stopped.
     pub fn spawn<H>(
         self,
         name: &str,
@@ -39,9 +40,9 @@ impl<N: Fsm, C: Fsm> BatchSystem<N, C> {
 }
 
 impl<N: Fsm, C: Fsm> Threads<N, C> {
-    /// Shuts the batch system down: pollers finish the round that they are in, then all FSMs and all messages are dropped
-    /// (so that callbacks in them run), and nobody can be reached any more. Returns when all that has happened. Must not be
-    /// called on a poll thread.
+    /// Shuts the batch system down, and blocks until that is complete. Pollers finish their current round.
+    /// All mailboxes are closed, and all FSMs and messages are dropped, which runs the callbacks in them.
+    /// Must not be called on a poll thread.
     pub fn shutdown(mut self) {
         self.stop();
     }

@@ -1,9 +1,9 @@
 //! The store's part in a forced recovery: it changes single replicas of regions that have lost their quorum.
 //!
 //! The peers need no special mode for this. The store delivers an ordinary `MsgAppend` in the name of a lost
-//! leader, which commits the survivor's log and a membership change. The survivor then applies both as usual, and
-//! can win an election among the members that are left. Raft's guarantees do not cover any of this: writes that
-//! only lost replicas had are gone, and writes that were never acknowledged may take effect.
+//! leader, which commits the survivor's log and a membership change. The survivor then applies both as usual,
+//! and can win an election among the members that are left. Raft's guarantees do not cover any of this:
+//! writes that only lost replicas had are gone, and writes that were never acknowledged may take effect.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -109,8 +109,8 @@ impl Replicas {
         Ok((now.as_ref() == Some(replica)).then_some(region))
     }
 
-    /// Commits the replica's whole log, followed by the command of `commit` if it has one. The peer applies them
-    /// in the background.
+    /// Commits the replica's whole log, followed by the command of `commit` if it has one. The peer applies
+    /// them in the background.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the command is not a membership change or a split. Also fails if the storage

@@ -1,7 +1,7 @@
 //! Protects the cluster from directories that were restored from old copies.
 //!
-//! Raft relies on every store to remember its votes and the entries that it has acknowledged. A store that has
-//! gone back in time can help elect a leader that lacks committed writes, so it must not run at all.
+//! Raft relies on every store to remember its votes and the entries that it has acknowledged. A store that
+//! has gone back in time can help elect a leader that lacks committed writes, so it must not run at all.
 //!
 //! | what went back | how it is noticed |
 //! |---|---|
@@ -14,8 +14,8 @@
 //! 1. [`RestoreGuard::open`] compares the databases.
 //! 2. The store reports, so that an outdated scheduler learns what it has lost. Then it registers.
 //! 3. It reports again, and the scheduler compares the generation.
-//! 4. [`RestoreGuard::checkpoint`] raises both counters, and a third report tells the scheduler. From then on,
-//!    every copy that was made before this start is outdated. Only now does the raftstore start.
+//! 4. [`RestoreGuard::checkpoint`] raises both counters, and a third report tells the scheduler. From then
+//!    on, every copy that was made before this start is outdated. Only now does the raftstore start.
 
 use std::ops::Bound;
 
@@ -123,7 +123,8 @@ impl RestoreGuard {
         self.advance()
     }
 
-    /// Raises the generation. A running store does so before a report, if it has written to raftdb since the last.
+    /// Raises the generation. A running store does so before a report, if it has written to raftdb since the
+    /// last.
     ///
     /// # Errors
     /// Fails if the storage engine fails.
@@ -201,8 +202,8 @@ impl RestoreGuard {
         self.progress.highest_id
     }
 
-    /// Checks the ids of a split before it is proposed, and stores the highest. `seen_before` is the highest id that
-    /// the store had seen when it asked for them. Ids only rise, so each must be higher.
+    /// Checks the ids of a split before it is proposed, and stores the highest. `seen_before` is the highest
+    /// id that the store had seen when it asked for them. Ids only rise, so each must be higher.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the scheduler has gone back in time. Also fails if the storage engine fails.

@@ -1,37 +1,39 @@
-//! Waits between the snapshots of one region.
+//! Exponential backoff between attempts to generate and send a region's snapshot.
 
-/// Keeps a region from making one snapshot after the other for a peer that none of them reaches. Counts ticks.
+/// Exponential backoff with jitter, counted in ticks. It keeps a region from continuously generating
+/// snapshots for a follower that never receives them.
 ///
-/// The first one is made at once, the next one `first` ticks later, and each further wait is twice as long, up to `max`. Once no
-/// snapshot was asked for during another wait, it begins anew.
+/// The first snapshot is allowed immediately, and the second one `first` ticks later. Each further delay
+/// doubles, up to `max`. The backoff resets if no snapshot is requested for another full delay.
 ///
-/// Each wait is shorter by some share, up to a half. Where a store has come back, all its regions want snapshots at the same moment, and
-/// most are turned away, as only so many are sent at once: they must not all come again at the same moment, too.
+/// Jitter shortens each delay by up to half. When a store comes back, all its regions need snapshots at once,
+/// and the limit on concurrent transfers rejects most of them. They must not all retry at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
     region_id: u64,
     first: u32,
     max: u32,
-    /// Snapshots made so far.
+    /// Number of snapshots that have been allowed so far.
     made: u64,
-    /// The last wait, as if no share were missing; 0 none.
+    /// The latest delay in ticks, before jitter. 0 after a reset.
     wait: u32,
-    /// What is left of it.
+    /// Ticks that remain until the next snapshot is allowed.
     left: u32,
-    /// Ticks since it was over.
+    /// Ticks since the latest delay ended.
     quiet: u32,
 }
 
-/// 2^64 divided by the golden ratio: its multiples lie evenly spread, however many there are.
+/// 2^64 divided by the golden ratio. Its multiples are evenly distributed modulo 2^64, which gives
+/// deterministic jitter.
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl Backoff {
-    /// For a region that waits `first` to `max` ticks.
+    /// Creates the backoff for a region, with delays that grow from `first` to `max` ticks.
     pub fn new(region_id: u64, first: u32, max: u32) -> Backoff {
         Backoff { region_id, first, max, made: 0, wait: 0, left: 0, quiet: 0 }
     }
 
-    /// Whether a snapshot may be made now. If so, counts it.
+    /// Returns whether a snapshot may be generated now, and starts the next delay if so.
     pub fn maybe_make(&mut self) -> bool {
         if self.left > 0 {
             return false;
@@ -42,13 +44,13 @@ impl Backoff {
         true
     }
 
-    /// A share of so many ticks, which differs from region to region, and each time.
+    /// Returns the jitter: a pseudo-random fraction of `ticks` that differs by region and by attempt.
     fn share_of(&self, ticks: u32) -> u32 {
         let fraction = self.region_id.wrapping_mul(self.made).wrapping_mul(GOLDEN) >> 32;
         u32::try_from((u64::from(ticks) * fraction) >> 32).expect("less than the ticks")
     }
 
-    /// A tick has passed.
+    /// Advances the backoff by one tick.
     pub fn tick(&mut self) {
         if self.left > 0 {
             self.left -= 1;
@@ -65,7 +67,7 @@ impl Backoff {
 mod tests {
     use super::*;
 
-    /// When snapshots are made that are asked for at each of so many ticks.
+    /// Requests a snapshot at each of `ticks` ticks, and returns the ticks at which it was allowed.
     fn made(backoff: &mut Backoff, ticks: u32) -> Vec<u32> {
         let made = (0..ticks).filter(|_| {
             let made = backoff.maybe_make();
@@ -77,7 +79,7 @@ mod tests {
 
     #[test]
     fn waits_grow_while_snapshots_are_asked_for_and_end_when_nobody_asks() {
-        // Nothing is missing from the waits of region 0.
+        // Region 0 has no jitter.
         let mut backoff = Backoff::new(0, 10, 40);
         assert_eq!(made(&mut backoff, 160), [0, 10, 30, 70, 110, 150]);
         (0..30 + 40).for_each(|_| backoff.tick());

@@ -1,60 +1,63 @@
-//! What can go wrong with a snapshot file.
+//! The errors of generating, transferring and reading snapshot files.
 
 use super::SnapKey;
 use crate::engine;
 
-/// Result of calls on snapshots.
+/// The result of an operation on snapshot files.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// What went wrong. Unless said otherwise, the store goes on: Raft asks for another snapshot later.
+/// The reason why an operation on a snapshot file failed. Unless a variant says otherwise, the store keeps
+/// running, and Raft requests another snapshot later.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The operating system refused: no space, for instance.
+    /// A file operation failed, for example because the disk is full.
     #[error("snapshot file {name}: {source}")]
     Io {
-        /// Which file.
+        /// Name of the file.
         name: String,
-        /// Why.
+        /// The error from the operating system.
         source: std::io::Error,
     },
-    /// The file is not what was written, or not of this snapshot. If the region is already installing it, this is fatal: the peer has
-    /// acknowledged data that it does not have.
+    /// The file is damaged or belongs to another snapshot. This is fatal if the region is already installing
+    /// it, because the peer has then acknowledged data that it does not have.
     #[error("snapshot file {name} is corrupt: {what}")]
     Corrupt {
-        /// Which file.
+        /// Name of the file.
         name: String,
-        /// What does not fit.
+        /// A description of the damage.
         what: String,
     },
-    /// The engine that is read from has failed: fatal.
+    /// The storage engine failed while the snapshot's data was read. This is fatal for the store.
     #[error("engine: {0}")]
     Engine(#[from] engine::Error),
-    /// There is no such file (any more).
+    /// The snapshot's file does not exist or has been deleted.
     #[error("there is no file of the snapshot of {0}")]
     NotFound(SnapKey),
-    /// The region is just installing this snapshot, or receives this or a newer one: drop what was asked for.
+    /// The region is installing a snapshot, or is already receiving this one or a newer one. The new transfer
+    /// must be dropped.
     #[error("the snapshot of {0} is in use")]
     InUse(SnapKey),
-    /// As many as allowed are under way: try again later.
+    /// The limit on concurrent transfers has been reached. Retry later.
     #[error("{0} snapshots are under way already")]
     TooMany(usize),
-    /// All files together would be larger than allowed: try again later.
+    /// The total size of all snapshot files would exceed its limit. Retry later.
     #[error("snapshot files would take {bytes} bytes of {max} allowed")]
     Full {
-        /// Size with the new one.
+        /// Total size in bytes, including the new file.
         bytes: u64,
-        /// Size allowed.
+        /// The limit on the total size, in bytes.
         max: u64,
     },
-    /// The disk has too little room for a snapshot, as a file and then as data, and for what is to stay free: try again later.
+    /// The disk lacks the space to hold the snapshot both as a file and as installed data, on top of the
+    /// reserve. Retry later.
     #[error("the disk has {free} bytes left, and {needed} are needed for snapshots, or are to stay free")]
     NoSpace {
-        /// Bytes for all that are being received, with the new one, and those that are to stay free.
+        /// Bytes needed for all incoming snapshots, including the new one, plus the reserve.
         needed: u64,
-        /// Bytes that are free.
+        /// Free bytes on the disk.
         free: u64,
     },
-    /// A message that says it carries a snapshot does not: drop it.
+    /// A snapshot message does not describe a valid snapshot, and must be dropped.
     #[error("malformed snapshot message: {0}")]
     Malformed(String),
 }

@@ -1,4 +1,5 @@
-//! Where snapshot files live: a seam, so that the simulation can lose and cut them.
+//! The file system interface for snapshot files. It is a trait, so that simulations can lose and truncate
+//! files.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -6,30 +7,34 @@ use std::io::{self, Cursor, Read, Write};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// A directory of files, written once and from front to back.
+/// A directory of files, each of which is written once and sequentially.
 ///
-/// What a power cut may take away: everything of a file that was appended after its last [`SnapFile::sync`], the creation of a file
-/// that was never renamed, and a deletion. Not a renaming that has returned, if the file had been synced.
+/// A power loss may undo:
+/// - data that was appended to a file after its last [`SnapFile::sync`],
+/// - the creation of a file that was never renamed,
+/// - a deletion.
+///
+/// It never undoes a completed rename of a file that was synced before.
 pub trait SnapFiles: Send + Sync {
-    /// A new, empty file, in place of one of that name.
+    /// Creates an empty file, which replaces any existing file with that name.
     ///
     /// # Errors
-    /// The disk's. The same holds for all functions here.
+    /// Fails on an I/O error, as do all methods of this trait.
     fn create(&self, name: &str) -> io::Result<Box<dyn SnapFile>>;
 
-    /// Reads a file from its beginning. The reader goes on to see this file even if another takes its name, or it is deleted.
+    /// Opens a file for reading from its start. The reader keeps working if the file is replaced or deleted.
     fn open(&self, name: &str) -> io::Result<Box<dyn Read + Send>>;
 
-    /// Gives a file another name, in place of a file that has that name: at once, and durably.
+    /// Renames a file atomically and durably, replacing any file that is named `to`.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Deletes a file. It is no error if there is none.
+    /// Deletes a file. Succeeds if the file does not exist.
     fn delete(&self, name: &str) -> io::Result<()>;
 
-    /// Names and sizes of all files, in the order of their names.
+    /// Returns the name and the size in bytes of each file, sorted by name.
     fn list(&self) -> io::Result<Vec<(String, u64)>>;
 
-    /// Bytes that the disk has left; as many as there are numbers if it has no end.
+    /// Returns the free bytes on the disk, or `u64::MAX` if its space is unlimited.
     fn free_bytes(&self) -> io::Result<u64> {
         Ok(u64::MAX)
     }
@@ -37,30 +42,30 @@ pub trait SnapFiles: Send + Sync {
 
 /// A file that is being written.
 pub trait SnapFile: Send {
-    /// Adds bytes at the end.
+    /// Appends `data` to the file.
     ///
     /// # Errors
-    /// The disk's; part of `data` may be in the file then.
+    /// Fails on an I/O error, after which the file may contain a part of `data`.
     fn append(&mut self, data: &[u8]) -> io::Result<()>;
 
-    /// Makes everything appended so far safe.
+    /// Makes all appended data durable (fsync).
     ///
     /// # Errors
-    /// The disk's; nobody knows then what is in the file.
+    /// Fails on an I/O error, after which the contents of the file are unknown.
     fn sync(&mut self) -> io::Result<()>;
 }
 
-/// Files in a directory.
+/// Snapshot files in a directory of the real file system.
 #[derive(Debug)]
 pub struct RealFiles {
     dir: PathBuf,
 }
 
 impl RealFiles {
-    /// Files in `dir`, which is created if it is not there.
+    /// Opens the directory `dir`, and creates it if it does not exist.
     ///
     /// # Errors
-    /// The disk's.
+    /// Fails if the directory cannot be created.
     pub fn open(dir: impl Into<PathBuf>) -> io::Result<RealFiles> {
         let dir = dir.into();
         fs::create_dir_all(&dir)?;
@@ -79,7 +84,7 @@ impl SnapFiles for RealFiles {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         fs::rename(self.dir.join(from), self.dir.join(to))?;
-        // The new name is in the directory, which is synced by itself.
+        // The rename is durable only after the directory itself has been fsynced.
         File::open(&self.dir)?.sync_all()
     }
 
@@ -119,7 +124,7 @@ impl SnapFile for File {
     }
 }
 
-/// Files in memory. What it holds is lost with the process.
+/// Snapshot files that are kept in memory, for tests. They are lost when the process exits.
 #[derive(Clone, Debug, Default)]
 pub struct MemFiles {
     files: Arc<Mutex<BTreeMap<String, Contents>>>,
@@ -129,12 +134,12 @@ pub struct MemFiles {
 type Contents = Arc<Mutex<Vec<u8>>>;
 
 impl MemFiles {
-    /// What a file holds; `None` if there is none.
+    /// Returns the contents of a file, or `None` if it does not exist.
     pub fn contents(&self, name: &str) -> Option<Vec<u8>> {
         self.files().get(name).map(|file| lock(file).clone())
     }
 
-    /// Changes what a file holds, as no well-behaved disk would.
+    /// Overwrites the contents of a file, so that tests can simulate corruption.
     pub fn set_contents(&self, name: &str, contents: Vec<u8>) {
         self.files().insert(name.to_owned(), Arc::new(Mutex::new(contents)));
     }
@@ -143,7 +148,7 @@ impl MemFiles {
         lock(&self.files)
     }
 
-    /// From now on its disk says that it has so many bytes left; `None`: it has no end.
+    /// Sets the free space that the simulated disk reports. `None` means unlimited.
     pub fn set_free_bytes(&self, bytes: Option<u64>) {
         *lock(&self.free_bytes) = bytes;
     }
@@ -195,7 +200,7 @@ impl SnapFile for MemFile {
     }
 }
 
-/// A map or a vector is whole whatever its user panicked about.
+/// Locks `mutex` and ignores poisoning, because a panic cannot leave the map or a file's vector invalid.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -204,7 +209,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 mod tests {
     use super::*;
 
-    /// Both kinds of files keep the same promises.
+    /// Checks the behavior that all implementations of `SnapFiles` must have.
     fn check(files: &dyn SnapFiles) {
         let read = |name: &str| {
             let mut text = String::new();

@@ -7,10 +7,13 @@
 //! end      a block of kind 255; contents: `SnapshotMeta`
 //! ```
 //!
-//! A block of kind *i* holds pairs of the *i*-th data column family, each as key length, value length (u32 each), key, value. The
-//! families follow each other in order, and so do the keys of each. Numbers are big-endian. A block is as long as a chunk that can
-//! be handled in memory, and has a checksum of its own: nothing of it is used before all of it is known to be right.
-//! `SnapshotMeta` has for each family the length and the CRC32 of the contents of all its blocks. Nothing follows the end.
+//! A block of kind *i* holds key-value pairs of the *i*-th data column family. Each pair is encoded as key
+//! length (u32), value length (u32), key and value. Column families appear in order, and the keys within each
+//! are sorted. All numbers are big-endian.
+//!
+//! A block is small enough to process in memory, and its checksum is verified before any of its pairs is
+//! used. For each column family, `SnapshotMeta` holds the total length and the CRC32 of the contents of its
+//! blocks. Nothing may follow the end block.
 //!
 //! Every version must keep the layout of the header, so that a reader can tell a newer file from a damaged one.
 
@@ -31,10 +34,10 @@ const HEADER_BYTES: usize = 8 + 3 * 8 + 4;
 const BLOCK_HEADER_BYTES: usize = 1 + 4 + 4;
 const END: u8 = u8::MAX;
 
-/// A block is closed once it is so long; the last pair may make it longer.
+/// The size in bytes at which a block is written. The last pair may take a block beyond this size.
 const BLOCK_BYTES: usize = 64 << 10;
 
-/// Writes a file, block by block.
+/// Writes a snapshot file, block by block.
 pub(super) struct FileWriter {
     file: Box<dyn SnapFile>,
     name: String,
@@ -45,7 +48,7 @@ pub(super) struct FileWriter {
 }
 
 impl FileWriter {
-    /// Begins a file.
+    /// Creates a writer, and writes the header for the snapshot `key`.
     pub(super) fn new(file: Box<dyn SnapFile>, name: &str, key: &SnapKey) -> Result<FileWriter> {
         let mut writer = FileWriter {
             file,
@@ -60,7 +63,7 @@ impl FileWriter {
         Ok(writer)
     }
 
-    /// Adds a pair. Families come in the order of [`Cf::DATA`].
+    /// Appends a key-value pair. Column families must be written in the order of [`Cf::DATA`].
     pub(super) fn put(&mut self, cf: Cf, key: &[u8], value: &[u8]) -> Result<()> {
         let cf = Cf::DATA.iter().position(|data| *data == cf).expect("a snapshot holds data families only");
         assert!(cf >= self.cf, "families in order");
@@ -78,7 +81,8 @@ impl FileWriter {
         Ok(())
     }
 
-    /// Ends the file, and makes it safe. Returns what is in it, and its length.
+    /// Writes the end block and fsyncs the file. Returns the size and checksum of each column family, and the
+    /// file's length in bytes.
     pub(super) fn finish(mut self) -> Result<(SnapshotMeta, u64)> {
         self.flush()?;
         let meta = self.totals.meta();
@@ -111,16 +115,16 @@ impl FileWriter {
     }
 }
 
-/// Pairs of one column family.
+/// One block of a snapshot file, which holds key-value pairs of one column family.
 #[derive(Debug)]
 pub struct Block {
-    /// Which family.
+    /// The column family of the pairs.
     pub cf: Cf,
-    /// Its pairs, in the order of their keys.
+    /// The key-value pairs, in key order.
     pub pairs: Vec<(Bytes, Bytes)>,
 }
 
-/// Reads a file, block by block, and finds out if it is not exactly what was written.
+/// Reads a snapshot file block by block, and verifies its structure and checksums.
 pub struct SnapReader {
     file: Box<dyn Read + Send>,
     name: String,
@@ -130,7 +134,7 @@ pub struct SnapReader {
 }
 
 impl SnapReader {
-    /// Reads the header, which must be that of `key`.
+    /// Creates a reader, and checks that the file's header matches the snapshot `key`.
     pub(super) fn new(file: Box<dyn Read + Send>, name: &str, key: &SnapKey) -> Result<SnapReader> {
         let mut reader =
             SnapReader { file, name: name.to_owned(), totals: Totals::default(), cf: 0, meta: None };
@@ -148,7 +152,8 @@ impl SnapReader {
         Ok(reader)
     }
 
-    /// The next block; `None` at the end, and only if the file was whole.
+    /// Reads and verifies the next block. Returns `None` at the end of the file, after checking that the file
+    /// is complete.
     ///
     /// # Errors
     /// [`Error::Corrupt`], [`Error::Io`].
@@ -171,7 +176,7 @@ impl SnapReader {
         Ok(Some(Block { cf: Cf::DATA[cf], pairs }))
     }
 
-    /// Reads the file to its end, and returns what is in it.
+    /// Verifies the rest of the file, and returns the size and checksum of each column family.
     pub(super) fn verify(mut self) -> Result<SnapshotMeta> {
         while self.next_block()?.is_some() {}
         Ok(self.meta.expect("the end was reached"))
@@ -199,7 +204,8 @@ impl SnapReader {
         Ok(meta)
     }
 
-    /// Exactly `bytes` bytes. Takes memory only for those that are there, as a length may be wrong.
+    /// Reads exactly `bytes` bytes. The buffer grows only as data is read, because a corrupt length could be
+    /// huge.
     fn take(&mut self, bytes: usize) -> Result<Bytes> {
         let mut taken = Vec::new();
         let read = (&mut self.file).take(bytes as u64).read_to_end(&mut taken);
@@ -218,7 +224,7 @@ impl SnapReader {
     }
 }
 
-/// Length and checksum of what each family holds.
+/// The running length and checksum of each column family's data.
 #[derive(Default)]
 struct Totals([(u64, crc32fast::Hasher); Cf::DATA.len()]);
 

@@ -1,13 +1,13 @@
-//! Which snapshot: region and position in its log; and the names of its files.
+//! The key that identifies a snapshot by region and log position, and the names of snapshot files.
 
-/// Names a snapshot. Two snapshots of the same key hold the same data.
+/// The identity of a snapshot. Two snapshots with the same key hold the same data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SnapKey {
-    /// Region.
+    /// Id of the snapshot's region.
     pub region_id: u64,
-    /// Term of the last entry in it.
+    /// Term of the last log entry that the snapshot covers.
     pub term: u64,
-    /// Index of the last entry in it.
+    /// Index of the last log entry that the snapshot covers.
     pub index: u64,
 }
 
@@ -17,19 +17,20 @@ impl std::fmt::Display for SnapKey {
     }
 }
 
-/// Which way a snapshot goes. A store may hold the same one twice, if it received it, and leads later.
+/// Whether a snapshot file was generated or received. A store may hold both files for the same snapshot, if
+/// it received the snapshot and later became the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Direction {
-    /// Made here, to be sent.
+    /// Generated on this store, to be sent to a follower.
     Generated,
     /// Received from another store, to be installed.
     Received,
 }
 
-/// What a name ends with while its file is not whole.
+/// The suffix of a file's name while the file is being written.
 const UNFINISHED: &str = ".tmp";
 
-/// Name of a file that is whole.
+/// Returns the name of a complete snapshot file.
 pub(super) fn file_name(direction: Direction, key: &SnapKey) -> String {
     let prefix = match direction {
         Direction::Generated => "gen",
@@ -38,23 +39,23 @@ pub(super) fn file_name(direction: Direction, key: &SnapKey) -> String {
     format!("{prefix}_{}_{}_{}.snap", key.region_id, key.term, key.index)
 }
 
-/// Name of the same file while it is being written.
+/// Returns the temporary name that a snapshot file has while it is being written.
 pub(super) fn unfinished_name(direction: Direction, key: &SnapKey) -> String {
     file_name(direction, key) + UNFINISHED
 }
 
-/// Whose file this is.
+/// The kind of a file in the snapshot directory, according to its name.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Named {
-    /// A file that is whole.
+    /// A complete snapshot file.
     Whole(Direction, SnapKey),
-    /// A file that nobody has finished.
+    /// A snapshot file that was not written completely.
     Unfinished,
-    /// None of ours.
+    /// A file that is not a snapshot file.
     Foreign,
 }
 
-/// Reads a name.
+/// Classifies a file in the snapshot directory by its name.
 pub(super) fn parse_name(name: &str) -> Named {
     let whole = |name: &str| {
         let (prefix, rest) = name.strip_suffix(".snap")?.split_once('_')?;
@@ -66,7 +67,7 @@ pub(super) fn parse_name(name: &str) -> Named {
         let numbers: Option<Vec<u64>> = rest.split('_').map(|number| number.parse().ok()).collect();
         let &[region_id, term, index] = numbers?.as_slice() else { return None };
         let key = SnapKey { region_id, term, index };
-        // Only exactly what we would write: not `+1`, not `01`.
+        // Accept only the canonical form of each number, not `+1` or `01`.
         (file_name(direction, &key) == name).then_some((direction, key))
     };
     if let Some((direction, key)) = whole(name) {

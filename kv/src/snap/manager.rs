@@ -16,10 +16,10 @@ use super::{Error, Result, SnapKey};
 use crate::clock::Micros;
 use crate::engine::{Cf, Read};
 
-/// While a file is made, the disk is looked at whenever it has grown by so much, in bytes.
+/// The number of bytes after which the free disk space is checked again while a snapshot file is written.
 const LOOK_EVERY_BYTES: usize = 1 << 20;
 
-/// What is in a snapshot file, for the message that goes with it.
+/// The description of a generated snapshot file, which is sent in the Raft snapshot message.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Built {
     /// Length and checksum of each column family.
@@ -28,13 +28,15 @@ pub struct Built {
     pub file_size: u64,
 }
 
-/// The snapshot files of a store. Cheap to clone; shared by the workers, the transport and the peers.
+/// The manager of a store's snapshot files. It is cheap to clone. The workers, the transport and the peers
+/// share it.
 #[derive(Clone)]
 pub struct SnapManager(Arc<Registry>);
 
 impl SnapManager {
-    /// Takes over the files of a store that starts. `applying` are the snapshots that kvdb says are being installed: their files
-    /// stay until they are, and everything else goes.
+    /// Opens the snapshot directory of a starting store. `applying` lists the snapshots that are being
+    /// installed according to kvdb. Their files are kept until they are installed, and all other snapshot
+    /// files are deleted.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -47,8 +49,8 @@ impl SnapManager {
         Ok(SnapManager(Arc::new(Registry { files, limits, state: Mutex::new(state) })))
     }
 
-    /// Writes the data of `region`, as `data` shows it, to the file of `key`, unless there is one that is whole. Older snapshots of
-    /// the region that are not being sent go.
+    /// Writes the data of `region` from the engine snapshot `data` to the snapshot file of `key`, unless an
+    /// intact file already exists. Deletes the region's older generated snapshots that are not being sent.
     ///
     /// # Errors
     /// [`Error::Engine`], [`Error::Io`], [`Error::Full`], [`Error::NoSpace`].
@@ -64,7 +66,7 @@ impl SnapManager {
         }
         let unfinished = unfinished_name(Direction::Generated, key);
         let built = self.write(&unfinished, key, region, data).inspect_err(|_| {
-            // Best effort: what stays is thrown away at the next start.
+            // Best effort: a leftover file is deleted at the next start.
             let _ = self.0.files.delete(&unfinished);
         })?;
         self.0.files.rename(&unfinished, &name).map_err(Error::io(&name))?;
@@ -72,8 +74,9 @@ impl SnapManager {
         Ok(built)
     }
 
-    /// The newest snapshot of exactly `region` that was made here before, if its last entry is not before `truncated`: whoever
-    /// gets it goes on from the log. It saves making another one while the last one did not get through.
+    /// Returns the newest snapshot that this store has generated for exactly this `region` metadata, if its
+    /// index is at least `truncated`, so that a follower can continue from the log. Reusing it avoids
+    /// generating a new snapshot after a failed transfer.
     pub fn reusable(&self, region: &Region, truncated: u64) -> Option<(SnapKey, Built)> {
         let key = self.0.state().newest_made_of(region).filter(|key| key.index >= truncated)?;
         let built = self.built(&key, &file_name(Direction::Generated, &key))?;
@@ -83,7 +86,7 @@ impl SnapManager {
     fn built(&self, key: &SnapKey, name: &str) -> Option<Built> {
         let file_size = self.0.state().file(Direction::Generated, key)?.bytes;
         let meta = self.0.reader(Direction::Generated, key).and_then(SnapReader::verify);
-        meta.inspect_err(|error| log::warn!("{name} is made anew: {error}"))
+        meta.inspect_err(|error| log::warn!("snapshot file {name} is unusable and will be generated again: {error}"))
             .ok()
             .map(|meta| Built { meta, file_size })
     }
@@ -118,14 +121,14 @@ impl SnapManager {
         });
     }
 
-    /// Keeps a received file: for a peer that is about to hand its message to Raft. `None` if it is not there (any more); then the
-    /// message must be dropped.
+    /// Pins a received file, so that it is kept while the peer passes its snapshot message to Raft. Returns
+    /// `None` if the file does not exist, in which case the message must be dropped.
     pub fn pin(&self, key: &SnapKey) -> Option<SnapPin> {
         self.0.state().file(Direction::Received, key)?.users += 1;
         Some(SnapPin::new(Arc::clone(&self.0), *key))
     }
 
-    /// Reads a received file, to install it.
+    /// Opens a received snapshot file in order to install it.
     ///
     /// # Errors
     /// [`Error::NotFound`], [`Error::Io`], [`Error::Corrupt`].
@@ -133,20 +136,22 @@ impl SnapManager {
         self.0.reader(Direction::Received, key)
     }
 
-    /// A received snapshot is installed, and kvdb synced: its file goes, whoever has pinned it.
+    /// Deletes a received file, even if it is pinned. Call this after the snapshot is installed and kvdb is
+    /// fsynced.
     pub fn installed(&self, key: &SnapKey) {
         self.0.delete_files(|direction, other, _| direction == Direction::Received && other == key);
     }
 
-    /// The peer of a region is gone, and kvdb, synced, says so: its received files go, and those generated ones that nobody sends.
+    /// Deletes a region's received files, and its generated files that are not being sent. Call this after
+    /// the tombstone of the region's peer is durable in kvdb.
     pub fn forget_region(&self, region_id: u64) {
         self.0.delete_files(|direction, key, file| {
             key.region_id == region_id && (direction == Direction::Received || file.users == 0)
         });
     }
 
-    /// The log of a region begins behind entry `truncated` now. Whoever got a snapshot that ends before could not go on from there:
-    /// those that were generated, and that nobody sends, go.
+    /// Deletes a region's generated snapshots whose index is below `truncated`, unless they are being sent.
+    /// The log was compacted up to `truncated`, so a follower could not catch up from these snapshots.
     pub fn forget_cut_off(&self, region_id: u64, truncated: u64) {
         self.0.delete_files(|direction, key, file| {
             let is_cut_off = key.region_id == region_id && key.index < truncated;
@@ -154,7 +159,8 @@ impl SnapManager {
         });
     }
 
-    /// Deletes files that nobody has used for `keep_ms` milliseconds: snapshots whose receiver or message got lost.
+    /// Deletes the files that have been unused for `keep_ms` milliseconds, for example because their receiver
+    /// or their Raft message was lost.
     pub fn delete_stale(&self, now: Micros, keep_ms: u64) {
         self.0.delete_files(|_, _, file| {
             if file.users > 0 {
@@ -166,7 +172,7 @@ impl SnapManager {
         });
     }
 
-    /// What goes on.
+    /// Returns the current numbers of transfers and files, and their total size.
     pub fn stats(&self) -> SnapStats {
         let state = self.0.state();
         SnapStats {

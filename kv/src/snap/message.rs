@@ -7,7 +7,7 @@ use proto::raft_serverpb::RaftSnapshotData;
 use super::{Error, Result, SnapKey};
 
 impl SnapKey {
-    /// The snapshot that a Raft message carries.
+    /// Returns the key of the snapshot in a Raft message.
     ///
     /// # Errors
     /// [`Error::Malformed`].
@@ -15,7 +15,8 @@ impl SnapKey {
         Ok(SnapKey::with_data(snapshot)?.0)
     }
 
-    /// The same, and what the message says about the file.
+    /// Returns the key of the snapshot in a Raft message, together with the message's description of the
+    /// region and the file.
     pub fn with_data(snapshot: &Snapshot) -> Result<(SnapKey, RaftSnapshotData)> {
         let malformed = |what: &str| Error::Malformed(what.to_owned());
         let meta = snapshot.metadata.as_ref().ok_or_else(|| malformed("it has no metadata"))?;

@@ -1,4 +1,5 @@
-//! Snapshots of regions as files: what a follower gets when the entries that it needs have been deleted.
+//! Snapshot files. A leader sends a snapshot of a region to a follower that needs log entries which were
+//! already compacted.
 //!
 //! ```text
 //! leader's snapshot worker   build ──► gen_R_T_I.snap ──► open_for_sending ──► chunks ─┐
@@ -6,25 +7,27 @@
 //! follower's region worker   open_for_applying ◄── rev_R_T_I.snap ◄── begin_receiving ◄┘
 //! ```
 //!
-//! | file | what it tells |
+//! | file | content |
 //! |---|---|
-//! | `key.rs` | which snapshot, and how its files are called |
-//! | `files.rs` | where files live: a directory, or memory |
-//! | `format.rs` | what is in a file, and how it is found out that it is something else |
+//! | `key.rs` | the identity of a snapshot, and the names of its files |
+//! | `files.rs` | the file system interface, backed by a directory or by memory |
+//! | `format.rs` | the file format, and the detection of corruption |
 //! | `message.rs` | the description of a file in a Raft message |
 //! | `registry.rs` | which files exist, what uses them, and the limits on transfers and disk space |
 //! | `manager.rs` | [`SnapManager`]: building, opening, pinning and deleting files |
-//! | `pin.rs` | received files that are still needed |
-//! | `transfer.rs` | sending and receiving |
-//! | `backoff.rs` | how long a region waits before it makes another one |
+//! | `pin.rs` | pins, which keep received files that are still needed |
+//! | `transfer.rs` | sending and receiving files in chunks |
+//! | `backoff.rs` | the backoff between a region's snapshots |
 //!
-//! The Raft message carries a `RaftSnapshotData` without data: region, length of the file, and for each column family length and
-//! checksum of its pairs. The file travels beside it, and the message is delivered when the file is whole and safe.
+//! The Raft message contains no user data. Its `RaftSnapshotData` holds the region, the length of the file,
+//! and the length and checksum of each column family. The file is transferred separately, and the message is
+//! delivered only after the file is complete and durable.
 //!
 //! # Crash
 //!
-//! A file gets its name only when all of it is synced. At the start of a store, kvdb says which received files a region is
-//! installing; all others are thrown away, as nobody remembers what they were for: Raft asks again.
+//! A file gets its final name only after it has been fsynced. At startup, kvdb shows which received files are
+//! being installed. All other snapshot files are deleted, because their Raft messages were lost in the
+//! restart. Raft requests new snapshots as needed.
 
 mod backoff;
 mod error;

@@ -1,29 +1,30 @@
-//! Received files that are not to go yet.
+//! Pins, which protect received snapshot files from deletion.
 
 use std::sync::Arc;
 
 use super::key::{Direction, SnapKey};
 use super::registry::Registry;
 
-/// Keeps a received file from being deleted as stale. Dropping it only ends that; a file that is still there after a restart was
-/// either being installed, or goes.
+/// Protects a received snapshot file from being deleted as stale. Dropping the pin does not delete the file.
+/// Pins do not survive a restart, which keeps only the files that are being installed.
 pub struct SnapPin {
     inner: Arc<Registry>,
     key: SnapKey,
 }
 
 impl SnapPin {
-    /// Its user is registered already.
+    /// Creates a pin. The caller must already have counted it as a user of the file.
     pub(super) fn new(inner: Arc<Registry>, key: SnapKey) -> SnapPin {
         SnapPin { inner, key }
     }
 
-    /// Which.
+    /// Returns the key of the pinned snapshot.
     pub fn key(&self) -> &SnapKey {
         &self.key
     }
 
-    /// Raft did not want it: the file goes, unless somebody else has pinned it.
+    /// Releases the pin and deletes the file, unless it has another pin. Used when Raft does not need the
+    /// snapshot.
     pub fn discard(self) {
         self.inner.delete_files(|direction, key, file| {
             direction == Direction::Received && *key == self.key && file.users == 1

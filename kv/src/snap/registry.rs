@@ -1,4 +1,5 @@
-//! The registry of snapshot files: which exist, what uses them, and whether the limits allow another transfer.
+//! The registry of snapshot files: which exist, what uses them, and whether the limits allow another
+//! transfer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,29 +12,31 @@ use super::key::{Direction, Named, file_name, parse_name, unfinished_name};
 use super::{Error, Result, SnapKey};
 use crate::clock::Micros;
 
-/// How much may go on at once.
+/// The limits on a store's concurrent snapshot transfers and on the disk space of its snapshot files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapLimits {
-    /// Snapshots that are being sent.
+    /// Maximum number of snapshots that are sent at the same time.
     pub sending_max: usize,
-    /// Snapshots that are being received.
+    /// Maximum number of snapshots that are received at the same time.
     pub receiving_max: usize,
-    /// All files together, in bytes. One always fits, however long: its region could not be repaired otherwise.
+    /// Maximum total size of all snapshot files, in bytes. A single file of any size is always allowed,
+    /// because its region could not be repaired otherwise.
     pub bytes_max: u64,
-    /// What no snapshot may take of the room on the disk, in bytes: a database that finds the disk full stops its store.
+    /// The free disk space in bytes that snapshots must leave, because a database write on a full disk stops
+    /// the store.
     pub free_bytes_min: u64,
 }
 
-/// What goes on at the moment.
+/// The current numbers of a store's snapshot transfers and files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SnapStats {
-    /// Snapshots that are being sent.
+    /// Number of snapshots that are being sent.
     pub sending: usize,
-    /// Snapshots that are being received.
+    /// Number of snapshots that are being received.
     pub receiving: usize,
-    /// Files that are whole.
+    /// Number of complete snapshot files.
     pub files: usize,
-    /// Their length, and that of those being received, in bytes.
+    /// Total size in bytes of the complete files and of the files that are being received.
     pub bytes: u64,
 }
 
@@ -44,39 +47,41 @@ pub(super) struct Registry {
     pub(super) state: Mutex<State>,
 }
 
-/// Volatile: found out anew at each start.
+/// The registry's record of files and transfers. It is not persisted, and is rebuilt at each start.
 #[derive(Default)]
 pub(super) struct State {
     pub(super) files: BTreeMap<(Direction, SnapKey), FileState>,
     pub(super) sending: usize,
-    /// What is on its way here.
+    /// The snapshots that are being received.
     pub(super) receiving: BTreeMap<SnapKey, Incoming>,
 }
 
-/// A file that is on its way here.
+/// A snapshot file that is being received.
 pub(super) struct Incoming {
     bytes: u64,
-    /// A newer snapshot of its region has set out since: this one is not wanted any more.
+    /// Whether the transfer of a newer snapshot of the same region has started, which makes this one
+    /// obsolete.
     is_overtaken: bool,
 }
 
-/// A file that is whole.
+/// The registry's record of a complete snapshot file.
 pub(super) struct FileState {
     pub(super) bytes: u64,
-    /// Who needs it: senders of a generated one, the peer that installs a received one. It must not go while there is anybody.
+    /// Number of users: the senders of a generated file, or the pins on a received file. Cleanup skips files
+    /// that are in use.
     pub(super) users: usize,
-    /// When it was first seen without users.
+    /// The time at which the periodic cleanup first found the file without users.
     pub(super) idle_since: Option<Micros>,
-    /// It is about to be deleted: for everybody else it is gone already, but its name is not free yet.
+    /// Whether the file is being deleted. Lookups no longer find it, but its name cannot be reused yet.
     pub(super) is_doomed: bool,
-    /// What a generated one was made of.
+    /// For a generated file, the region's metadata at the time of the snapshot.
     made_of: Option<Region>,
-    /// A generated one has been on its way to somebody, whether it got there or not.
+    /// For a generated file, whether a transfer of it has ended, successfully or not.
     was_sent: bool,
 }
 
 impl Registry {
-    /// What is known of the files stays right whatever its user panicked about: it changes by single steps.
+    /// Locks the state and ignores poisoning. Each update is a single step, so a panic cannot leave the state inconsistent.
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -90,7 +95,7 @@ impl Registry {
         SnapReader::new(file, &name, key)
     }
 
-    /// Registers a file that has just got its name.
+    /// Registers a complete file that has just been renamed to its final name.
     pub(super) fn add(&self, direction: Direction, key: SnapKey, bytes: u64, made_of: Option<Region>) {
         let mut state = self.state();
         let file = state.files.entry((direction, key)).or_insert_with(|| FileState::new(bytes));
@@ -110,7 +115,7 @@ impl Registry {
         Ok(bytes)
     }
 
-    /// Undoes that.
+    /// Unregisters a sender that [`Registry::begin_sending`] registered, and marks the file as sent.
     pub(super) fn end_sending(&self, key: &SnapKey) {
         let mut state = self.state();
         state.sending -= 1;
@@ -121,14 +126,16 @@ impl Registry {
         self.release(Direction::Generated, key);
     }
 
-    /// Deletes the generated files that have been sent, and that nobody sends now. They would only save making them once more.
+    /// Deletes the generated files that were sent and are not in use, to free space. They can be generated
+    /// again if needed.
     pub(super) fn delete_sent(&self) {
         self.delete_files(|direction, _, file| {
             direction == Direction::Generated && file.was_sent && file.users == 0
         });
     }
 
-    /// Registers a file that is on its way here, if need be in the place of those that have been sent.
+    /// Registers an incoming file of `bytes` bytes. If space is short, first deletes generated files that
+    /// were already sent.
     pub(super) fn begin_receiving(&self, key: &SnapKey, bytes: u64) -> Result<()> {
         match self.admit(key, bytes) {
             Err(Error::Full { .. } | Error::NoSpace { .. }) => {
@@ -139,15 +146,16 @@ impl Registry {
         }
     }
 
-    /// Registers a file that is on its way here. A region has one snapshot here at a time, however many leaders in a row send it
-    /// one: the newest that is on its way, or the one that is being installed.
+    /// Checks the limits and registers an incoming file. A region keeps only one incoming snapshot, even if
+    /// successive leaders each send one: the one that is being installed, or else the newest.
     fn admit(&self, key: &SnapKey, bytes: u64) -> Result<()> {
-        // Whoever needs a snapshot does not lead, and nobody will ask it for those that it has made.
+        // A peer that needs a snapshot is not the leader, so the snapshots that it has generated are no
+        // longer needed.
         self.delete_files(|direction, other, file| {
             let is_useless = direction == Direction::Generated || other < key;
             other.region_id == key.region_id && is_useless && file.users == 0
         });
-        // Asks the operating system, so before the lock is taken.
+        // This is a system call, so make it before taking the lock.
         let free = self.files.free_bytes().map_err(Error::io("(all)"))?;
         let state = &mut *self.state();
         if let Some(other) = state.rival_of(key) {
@@ -157,7 +165,7 @@ impl Registry {
             return Err(Error::TooMany(state.receiving.len()));
         }
         self.check_room_in(state, bytes)?;
-        // Once as a file, and once as data.
+        // Each snapshot needs space twice: as a file, and as installed data.
         let files = state.receiving_bytes().saturating_add(bytes);
         let needed = files.saturating_mul(2).saturating_add(self.limits.free_bytes_min);
         if needed > free {
@@ -170,23 +178,26 @@ impl Registry {
         Ok(())
     }
 
-    /// Checks that a file that is on its way here is still wanted.
+    /// Checks that an incoming file is still needed: no newer snapshot has superseded it, and no file with
+    /// its key is in use.
     pub(super) fn check_wanted(&self, key: &SnapKey) -> Result<()> {
         let state = self.state();
         let is_overtaken = state.receiving.get(key).is_some_and(|incoming| incoming.is_overtaken);
         if is_overtaken || state.is_taken(key) { Err(Error::InUse(*key)) } else { Ok(()) }
     }
 
-    /// Undoes that.
+    /// Unregisters an incoming file when its transfer has ended, successfully or not.
     pub(super) fn end_receiving(&self, key: &SnapKey) {
         self.state().receiving.remove(key);
     }
 
-    /// Gives a file that has been received its name, unless one of that name is in use.
+    /// Renames a completely received file to its final name and registers it, unless a file with that name is
+    /// in use.
     pub(super) fn take_received(&self, key: &SnapKey, bytes: u64) -> Result<()> {
         self.check_wanted(key)?;
-        // Not under the lock, as it waits for the disk. Should the old file be pinned right now: the new one holds the same. It is
-        // not deleted meanwhile, as its key is among those that are being received.
+        // Rename without the lock, because it waits for the disk. If the old file is pinned in the meantime,
+        // the new one has the same contents. It cannot be deleted in the meantime, because its key is still
+        // in `receiving`.
         let name = file_name(Direction::Received, key);
         let unfinished = unfinished_name(Direction::Received, key);
         self.files.rename(&unfinished, &name).map_err(Error::io(&name))?;
@@ -200,7 +211,7 @@ impl Registry {
         }
     }
 
-    /// Checks that the disk has more room than a snapshot may take.
+    /// Checks that the disk has at least `free_bytes_min` bytes of free space.
     pub(super) fn check_disk(&self) -> Result<()> {
         let free = self.files.free_bytes().map_err(Error::io("(all)"))?;
         let needed = self.limits.free_bytes_min;
@@ -217,9 +228,11 @@ impl Registry {
         if others > 0 && bytes > max { Err(Error::Full { bytes, max }) } else { Ok(()) }
     }
 
-    /// Deletes the files that `which` names. One that cannot be deleted is tried again when it is stale.
+    /// Deletes the files for which `which` returns `true`. If a deletion fails, it is retried when the file
+    /// becomes stale.
     ///
-    /// To delete a large file takes the disk's time, and Raft's threads come here for the lock: so it is not held meanwhile.
+    /// The lock is not held during a deletion, because deleting a large file is slow and the raft pollers
+    /// also take the lock.
     pub(super) fn delete_files(&self, which: impl FnMut(Direction, &SnapKey, &mut FileState) -> bool) {
         let doomed = self.state().doom(which);
         for (direction, key) in doomed {
@@ -255,25 +268,25 @@ impl State {
                     state.files.insert((Direction::Received, key), file);
                 }
                 Named::Whole(..) | Named::Unfinished => files.delete(&name).map_err(Error::io(&name))?,
-                Named::Foreign => log::warn!("{name} among the snapshot files is none of ours"),
+                Named::Foreign => log::warn!("ignoring {name}: it is not a snapshot file"),
             }
         }
         Ok(state)
     }
 
-    /// A file, unless it is about to be deleted.
+    /// Returns the record of a file, unless the file is being deleted.
     pub(super) fn file(&mut self, direction: Direction, key: &SnapKey) -> Option<&mut FileState> {
         self.files.get_mut(&(direction, *key)).filter(|file| !file.is_doomed)
     }
 
-    /// Whether a received file of this name is in use, or is being deleted.
+    /// Returns whether a received file with this key is in use or is being deleted.
     fn is_taken(&self, key: &SnapKey) -> bool {
         let file = self.files.get(&(Direction::Received, *key));
         file.is_some_and(|file| file.users > 0 || file.is_doomed)
     }
 
-    /// A snapshot of the same region that `key` has to stand back for: one that is being installed, or one on its way here that is not
-    /// older.
+    /// Returns a snapshot of the same region that takes precedence over `key`: one that is being installed,
+    /// or one that is being received and is not older.
     fn rival_of(&self, key: &SnapKey) -> Option<SnapKey> {
         let is_rival = |other: &SnapKey| other.region_id == key.region_id;
         let coming = self.receiving.keys().find(|other| is_rival(other) && *other >= key);
@@ -290,7 +303,8 @@ impl State {
         made.map(|((_, key), _)| *key).max_by_key(|key| key.index)
     }
 
-    /// Marks the files that `which` names as about to be deleted, but for those whose successor is on its way.
+    /// Marks the files for which `which` returns `true` as being deleted, and returns them. Skips a received
+    /// file if a replacement with the same key is being received.
     fn doom(
         &mut self,
         mut which: impl FnMut(Direction, &SnapKey, &mut FileState) -> bool,

@@ -1,4 +1,4 @@
-//! Sending and receiving snapshot files, piece by piece.
+//! Sends and receives snapshot files in chunks.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -14,10 +14,11 @@ use super::registry::Registry;
 use super::{Error, Result, SnapKey, SnapManager};
 
 impl SnapManager {
-    /// Begins to send a generated snapshot. The file stays while the sender lives.
+    /// Opens a generated snapshot for sending. Its file is kept while the returned sender exists.
     ///
     /// # Errors
-    /// [`Error::NotFound`], [`Error::TooMany`], [`Error::Io`]: report the snapshot as failed.
+    /// [`Error::NotFound`], [`Error::TooMany`] or [`Error::Io`]. The caller must then report the snapshot to
+    /// Raft as failed.
     pub fn open_for_sending(&self, key: &SnapKey) -> Result<SnapSender> {
         let inner = Arc::clone(self.inner());
         let total_bytes = inner.begin_sending(key)?;
@@ -27,22 +28,24 @@ impl SnapManager {
         Ok(SnapSender { file, name, total_bytes, _slot: slot })
     }
 
-    /// Asks whether the file of a snapshot, `bytes` long, may be received now. This is the question to ask before any byte of it
-    /// is sent. The place is kept while the permit lives.
+    /// Reserves a slot for receiving a snapshot file of `bytes` bytes. Call this before any data is
+    /// transferred. The slot stays reserved while the returned permit exists.
     ///
     /// # Errors
-    /// [`Error::InUse`], [`Error::TooMany`], [`Error::Full`], [`Error::NoSpace`]: refuse the transfer. [`Error::Io`].
+    /// [`Error::InUse`], [`Error::TooMany`], [`Error::Full`], [`Error::NoSpace`] or [`Error::Io`]. The caller
+    /// must then reject the transfer.
     pub fn admit(&self, key: &SnapKey, bytes: u64) -> Result<SnapPermit> {
         let inner = Arc::clone(self.inner());
         inner.begin_receiving(key, bytes)?;
         Ok(SnapPermit { slot: ReceivingSlot { inner, key: *key }, bytes })
     }
 
-    /// Begins to receive the file of the snapshot that a message carries. The message must be delivered only after
-    /// [`SnapReceiver::finish`], and not at all if anything fails.
+    /// Begins to receive the file of the snapshot that a message carries. The message must be delivered only
+    /// after [`SnapReceiver::finish`], and not at all if anything fails.
     ///
     /// # Errors
-    /// [`Error::Malformed`], those of [`SnapManager::admit`], [`Error::Io`]: report the snapshot as failed.
+    /// [`Error::Malformed`], [`Error::Io`], or an error of [`SnapManager::admit`]. The snapshot must then be
+    /// reported as failed.
     pub fn begin_receiving(&self, snapshot: &Snapshot) -> Result<SnapReceiver> {
         let (key, data) = SnapKey::with_data(snapshot)?;
         let meta = data.meta.ok_or_else(|| Error::Malformed("it does not describe its file".to_owned()))?;
@@ -50,14 +53,14 @@ impl SnapManager {
     }
 }
 
-/// A place among the snapshots that are being received; free again when this is dropped.
+/// A reserved slot for receiving one snapshot. Dropping the permit frees the slot.
 pub struct SnapPermit {
     slot: ReceivingSlot,
     bytes: u64,
 }
 
 impl SnapPermit {
-    /// Begins to receive the file, which holds what `meta` says.
+    /// Starts to receive the file. `meta` holds the expected size and checksum of each column family.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -69,7 +72,7 @@ impl SnapPermit {
     }
 }
 
-/// A snapshot on its way to another store.
+/// Reads a generated snapshot file in chunks, for sending to another store.
 pub struct SnapSender {
     file: Box<dyn Read + Send>,
     name: String,
@@ -78,12 +81,12 @@ pub struct SnapSender {
 }
 
 impl SnapSender {
-    /// Length of the file.
+    /// Returns the length of the file in bytes.
     pub fn total_bytes(&self) -> u64 {
         self.total_bytes
     }
 
-    /// The next piece, of at most `bytes_max` bytes; `None` at the end.
+    /// Reads the next chunk, of at most `bytes_max` bytes. Returns `None` at the end of the file.
     ///
     /// # Errors
     /// [`Error::Io`].
@@ -95,7 +98,8 @@ impl SnapSender {
     }
 }
 
-/// A snapshot on its way here. Dropped before [`SnapReceiver::finish`], it leaves nothing behind.
+/// Writes the chunks of an incoming snapshot to a file. If it is dropped before [`SnapReceiver::finish`], the
+/// partial file is deleted.
 pub struct SnapReceiver {
     file: Box<dyn SnapFile>,
     name: String,
@@ -106,16 +110,16 @@ pub struct SnapReceiver {
 }
 
 impl SnapReceiver {
-    /// Which.
+    /// Returns the key of the snapshot that is being received.
     pub fn key(&self) -> &SnapKey {
         &self.slot.key
     }
 
-    /// Adds the next piece.
+    /// Appends the next chunk to the file.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if it is more than the message announced, [`Error::InUse`] if a newer snapshot of the region is on its
-    /// way by now, [`Error::Io`].
+    /// [`Error::Corrupt`] if the file gets longer than its message announced, [`Error::InUse`] if a newer
+    /// snapshot of the region is being received, or [`Error::Io`].
     pub fn append(&mut self, chunk: &[u8]) -> Result<()> {
         self.slot.inner.check_wanted(&self.slot.key)?;
         self.received += chunk.len() as u64;
@@ -125,12 +129,12 @@ impl SnapReceiver {
         self.file.append(chunk).map_err(Error::io(&self.name))
     }
 
-    /// Ends the file: syncs it, reads it back, compares it with the message, and gives it its name. From then on it waits to be
-    /// pinned by the peer that gets the message.
+    /// Completes the transfer: fsyncs the file, reads it back to verify it against the message, and renames
+    /// it to its final name. The peer that receives the message can then pin the file.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if it is not what the message describes, [`Error::InUse`] if the same snapshot is being installed by
-    /// now, or a newer one is on its way, [`Error::Io`].
+    /// [`Error::Corrupt`] if the file does not match the message, [`Error::InUse`] if the same snapshot is
+    /// being installed or a newer one is being received, or [`Error::Io`].
     pub fn finish(mut self) -> Result<()> {
         if self.received < self.file_size {
             return Err(self.corrupt("it is shorter than its message says"));
@@ -148,7 +152,7 @@ impl SnapReceiver {
     }
 }
 
-/// Counts a sender, and keeps its file.
+/// A guard that counts towards the limit on concurrent senders, and keeps the sent file from being deleted.
 struct SendingSlot {
     inner: Arc<Registry>,
     key: SnapKey,
@@ -160,7 +164,8 @@ impl Drop for SendingSlot {
     }
 }
 
-/// Counts a receiver, and takes away what it leaves unfinished.
+/// A guard that counts towards the limit on concurrent receivers, and deletes the partial file when it is
+/// dropped.
 struct ReceivingSlot {
     inner: Arc<Registry>,
     key: SnapKey,

@@ -5,29 +5,31 @@ use std::sync::Arc;
 use super::queue::Tasks;
 use super::{Runnable, Scheduler};
 
-/// A worker without a thread. Dropping it drops the tasks that wait; the scheduler gives further ones back.
+/// A worker without a thread, for tests and simulations. Dropping it drops the queued tasks, and makes its
+/// scheduler reject new ones.
 pub struct ManualWorker<R: Runnable> {
     runnable: R,
     tasks: Arc<Tasks<R::Task>>,
 }
 
 impl<R: Runnable> ManualWorker<R> {
-    /// A worker with no tasks.
+    /// Creates a worker with an empty queue.
     pub fn new(runnable: R) -> ManualWorker<R> {
         ManualWorker { runnable, tasks: Arc::new(Tasks::new()) }
     }
 
-    /// Hands tasks to this worker.
+    /// Returns a handle that queues tasks for this worker.
     pub fn scheduler(&self) -> Scheduler<R::Task> {
         Scheduler::new(self.tasks.clone())
     }
 
-    /// How many tasks wait.
+    /// Returns the number of queued tasks.
     pub fn pending(&self) -> usize {
         self.tasks.len()
     }
 
-    /// Runs the next batch: the oldest tasks, as many as the runner takes together. False if none waits.
+    /// Runs the oldest queued tasks as one batch of at most `BATCH_MAX` tasks. Returns `false` if the queue
+    /// is empty.
     pub fn run_batch(&mut self) -> bool {
         self.run(R::BATCH_MAX)
     }

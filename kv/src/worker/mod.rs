@@ -1,7 +1,8 @@
-//! Background work of a store: one queue of tasks for each kind, worked off in order by a [`Runnable`].
+//! Background workers. Each worker has a queue of tasks, which a [`Runnable`] runs in order.
 //!
-//! Two drivers: a thread of its own for each worker in production, and a manual one that runs a batch of tasks when told to, for
-//! simulation. A runner may take long (reading a whole region, say); nothing else in a store may.
+//! There are two drivers. In production, each worker has its own thread. In simulations, the caller tells a
+//! worker when to run a batch of tasks. Slow work, such as scanning a whole region, belongs in a worker,
+//! because a store's other threads must stay responsive.
 
 pub mod manual;
 mod queue;
@@ -10,16 +11,16 @@ pub mod threads;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// Works off tasks, in order.
+/// The code that runs a worker's tasks, in the order in which they were queued.
 pub trait Runnable: Send {
-    /// What it is asked to do.
+    /// The type of the tasks.
     type Task: Send + Debug + 'static;
 
-    /// Most tasks that it takes together. More than one is for those that share a cost, such as a sync: a worker that is stopped
-    /// first finishes all that it has taken.
+    /// Maximum number of tasks in one batch. Use more than 1 only if tasks share a cost, such as an fsync,
+    /// because stopping a worker waits for its current batch.
     const BATCH_MAX: usize = 1;
 
-    /// Does what a batch of tasks asks for: those that have waited longest, in order, never none and at most
+    /// Runs a batch of tasks, oldest first. The batch has at least one task and at most
     /// [`Runnable::BATCH_MAX`].
     fn run(&mut self, tasks: Vec<Self::Task>);
 }
@@ -30,12 +31,14 @@ pub trait Queue<T>: Send + Sync {
     fn push(&self, task: T) -> Result<(), Stopped<T>>;
 }
 
-/// The worker takes no more tasks: the store is shutting down.
+/// The error for a task that was rejected because the worker has stopped, as it does at shutdown. It contains
+/// the task.
 #[derive(Debug, thiserror::Error)]
 #[error("the worker has stopped")]
 pub struct Stopped<T>(pub T);
 
-/// Hands tasks to a worker. Cheap to clone.
+/// A handle that queues tasks for one worker. It is cheap to clone, and is unrelated to the cluster's
+/// scheduler.
 pub struct Scheduler<T>(Arc<dyn Queue<T>>);
 
 impl<T> Clone for Scheduler<T> {
@@ -45,7 +48,7 @@ impl<T> Clone for Scheduler<T> {
 }
 
 impl<T> Scheduler<T> {
-    /// A scheduler for this queue.
+    /// Creates a handle that adds tasks to `queue`.
     pub fn new(queue: Arc<dyn Queue<T>>) -> Scheduler<T> {
         Scheduler(queue)
     }

@@ -1,11 +1,11 @@
-//! The queue of tasks under both drivers.
+//! The task queue that both the thread driver and the manual driver use.
 
 use std::collections::VecDeque;
 
 use super::{Queue, Stopped};
 use crate::sync::{Condvar, Mutex, lock};
 
-/// Tasks in the order of their arrival.
+/// A thread-safe FIFO queue of tasks, which can be closed.
 pub(super) struct Tasks<T> {
     state: Mutex<State<T>>,
     arrived: Condvar,
@@ -17,22 +17,23 @@ struct State<T> {
 }
 
 impl<T> Tasks<T> {
-    /// No tasks yet.
+    /// Creates an empty queue.
     pub(super) fn new() -> Tasks<T> {
         Tasks { state: Mutex::new(State { waiting: VecDeque::new(), open: true }), arrived: Condvar::new() }
     }
 
-    /// How many tasks wait.
+    /// Returns the number of queued tasks.
     pub(super) fn len(&self) -> usize {
         lock(&self.state).waiting.len()
     }
 
-    /// Those that have waited longest, at most `max`; empty if none waits.
+    /// Removes and returns up to `max` of the oldest tasks, without blocking.
     pub(super) fn take(&self, max: usize) -> Vec<T> {
         lock(&self.state).take(max)
     }
 
-    /// The same, but waits for the first. Empty once the queue is closed.
+    /// Blocks until a task is queued, then removes and returns up to `max` of the oldest tasks. Returns no
+    /// tasks once the queue is closed.
     pub(super) fn wait(&self, max: usize) -> Vec<T> {
         let mut state = lock(&self.state);
         while state.open && state.waiting.is_empty() {
@@ -41,7 +42,8 @@ impl<T> Tasks<T> {
         state.take(max)
     }
 
-    /// Takes no more tasks, and drops those that wait: outside the lock, as their destructors may schedule.
+    /// Closes the queue and drops the queued tasks. They are dropped outside the lock, because their
+    /// destructors may schedule tasks.
     pub(super) fn close(&self) {
         let mut state = lock(&self.state);
         state.open = false;

@@ -1,4 +1,4 @@
-//! Tests of both drivers.
+//! Tests of the thread driver and the manual driver for workers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,7 +8,7 @@ use super::manual::ManualWorker;
 use super::threads::Worker;
 use super::{Runnable, Scheduler, Stopped};
 
-/// A number to be remembered, and something that counts its end.
+/// A task with a number, and a counter that is incremented when the task is dropped.
 #[derive(Debug)]
 struct Task(u32, Arc<AtomicUsize>);
 
@@ -18,7 +18,7 @@ impl Drop for Task {
     }
 }
 
-/// Tells the test what it runs, and goes on when the test says so.
+/// A runner that reports each task to the test, and blocks until the test lets it continue.
 struct Runner {
     started: Sender<u32>,
     go: Receiver<()>,
@@ -31,12 +31,12 @@ impl Runnable for Runner {
         let [task] = &tasks[..] else { panic!("{tasks:?}") };
         self.started.send(task.0).expect("the test listens");
         assert!(task.0 < 100, "as planned");
-        // The test may have gone already.
+        // The test may have finished already.
         let _ = self.go.recv();
     }
 }
 
-/// Takes three tasks at a time.
+/// A runner that takes batches of up to three tasks.
 struct Gatherer {
     started: Sender<Vec<u32>>,
     go: Receiver<()>,
@@ -115,7 +115,7 @@ fn stopping_finishes_the_task_under_way_and_drops_the_rest() {
     let (worker, scheduler) = Worker::start("test", runner).unwrap();
     schedule(&scheduler, 0..3, &dropped);
     assert_eq!(started.recv(), Ok(0));
-    // The stop is under way once tasks are refused; only then may the first task end.
+    // The stop has begun once new tasks are rejected. Only then may the first task finish.
     let (other, count) = (scheduler.clone(), dropped.clone());
     let helper = std::thread::Builder::new().spawn(move || {
         let mut refused = 0;

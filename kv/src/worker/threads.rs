@@ -6,7 +6,7 @@ use super::queue::Tasks;
 use super::{Runnable, Scheduler};
 use crate::sync::thread;
 
-/// A thread that works off tasks in the order in which they were scheduled. Dropping it stops it.
+/// A thread that runs tasks in the order in which they were scheduled. Dropping the worker stops the thread.
 pub struct Worker {
     /// Closes the queue.
     close: Box<dyn Fn() + Send + Sync>,
@@ -14,10 +14,10 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// Starts a worker.
+    /// Starts a worker thread called `name`. Returns the worker, and the handle that queues tasks for it.
     ///
     /// # Errors
-    /// If the operating system refuses a thread.
+    /// Fails if the thread cannot be spawned.
     pub fn start<R>(name: &str, mut runnable: R) -> std::io::Result<(Worker, Scheduler<R::Task>)>
     where
         R: Runnable + 'static,
@@ -38,8 +38,9 @@ impl Worker {
         Ok((worker, Scheduler::new(tasks)))
     }
 
-    /// Stops it: the batch under way is finished, the tasks behind it are dropped, and the scheduler gives further ones back.
-    /// Returns when the thread has ended. A panic of the runner goes on here. Must not be called by the runner.
+    /// Stops the worker, and blocks until its thread has exited. The current batch is finished, queued tasks
+    /// are dropped, and new tasks are rejected. If the runner panicked, the panic resumes here. Must not be
+    /// called by the runner.
     pub fn stop(mut self) {
         self.end();
     }

@@ -1,4 +1,4 @@
-//! A disk that counts what is asked of it, stops at a chosen call, and loses what was not synced.
+//! A simulated disk that counts its calls, fails at a chosen call, and loses unsynced data in a power loss.
 
 use std::collections::BTreeMap;
 use std::io::{self, Cursor};
@@ -10,7 +10,8 @@ use bytes::Bytes;
 use kv::engine::{Cf, Engine, Engines, Error, Iter, MemEngine, Read, Result, Snapshot, WriteBatch};
 use kv::snap::{SnapFile, SnapFiles};
 
-/// Goes off at the n-th call that changes anything on any part of the disk: that call, and all later ones, fail.
+/// A countdown of the calls that modify any part of the disk. When it runs out, that call and all later ones
+/// fail.
 #[derive(Debug)]
 pub struct Fuse(AtomicUsize);
 
@@ -19,13 +20,13 @@ impl Fuse {
         Arc::new(Fuse(AtomicUsize::new(calls)))
     }
 
-    /// Takes one call, if there is one left.
+    /// Counts one call, and returns whether the call may succeed.
     fn burn(&self) -> bool {
         let left = |calls: usize| calls.checked_sub(1);
         self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).is_ok()
     }
 
-    /// Sets how many calls are left.
+    /// Sets the number of calls that still succeed.
     pub fn blow_after(&self, calls: usize) {
         self.0.store(calls, Ordering::Relaxed);
     }
@@ -35,7 +36,7 @@ impl Fuse {
     }
 }
 
-/// One database: batches in order, of which the first so many are synced.
+/// A simulated database: the list of its write batches, of which a prefix is synced.
 pub struct Db {
     fuse: Arc<Fuse>,
     reads: AtomicUsize,
@@ -63,7 +64,7 @@ impl Db {
         Db { fuse: fuse.clone(), reads: AtomicUsize::new(0), on_write: Mutex::default(), shown, log }
     }
 
-    /// What is left of it if the power goes now, and `kept` of the batches that were not synced survive.
+    /// Returns the database after a power loss in which the first `kept` unsynced batches survive.
     fn after_power_loss(&self, kept: usize, fuse: &Arc<Fuse>) -> Db {
         let log = self.log.lock().unwrap();
         Db::with(fuse, log.batches[..log.synced + kept].to_vec())
@@ -74,12 +75,12 @@ impl Db {
         *self.on_write.lock().unwrap() = Some(Box::new(hook));
     }
 
-    /// How often it has been read.
+    /// Returns the number of reads from the database.
     pub fn reads(&self) -> usize {
         self.reads.load(Ordering::Relaxed)
     }
 
-    /// How many keys there are.
+    /// Returns the number of keys in `cf`.
     pub fn range_count(&self, cf: Cf) -> usize {
         self.range(cf, Bound::Unbounded, Bound::Unbounded).unwrap().count()
     }
@@ -135,11 +136,11 @@ impl Engine for Db {
 struct Contents {
     bytes: Vec<u8>,
     synced: usize,
-    /// Whether its name survives.
+    /// Whether the file's directory entry survives a power loss.
     durable: bool,
 }
 
-/// Files that forget what was not synced.
+/// Simulated snapshot files, which lose unsynced data in a power loss.
 #[derive(Clone)]
 pub struct Files {
     fuse: Arc<Fuse>,
@@ -177,7 +178,7 @@ impl Files {
         *self.at_open.lock().unwrap() = Some(Box::new(hook));
     }
 
-    /// Changes a file behind the back of everybody.
+    /// Modifies the contents of a file directly, to simulate corruption.
     pub fn damage(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
         let files = self.files.lock().unwrap();
         change(&mut files.get(name).expect("the file is there").lock().unwrap().bytes);
@@ -246,7 +247,7 @@ impl SnapFile for File {
     }
 }
 
-/// Everything that one store has on disk.
+/// The simulated disk of one store: both databases and the snapshot files.
 #[derive(Clone)]
 pub struct Disk {
     pub fuse: Arc<Fuse>,
@@ -256,7 +257,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// An empty disk that fails after so many calls.
+    /// Creates an empty disk that fails after `calls` modifying calls.
     pub fn new(calls: usize) -> Disk {
         let fuse = Fuse::new(calls);
         Disk {
@@ -271,7 +272,8 @@ impl Disk {
         Engines { raft: self.raft.clone(), kv: self.kv.clone() }
     }
 
-    /// The disk after the power went: `raft` and `kv` of the batches that were not synced survive.
+    /// Returns the disk after a power loss in which `raft` unsynced batches of raftdb and `kv` of kvdb
+    /// survive.
     pub fn after_power_loss(&self, raft: usize, kv: usize, calls: usize) -> Disk {
         let fuse = Fuse::new(calls);
         Disk {
@@ -282,13 +284,14 @@ impl Disk {
         }
     }
 
-    /// All the ways in which it can come out of a power loss: how many batches of raftdb and of kvdb survive.
+    /// Returns all possible results of a power loss, as the numbers of unsynced batches that survive in
+    /// raftdb and in kvdb.
     pub fn losses(&self) -> Vec<(usize, usize)> {
         let (raft, kv) = (self.raft.unsynced(), self.kv.unsynced());
         (0..=raft).flat_map(|raft| (0..=kv).map(move |kv| (raft, kv))).collect()
     }
 
-    /// The disk after the death of the process: everything written is there.
+    /// Returns the disk after a process crash, in which all written data survives.
     pub fn after_kill(&self) -> Disk {
         self.after_power_loss(self.raft.unsynced(), self.kv.unsynced(), usize::MAX)
     }

@@ -1,4 +1,4 @@
-//! What a peer starts with, and what it refuses to start with.
+//! Tests the state that a peer loads at startup, and the inconsistent states that it rejects.
 
 use bytes::Bytes;
 use kv::engine::{Cf, Engine, WriteBatch};
@@ -15,7 +15,7 @@ pub fn empty() -> Disk {
     Disk::new(usize::MAX)
 }
 
-/// A disk on which the region was bootstrapped.
+/// Returns a disk on which the region has been bootstrapped.
 pub fn bootstrapped() -> Disk {
     let disk = empty();
     put_region(&disk, PeerState::Normal);
@@ -61,7 +61,7 @@ fn put_entry(disk: &Disk, index: u64, term: u64) {
     disk.raft.write(batch).unwrap();
 }
 
-/// Applied, truncated, first and last index, terms of the applied and of the last entry.
+/// Returns the applied, truncated, first and last index, and the terms of the applied and the last entry.
 fn bounds(node: &Node) -> [u64; 6] {
     let storage = &node.storage;
     [
@@ -107,7 +107,7 @@ fn a_split_keeps_a_vote_that_messages_brought_before_it() {
     for (found, expected) in [
         ((9, 3, 0), (9, 3, 5)),
         ((5, 3, 0), (5, 3, 5)),
-        // A term that the new region is already beyond.
+        // A term below the new region's initial term is not kept.
         ((4, 3, 0), (5, 0, 5)),
     ] {
         let disk = empty();
@@ -150,7 +150,7 @@ fn what_is_applied_counts_as_committed() {
     assert_eq!(bounds(&node), [6, 5, 6, 6, 6, 6]);
 }
 
-/// Starting on this disk is refused, with these words.
+/// Asserts that starting on `disk` fails with an error that contains all `words`.
 fn refused(disk: Disk, words: &[&str]) {
     let told = Node::start(disk).err().expect("the disk is refused").to_string();
     for word in words.iter().chain(&["store 1, region 7", "keep its directory"]) {
@@ -158,7 +158,7 @@ fn refused(disk: Disk, words: &[&str]) {
     }
 }
 
-/// Bootstrapped, with entries 6 to 9 of term 6, and 8 applied.
+/// Returns a bootstrapped disk with entries 6 to 9 of term 6, applied up to index 8.
 fn with_entries() -> Disk {
     let disk = bootstrapped();
     for index in 6..=9 {

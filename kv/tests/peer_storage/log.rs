@@ -1,4 +1,4 @@
-//! Entries: what is on disk and in memory after appends, compactions and restarts.
+//! Tests the log entries on disk and in the cache after appends, compactions and restarts.
 
 use std::ops::Bound;
 
@@ -23,7 +23,7 @@ fn append(entries: Vec<Entry>) -> Ready {
     Ready { entries, hard_state: Some(hard_state(term, 1, 5)), must_sync: true, ..Ready::default() }
 }
 
-/// Indexes of all entries on disk.
+/// Returns the indexes of all log entries on disk.
 pub fn on_disk(disk: &Disk) -> Vec<u64> {
     let pairs = disk.raft.range(Cf::Raft, Bound::Unbounded, Bound::Unbounded).unwrap();
     pairs.filter_map(|pair| keys::decode_raft_log_key(&pair.unwrap().0)).map(|(_, index)| index).collect()
@@ -254,18 +254,19 @@ fn a_write_that_fails_stops_the_collector() {
     assert_eq!(on_disk(&node.disk).len(), 7);
 }
 
-/// One step of a random life of a log.
+/// One randomly generated operation on a log.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Appends so many entries so far before the end, if nothing applied is touched.
+    /// Appends entries, starting `back` positions before the end of the log, without overwriting applied
+    /// entries.
     Append {
         back: u64,
         count: u64,
         bytes: usize,
     },
-    /// Applies so many.
+    /// Applies this number of entries.
     Apply(u64),
-    /// Compacts so many.
+    /// Compacts this number of entries.
     Compact(u64),
     ForgetCache(u64),
     Restart,
@@ -287,14 +288,14 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// A peer storage answers like a plain vector of entries, whatever happened before.
+    /// After any sequence of operations, a peer storage returns the same entries as a plain vector.
     #[test]
     fn the_log_is_a_vector(
         steps in prop::collection::vec(step(), 1..40),
         asked in prop::collection::vec((0..60u64, 0..60u64, 0..1000u64), 1..20),
     ) {
         let mut node = Node::start(bootstrapped()).unwrap();
-        // `model[i]` has index i + 6; compacted ones stay in it.
+        // `model[i]` is the entry at index i + 6. Compacted entries stay in the model.
         let mut model: Vec<Entry> = Vec::new();
         let mut term = 5;
         for step in steps {

@@ -1,5 +1,5 @@
-//! Peer storage and the workers that belong to it, on a disk that can lose its power: what is written when, what survives, and
-//! what a peer makes of what it finds.
+//! Tests the peer storage and its workers on a simulated disk with power losses: the order of writes, the
+//! data that survives, and crash recovery.
 
 // Everything here is test code, helpers included.
 #![allow(clippy::unwrap_used)]

@@ -1,4 +1,5 @@
-//! What the tests' region is about: an entry sets one key, so that the data at any index is known.
+//! The model of the test region. Each entry sets one known key, so the expected data at any index can be
+//! computed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ pub fn limits() -> SnapLimits {
     SnapLimits { sending_max: 2, receiving_max: 2, bytes_max: 1 << 20, free_bytes_min: 0 }
 }
 
-/// A region from `start` to `end`, with three peers.
+/// Returns the test region with the range from `start` to `end` and three peers.
 pub fn region(start: &str, end: &str) -> Region {
     let key = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     Region {
@@ -32,7 +33,7 @@ pub fn region(start: &str, end: &str) -> Region {
     }
 }
 
-/// The same, as a peer knows it that a message created.
+/// Returns the test region as an uninitialized peer knows it: with only an id.
 pub fn unknown_region() -> Region {
     Region { id: REGION, ..Region::default() }
 }
@@ -41,7 +42,7 @@ pub fn entry(index: u64, term: u64) -> Entry {
     Entry { index, term, data: format!("{index}@{term}").into_bytes().into(), ..Entry::default() }
 }
 
-/// Entries `from..=to` of one term.
+/// Returns the entries `from..=to`, all with `term`.
 pub fn entries(from: u64, to: u64, term: u64) -> Vec<Entry> {
     (from..=to).map(|index| entry(index, term)).collect()
 }
@@ -50,7 +51,8 @@ pub fn hard_state(term: u64, vote: u64, commit: u64) -> HardState {
     HardState { term, vote, commit }
 }
 
-/// Key and family that entry `index` sets; to its index, so that a wrong order shows.
+/// Returns the column family, key and value that entry `index` writes. The value is the index, so that
+/// applying out of order is detected.
 pub fn write_of(index: u64) -> (Cf, Bytes, Bytes) {
     let cf = Cf::DATA[(index % 3) as usize];
     let key = format!("{}{}", (b'b' + (index % 11) as u8) as char, index % 5);
@@ -59,7 +61,7 @@ pub fn write_of(index: u64) -> (Cf, Bytes, Bytes) {
 
 type Data = BTreeMap<(Cf, Bytes), Bytes>;
 
-/// The region's data when everything up to `index` is applied.
+/// Returns the region's expected data after the log is applied up to `index`.
 pub fn data_at(index: u64, region: &Region) -> Data {
     let writes = (6..=index).map(write_of);
     let data: Data = writes.map(|(cf, key, value)| ((cf, key), value)).collect();
@@ -70,14 +72,14 @@ pub fn in_region(key: &[u8], region: &Region) -> bool {
     key >= &region.start_key[..] && (region.end_key.is_empty() || key < &region.end_key[..])
 }
 
-/// All user data of an engine.
+/// Returns all user data in `db`.
 pub fn data_of(db: &dyn Read) -> Data {
     use std::ops::Bound::Unbounded;
     let pairs = |cf| db.range(cf, Unbounded, Unbounded).unwrap().map(move |pair| (cf, pair.unwrap()));
     Cf::DATA.into_iter().flat_map(pairs).map(|(cf, (key, value))| ((cf, key), value)).collect()
 }
 
-/// A leader's engine that has applied everything up to `index`, in a region without bounds.
+/// Returns a leader's engine that has applied the log up to `index`, for a region that covers all keys.
 pub fn leader_at(index: u64) -> MemEngine {
     let engine = MemEngine::new();
     let mut batch = WriteBatch::new();
@@ -88,7 +90,8 @@ pub fn leader_at(index: u64) -> MemEngine {
     engine
 }
 
-/// A snapshot of `region` at a position, as a leader makes it, and its file.
+/// Generates a snapshot of `region` at `index` and `term` as a leader would, and returns it with the contents
+/// of its file.
 pub fn leaders_snapshot(region: &Region, index: u64, term: u64) -> (Snapshot, Vec<u8>) {
     let disk = Disk::new(usize::MAX);
     let snaps = SnapManager::open(Arc::new(disk.files), limits(), &Default::default()).unwrap();

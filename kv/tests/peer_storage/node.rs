@@ -1,4 +1,5 @@
-//! One peer with its workers, driven by hand: what the raftstore does around a peer storage, in few lines.
+//! A minimal stand-in for the raftstore: one peer storage and its workers, which the test drives step by
+//! step.
 
 use std::sync::{Arc, Mutex};
 
@@ -23,7 +24,7 @@ use crate::model::{REGION, in_region, limits, unknown_region, write_of};
 
 pub const CACHE_BYTES: u64 = 1000;
 
-/// Remembers what it was told.
+/// An observer that records the store's events.
 #[derive(Default)]
 pub struct Listener(Mutex<Vec<StoreEvent>>);
 
@@ -41,7 +42,7 @@ impl Observer for Listener {
     fn on_peer(&self, _: PeerStatus) {}
 }
 
-/// Mailboxes that nobody reads.
+/// A `Mailboxes` implementation that delivers no messages.
 pub struct Nowhere;
 
 impl Mailboxes for Nowhere {
@@ -75,14 +76,14 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a store on this disk: the region that kvdb knows, or a peer that a message creates.
+    /// Starts a store on `disk`, with the region from kvdb, or with an uninitialized peer if kvdb has none.
     pub fn start(disk: Disk) -> Result<Node> {
         let known = states::load_region_state(&*disk.kv, REGION)?;
         let region = known.and_then(|state| state.region).unwrap_or_else(unknown_region);
         Node::start_as(disk, region)
     }
 
-    /// Starts a store whose region is this one, whatever kvdb says.
+    /// Starts a store on `disk` with `region`, regardless of the region state in kvdb.
     pub fn start_as(disk: Disk, region: Region) -> Result<Node> {
         let applying = applying_snapshots(&*disk.kv)?;
         let files = Arc::new(disk.files.clone());
@@ -104,7 +105,8 @@ impl Node {
         Ok(Node { disk, storage, snaps, maker, worker, gc, listener, fatal, pin: None })
     }
 
-    /// A round of the poller: kvdb, synced, if it has writes; then raftdb; then memory.
+    /// Persists `ready` as a poller would: writes and fsyncs kvdb if needed, writes raftdb, and then updates
+    /// the state in memory.
     pub fn round(&mut self, ready: &Ready) -> Result<Option<ApplySnapResult>> {
         let mut writes = RoundWrites::default();
         let ctx = self.storage.save_ready_state(ready, &mut writes)?;
@@ -124,7 +126,7 @@ impl Node {
         Ok(())
     }
 
-    /// The apply side: one batch for each entry up to `index`, not synced.
+    /// Applies the entries up to `index` as an apply FSM would, with one unsynced batch per entry.
     pub fn apply_to(&mut self, index: u64) -> Result<()> {
         for index in self.storage.applied_index() + 1..=index {
             let entry = &self.storage.entries(index, index + 1, u64::MAX)?[0];
@@ -142,19 +144,19 @@ impl Node {
         Ok(())
     }
 
-    /// The apply side executes a compaction; the collector follows.
+    /// Applies a log compaction up to `index`, and then runs the raftlog-gc worker.
     pub fn compact_to(&mut self, index: u64) -> Result<()> {
         self.truncate_to(index)?;
         self.collect(index + 1);
         self.alive()
     }
 
-    /// The collector gets one task.
+    /// Runs one task of the raftlog-gc worker, which deletes entries below `end_index`.
     pub fn collect(&mut self, end_index: u64) {
         self.gc.run(vec![RaftLogGcTask { region_id: REGION, end_index }]);
     }
 
-    /// The apply side executes a compaction.
+    /// Applies a log compaction up to `index`, without deleting the entries.
     pub fn truncate_to(&mut self, index: u64) -> Result<()> {
         let mut state = *self.storage.apply_state();
         let term = self.storage.term(index)?;
@@ -166,7 +168,7 @@ impl Node {
         Ok(())
     }
 
-    /// The file of a snapshot arrives, and the peer that gets its message keeps it.
+    /// Receives the file of a snapshot and pins it, as the peer that gets the snapshot message would.
     pub fn receive(&mut self, snapshot: &Snapshot, file: &[u8]) -> kv::snap::Result<()> {
         let mut receiver = self.snaps.begin_receiving(snapshot)?;
         for chunk in file.chunks(100) {
@@ -178,24 +180,25 @@ impl Node {
         Ok(())
     }
 
-    /// The peer loses interest in the file that it has pinned.
+    /// Releases the peer's pin on the received snapshot file.
     pub fn unpin(&mut self) {
         self.pin = None;
     }
 
-    /// The region worker does all it has to do.
+    /// Runs all queued tasks of the region worker.
     pub fn work(&mut self) -> Result<()> {
         while self.worker.run_batch() {}
         self.alive()
     }
 
-    /// The snapshot worker does all it has to do.
+    /// Runs all queued tasks of the snapshot worker.
     pub fn make(&mut self) -> Result<()> {
         while self.maker.run_batch() {}
         self.alive()
     }
 
-    /// The snapshot worker, to be run by somebody else; this store makes no snapshots from now on.
+    /// Takes the snapshot worker, so that the test can run it separately. This store generates no snapshots
+    /// afterwards.
     pub fn take_maker(&mut self) -> ManualWorker<SnapshotRunner> {
         std::mem::replace(&mut self.maker, maker(&self.snaps, &self.listener, &self.fatal))
     }
@@ -208,17 +211,17 @@ impl Node {
         self.worker.scheduler().schedule(task).unwrap();
     }
 
-    /// Whether the store has not been stopped.
+    /// Returns an error if the store has stopped.
     pub fn alive(&self) -> Result<()> {
         if self.fatal.is_stopped() { Err(Error::Invalid("stopped".to_owned())) } else { Ok(()) }
     }
 
-    /// Everything dies; what was written is there at the next start.
+    /// Restarts the store after a process crash, in which all written data survives.
     pub fn restart(self) -> Node {
         Node::start(self.disk.after_kill()).unwrap()
     }
 
-    /// The power goes, and nothing that was not synced survives.
+    /// Restarts the store after a power loss, in which all unsynced data is lost.
     pub fn restart_after_power_loss(self) -> Node {
         Node::start(self.disk.after_power_loss(0, 0, usize::MAX)).unwrap()
     }

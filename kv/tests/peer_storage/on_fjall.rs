@@ -1,4 +1,5 @@
-//! The way of a snapshot on the engines and files of production: what the other tests show in memory holds there too.
+//! Tests a snapshot from generation to installation on the production engine and on real files. The other
+//! tests use in-memory ones.
 
 use std::collections::BTreeSet;
 use std::path::Path;

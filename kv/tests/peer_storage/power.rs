@@ -1,5 +1,6 @@
-//! A life with two snapshots in it, cut short at every call to the disk, with every way in which the two databases can lose what
-//! was not synced; and each restart cut short as well.
+//! Tests crash recovery. A scenario with several snapshots is interrupted at every disk call, with every
+//! combination of unsynced batches that the two databases can lose. Each restart is interrupted in the same
+//! way.
 
 use kv::engine::Engine;
 use kv::raftstore::peer_storage::RoundWrites;
@@ -15,25 +16,26 @@ use crate::model::{REGION, data_at, data_of, entries, hard_state, in_region, lea
 use crate::node::Node;
 use crate::snapshot::install;
 
-/// What the peer has promised to others: it must survive everything.
+/// The state that the peer has acknowledged to other peers, which must survive every crash.
 #[derive(Clone, Debug, Default)]
 struct Promises {
-    /// Term and vote.
+    /// The persisted term and vote.
     vote: (u64, u64),
-    /// Last entry acknowledged: index and term.
+    /// Index and term of the last acknowledged entry.
     last: (u64, u64),
-    /// Highest index known to be committed, so that no snapshot and no leader takes it back.
+    /// The highest index that is known to be committed, which no snapshot or leader may overwrite.
     committed: u64,
 }
 
-/// One life. Stops at the first failing call; `promises` are those that were made by then.
+/// Runs the scenario until the first disk call fails. `promises` then holds the state that was acknowledged
+/// so far.
 fn live(node: &mut Node, promises: &mut Promises) -> Result<()> {
-    // A message creates the peer: it votes, and gets a snapshot with entries behind it.
+    // A Raft message creates the peer. It votes, and receives a snapshot that is followed by entries.
     round(node, promises, Ready { hard_state: Some(state(6, 0)), must_sync: true, ..Ready::default() })?;
     let following = Ready { entries: entries(11, 12, 6), hard_state: Some(state(6, 12)), ..Ready::default() };
     take_snapshot(node, promises, &region("", ""), (10, 6), following)?;
     node.apply_to(12)?;
-    // Entries, of which some are replaced by those of another leader.
+    // It appends entries, some of which a later leader overwrites.
     round(node, promises, append(13, 20, 6, 15))?;
     node.apply_to(15)?;
     round(node, promises, append(16, 18, 7, 15))?;
@@ -41,20 +43,21 @@ fn live(node: &mut Node, promises: &mut Promises) -> Result<()> {
     node.apply_to(18)?;
     node.compact_to(14)?;
     round(node, promises, append(19, 45, 8, 18))?;
-    // It missed a lot: a smaller region, a log that conflicts from 19 on, and is shorter.
+    // It falls far behind, and receives a snapshot of a smaller region. The new leader's log conflicts with
+    // its own from index 19 on.
     let following = Ready { entries: entries(41, 41, 9), ..Ready::default() };
     let following = Ready { hard_state: Some(state(9, 40)), ..following };
     take_snapshot(node, promises, &region("c", "k"), (40, 9), following)?;
     round(node, promises, append(42, 44, 9, 44))?;
     node.apply_to(44)?;
     node.compact_to(43)?;
-    // And once more, with an empty log behind it.
+    // It receives another snapshot, which no entries follow.
     take_snapshot(node, promises, &region("c", "k"), (60, 9), Ready::default())?;
     round(node, promises, append(61, 62, 9, 62))?;
     node.apply_to(62)
 }
 
-/// Term, the vote that the peer gave in it, and commit index.
+/// Returns the hard state with `term`, the peer's vote in that term, and `commit`.
 fn state(term: u64, commit: u64) -> HardState {
     let vote = match term {
         6 => 2,
@@ -69,12 +72,13 @@ fn append(from: u64, to: u64, term: u64, commit: u64) -> Ready {
     Ready { entries: entries(from, to, term), hard_state, must_sync: true, ..Ready::default() }
 }
 
-/// A round; after it, the peer has promised what was in the `Ready`.
+/// Persists `ready`, and then adds its contents to the acknowledged state.
 fn round(node: &mut Node, promises: &mut Promises, ready: Ready) -> Result<()> {
     node.round(&ready)?;
     if let Some(HardState { term, vote, commit }) = ready.hard_state {
         promises.vote = (term, vote);
-        // Not synced, but applied from here on: then it must survive in one of the two.
+        // The commit index may be unsynced. Entries are applied from now on, so it must survive in one of the
+        // two databases.
         promises.committed = promises.committed.max(if ready.must_sync { commit } else { 0 });
     }
     if let Some(meta) = ready.snapshot.and_then(|snapshot| snapshot.metadata) {
@@ -104,7 +108,8 @@ fn take_snapshot(
     Ok(())
 }
 
-/// Starts on what is left, and checks that all promises are kept; then cuts that start short as well, `deeper` times.
+/// Restarts from `disk`, and checks that the acknowledged state has survived. Then also interrupts that
+/// restart, recursively up to `deeper` levels.
 fn check(disk: &Disk, promises: &Promises, deeper: usize) {
     let calls = disk.fuse.left();
     let mut node = Node::start(disk.clone()).unwrap_or_else(|error| panic!("{error}; {promises:?}"));
@@ -138,14 +143,14 @@ fn check_promises(node: &Node, promises: &Promises) {
     );
     let (index, term) = promises.last;
     let found = node.storage.term(index);
-    // Another leader's entries or snapshot may have been written by then, without being promised.
+    // Entries or a snapshot from a later leader may have been written without being acknowledged yet.
     let superseded = state.term > term || node.storage.truncated_index() >= index;
     assert!(superseded || found == Ok(term), "{promises:?}, but {found:?}");
     assert!(node.storage.last_index().unwrap() >= promises.committed, "{promises:?}");
     assert!(node.storage.applied_index() <= node.storage.last_index().unwrap());
 }
 
-/// The data is that of the applied index, and what is committed can be applied again.
+/// Checks that the data matches the applied index, and that the committed entries can be applied again.
 fn check_data(node: &mut Node, resumed: bool) {
     let state = states::load_region_state(&*node.disk.kv, REGION).unwrap();
     let Some(state) = state else {
@@ -156,7 +161,8 @@ fn check_data(node: &mut Node, resumed: bool) {
     let region = state.region.unwrap();
     let data = || {
         let mut data = data_of(&*node.disk.kv);
-        // A task to clear what lies outside may have been lost; the raftstore removes that at its start.
+        // The task that deletes data outside the region may have been lost. The raftstore deletes such data
+        // at startup.
         data.retain(|(_, key), _| in_region(key, &region));
         data
     };
@@ -204,7 +210,7 @@ fn it_can_be_cut_short_at_every_call() {
 
 #[test]
 fn a_peer_that_goes_away_is_gone_or_there() {
-    // kvdb: write, sync; raftdb: write, sync.
+    // There are four disk calls: a write and an fsync of kvdb, then of raftdb.
     for calls in 0..=4 {
         let mut node = Node::start(Disk::new(usize::MAX)).unwrap();
         live(&mut node, &mut Promises::default()).unwrap();

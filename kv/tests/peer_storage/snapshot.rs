@@ -1,4 +1,4 @@
-//! Snapshots as the peer sees them: asking for one, and being replaced by one.
+//! Tests how a peer storage requests snapshots and installs them.
 
 use std::sync::Arc;
 
@@ -19,14 +19,14 @@ use crate::log::on_disk;
 use crate::model::{REGION, data_at, data_of, entries, hard_state, leaders_snapshot, region, unknown_region};
 use crate::node::Node;
 
-/// Asks for a snapshot: there is none yet.
+/// Requests a snapshot, asserts that none is available yet, and returns the task that generates it, if any.
 fn ask(node: &mut Node) -> Option<GenSnapTask> {
     let unavailable = StorageError::SnapshotTemporarilyUnavailable;
     assert_eq!(node.storage.snapshot().unwrap_err(), unavailable.into());
     node.storage.take_gen_snap_task()
 }
 
-/// A peer with entries 6 to 12, of which 10 are applied and 8 compacted.
+/// Returns a peer with entries 6 to 12, applied up to index 10 and compacted up to index 8.
 fn leader() -> Node {
     let mut node = Node::start(bootstrapped()).unwrap();
     node.round(&append(6, 12, 6)).unwrap();
@@ -44,7 +44,8 @@ fn append(from: u64, to: u64, term: u64) -> Ready {
     }
 }
 
-/// What a follower's Raft hands out when it has taken a snapshot, and entries behind it.
+/// Returns the `Ready` of a follower that has accepted `snapshot`, with the entries of `followed_by` after
+/// it.
 pub fn install(snapshot: &Snapshot, followed_by: Ready) -> Ready {
     let index = snapshot.metadata.as_ref().unwrap().index;
     let hard_state = followed_by.hard_state.unwrap_or(hard_state(9, 2, index));
@@ -102,7 +103,7 @@ fn a_whole_round_trip_through_the_worker() {
         snapshot: kv::engine::Engine::snapshot(&*node.disk.kv),
         notifier: task.notifier,
     });
-    // What is applied later is not in it.
+    // Entries that are applied later must not appear in the snapshot.
     node.apply_to(12).unwrap();
     node.make().unwrap();
     let snapshot = node.storage.snapshot().unwrap();
@@ -287,7 +288,7 @@ fn a_snapshot_of_another_region_is_refused() {
     }
 }
 
-/// A follower that has just begun to install a snapshot.
+/// Returns a follower that has just begun to install a snapshot.
 fn installing() -> Node {
     let mut node = leader();
     let (snapshot, file) = leaders_snapshot(&region("", ""), 30, 8);
@@ -315,7 +316,7 @@ fn an_installation_under_way_is_cancelled_between_two_batches() {
     let canceller = job.clone();
     node.disk.files.at_next_open(move || assert!(!canceller.cancel(), "the worker is at it"));
     node.schedule(RegionTask::Apply { region_id: REGION, job: job.clone() });
-    // The one that the storage scheduled is cancelled before it begins.
+    // Cancel the installation that the storage scheduled before it starts.
     assert!(node.storage.cancel_applying_snap());
     node.work().unwrap();
     assert_eq!(job.status(), JobStatus::Cancelled);
@@ -342,7 +343,7 @@ fn no_more_data_is_written_once_an_installation_is_cancelled() {
     let mut expected = data_of(&*node.disk.kv);
     node.work().unwrap();
     assert_eq!(job.status(), JobStatus::Cancelled);
-    // The first block holds the first family; the others stay as they were.
+    // The first block holds the first column family. The other column families are unchanged.
     expected.retain(|(cf, _), _| *cf != Cf::Default);
     expected.extend(data_at(30, &region("", "")).into_iter().filter(|((cf, _), _)| *cf == Cf::Default));
     assert_eq!(data_of(&*node.disk.kv), expected);
@@ -402,7 +403,7 @@ fn a_failing_disk_stops_an_installation() {
         before - node.disk.fuse.left()
     };
     assert!(calls > 5, "{calls}");
-    // Deleting the file comes last, and is no reason to stop.
+    // The last call deletes the file, and its failure does not stop the store.
     for calls in 0..calls - 1 {
         let mut node = Node::start(node.disk.after_kill()).unwrap();
         node.disk.fuse.blow_after(calls);
@@ -415,7 +416,7 @@ fn a_failing_disk_stops_an_installation() {
 fn a_file_with_keys_of_others_is_not_installed() {
     let (whole, file) = leaders_snapshot(&region("", ""), 30, 8);
     let (part, _) = leaders_snapshot(&region("c", "k"), 30, 8);
-    // The message says region c to k, and describes the file of the whole.
+    // The message names the range from c to k, but describes the file of the whole key space.
     let mut data: proto::raft_serverpb::RaftSnapshotData = prost::Message::decode(&whole.data[..]).unwrap();
     data.region = Some(region("c", "k"));
     let forged = Snapshot { data: prost::Message::encode_to_vec(&data).into(), metadata: part.metadata };

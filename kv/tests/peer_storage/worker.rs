@@ -1,4 +1,4 @@
-//! Clearing ranges, and deleting stale files: what workers do beside making and installing snapshots.
+//! Tests the workers' other tasks: deleting key ranges and deleting stale snapshot files.
 
 use kv::clock::Micros;
 use kv::engine::{Cf, Engine, WriteBatch};

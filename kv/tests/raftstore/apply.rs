@@ -1,4 +1,5 @@
-//! Committed entries become data, answers and reports: each exactly once, and in order.
+//! Tests that the apply FSM turns committed entries into data, responses and reports, exactly once and in
+//! order.
 
 use std::sync::atomic::Ordering;
 
@@ -159,8 +160,8 @@ fn a_range_is_deleted_with_what_was_put_just_before() {
     assert!(side.value("a").is_some());
 }
 
-/// Applies a deletion of 100 keys in batches of 100 bytes, of which `batches` are written before the store dies; then, if it has
-/// died, once more. Returns whether it was alive at the end of the first time.
+/// Applies a range deletion of 100 keys in batches of 100 bytes, on a store that crashes after `batches`
+/// batches. After a crash, applies it again. Returns whether the first attempt completed.
 fn delete_much(batches: usize) -> bool {
     let config = RaftStoreConfig { apply_batch_bytes_max: 100, ..RaftStoreConfig::default() };
     let first = ApplySide::new();
@@ -196,7 +197,7 @@ fn delete_much(batches: usize) -> bool {
 #[test]
 fn a_long_range_is_deleted_in_bounded_batches_and_a_death_between_any_two_is_harmless() {
     let needed = (0..50).find(|&batches| delete_much(batches)).expect("it does end");
-    // 400 bytes of keys: three batches ahead, one before them, one behind them.
+    // The 400 bytes of keys need three batches of deletions, plus one batch before and one after them.
     assert_eq!(needed, 5);
 }
 
@@ -205,7 +206,7 @@ fn an_overwritten_command_is_stale_and_answered_once() {
     let mut side = ApplySide::new();
     let (old, proposal, _) = side.proposed(&command(vec![put("a", "old")]));
     side.round(vec![ApplyMsg::Proposals(vec![proposal])]);
-    // Another leader's entry has taken its place.
+    // An entry from another leader has overwritten the proposal.
     side.next = 6;
     side.term = 7;
     let (new, _, entry) = side.proposed(&command(vec![put("a", "new")]));
@@ -252,7 +253,7 @@ fn a_failed_write_answers_nobody_and_stops_the_store() {
     assert!(side.reports().is_empty());
     let events = side.observer.events.lock().unwrap().clone();
     assert!(matches!(&events[..], [StoreEvent::Fatal { .. }]), "{events:?}");
-    // Not even when the disk comes back.
+    // The store stays stopped even if the disk works again.
     side.engine.fails.store(false, Ordering::SeqCst);
     side.apply(&[command(vec![put("b", "1")])]);
     assert_eq!(side.value("b"), None);

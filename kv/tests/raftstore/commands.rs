@@ -1,4 +1,4 @@
-//! What a peer answers at once, and that it answers everything exactly once.
+//! Tests which commands a peer responds to immediately, and that every command gets exactly one response.
 
 use std::sync::{Arc, Mutex};
 
@@ -39,7 +39,7 @@ impl Fixture {
         (1..=3).find(|id| *id != self.leader).unwrap()
     }
 
-    /// A command as a client that knows everything would send it.
+    /// Builds a command with the current leader and epoch in its header.
     fn command(&self, requests: Vec<proto::raft_cmdpb::Request>) -> RaftCmdRequest {
         let mut command = command(requests);
         let header = command.header.as_mut().unwrap();
@@ -47,7 +47,7 @@ impl Fixture {
         command
     }
 
-    /// What the command is told, with nothing but the stores' own work.
+    /// Sends `request` to `store`, lets the cluster run without ticks, and returns the response.
     fn answer(&mut self, store: u64, request: RaftCmdRequest) -> proto::raft_cmdpb::RaftCmdResponse {
         let slot = self.cluster.command(store, request);
         self.cluster.settle();
@@ -203,7 +203,7 @@ fn reads_that_wait_for_a_quorum_end_when_the_leadership_does() {
     for mode in [ReadMode::Index, ReadMode::Lease] {
         let mut fixture = Fixture::new(mode);
         let old = fixture.leader;
-        // Long enough for any lease to be over.
+        // Partition the old leader until any lease has expired.
         fixture.cluster.cut.insert(old);
         for _ in 0..8 {
             fixture.cluster.tick();
@@ -291,14 +291,14 @@ fn a_leader_with_a_lease_reads_without_asking_anybody() {
     take(&read).unwrap();
 }
 
-/// Whether a read is served at once, on the reader's thread.
+/// Returns whether store `id` serves a read immediately, on the caller's thread.
 fn reads_at_once(cluster: &Cluster, id: u64) -> bool {
     let read = cluster.read_locally(id);
     let at_once = read.lock().unwrap().is_some();
     at_once && take(&read).unwrap().get_cf(Cf::Default, b"a").unwrap().is_some()
 }
 
-/// A leader whose lease has just been confirmed.
+/// Returns a cluster whose leader's lease has just been confirmed.
 fn leased() -> Fixture {
     let mut fixture = Fixture::new(ReadMode::Lease);
     for _ in 0..20 {
@@ -352,7 +352,7 @@ fn under_a_lease_the_sender_may_claim_any_term() {
 }
 
 impl Fixture {
-    /// The wish that this store shall lead.
+    /// Builds a request to transfer leadership to store `store_id`.
     fn transfer(&self, store_id: u64) -> RaftCmdRequest {
         let transfer = TransferLeaderRequest { peer: Some(Peer::voter(store_id * 10, store_id)) };
         let admin = AdminRequest {
@@ -368,7 +368,7 @@ impl Fixture {
 fn a_lease_ends_with_an_offer_of_leadership_and_with_leadership() {
     let mut fixture = leased();
     let (old, new) = (fixture.leader, fixture.follower());
-    // The order to campaign is lost, or comes much later.
+    // The `MsgTimeoutNow` for the transfer target is lost or long delayed.
     fixture.cluster.cut.insert(new);
     fixture.cluster.command(old, fixture.transfer(new));
     fixture.cluster.run_raft(old);
@@ -382,7 +382,8 @@ fn a_lease_ends_with_an_offer_of_leadership_and_with_leadership() {
     assert!(!reads_at_once(&fixture.cluster, old), "the offer cannot be taken back in this term");
 }
 
-/// Also if the offer is taken back in the round that has made it: the order to campaign is in the outbox already.
+/// This also holds if the transfer is aborted in the round that started it, because `MsgTimeoutNow` is
+/// already queued for sending.
 #[test]
 fn nobody_reads_under_a_lease_when_another_peer_is_told_to_campaign() {
     for taken_back in [false, true] {
@@ -410,8 +411,8 @@ fn nobody_reads_under_a_lease_when_another_peer_is_told_to_campaign() {
     }
 }
 
-/// Ticks of 100 ms, five of them an election timeout. A heartbeat leaves at t and is answered; then its sender is cut off, and
-/// another may lead and write from t + 400 on.
+/// A tick is 100 ms, and the election timeout is five ticks. A heartbeat is sent at time t and acknowledged,
+/// and then the leader is partitioned. Another leader may accept writes from t + 400 ms on.
 #[test]
 fn a_lease_ends_before_another_leader_may_write() {
     let config = RaftStoreConfig {
@@ -431,7 +432,7 @@ fn a_lease_ends_before_another_leader_may_write() {
         for _ in 0..ticks_later {
             cluster.tick();
         }
-        // The read that goes the long way, and is confirmed by Raft's lease.
+        // This read goes through the peer, and Raft confirms it with its lease.
         let read = cluster.read(leader);
         cluster.run_alone(leader);
         take(&read).unwrap();
@@ -443,7 +444,8 @@ fn a_lease_ends_before_another_leader_may_write() {
     assert_eq!([0, 1, 2].map(served), [[true, false, false]; 3]);
 }
 
-/// Raft counts few ticks since the last heartbeat that was answered, as the process stood still. It would answer at once.
+/// The process was paused, so Raft has counted few ticks since the last acknowledged heartbeat, and would
+/// confirm the read immediately.
 #[test]
 fn a_read_whose_lease_is_over_by_the_clock_goes_through_the_log() {
     let mut fixture = leased();
@@ -485,6 +487,6 @@ fn every_command_is_answered_once_whatever_happens_to_its_leader() {
     for _ in 0..30 {
         cluster.tick();
     }
-    // The slots themselves refuse a second answer.
+    // Each slot also asserts that it gets no second response.
     assert!(answers.iter().all(|answer| answer.lock().unwrap().is_some()));
 }

@@ -1,4 +1,5 @@
-//! Disks that are almost full: whose they are decides what stops, and nothing else does.
+//! Tests disks that are almost full. The effect depends on which stores have them, and all other operations
+//! must keep working.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -16,7 +17,8 @@ use proto::metapb::Peer;
 use crate::common::{Cluster, REGION, config, first_region, take};
 
 const RESERVE: u64 = 1000;
-/// Below the one mark, and below the other.
+/// Amounts of free space just below the `AlmostFull` threshold and, in `FULL`, just below the `AlreadyFull`
+/// threshold.
 const ALMOST_FULL: Option<u64> = Some(RESERVE - 1);
 const FULL: Option<u64> = Some(RESERVE / 2 - 1);
 
@@ -24,7 +26,7 @@ fn with_reserve(read_mode: ReadMode) -> RaftStoreConfig {
     RaftStoreConfig { disk_reserve_bytes: RESERVE, ..config(read_mode) }
 }
 
-/// A cluster that has written something, its leader, and the others.
+/// Starts a cluster and writes some data. Returns the cluster, the leader's store and the other stores.
 fn start(config: RaftStoreConfig) -> (Cluster, u64, Vec<u64>) {
     let mut cluster = Cluster::new(3, config);
     let leader = cluster.elect();
@@ -37,12 +39,12 @@ fn set_free(cluster: &mut Cluster, id: u64, bytes: Option<u64>) {
     cluster.nodes[&id].files.set_free_bytes(bytes);
 }
 
-/// Long enough for a store to look at its disk, and to tell others by its answer to a heartbeat.
+/// Runs `count` ticks, so that stores measure their disks and report the result in heartbeat responses.
 fn ticks(cluster: &mut Cluster, count: usize) {
     (0..count).for_each(|_| cluster.tick());
 }
 
-/// How a write is refused at once.
+/// Sends a write to store `id`, and returns the error with which it is immediately rejected.
 fn refusal(cluster: &mut Cluster, id: u64) -> errorpb::Error {
     let slot = cluster.put(id, "more", "x");
     cluster.settle();
@@ -131,7 +133,7 @@ fn a_full_follower_votes() {
 fn a_full_follower_takes_no_snapshot_and_keeps_no_file_of_one() {
     let mut config = with_reserve(ReadMode::Log);
     (config.raft_log_gc_count_limit, config.raft_log_gc_threshold) = (20, 10);
-    // The file itself would fit.
+    // The disk has enough space for the snapshot file itself, but not for the reserve.
     config.disk_reserve_bytes = 1 << 30;
     let (mut cluster, leader, others) = start(config);
     let full = others[0];
@@ -160,7 +162,7 @@ fn a_leader_without_room_hands_over_to_one_that_has_some() {
     set_free(&mut cluster, leader, ALMOST_FULL);
     set_free(&mut cluster, others[0], ALMOST_FULL);
     cluster.until("one with room leads", |cluster| cluster.leader() == Some(others[1]));
-    // Of the three only one has room now, and that is no majority.
+    // Only one of the three stores has free space now, which is not a majority.
     let told = refusal(&mut cluster, others[1]).disk_full.unwrap();
     assert_eq!(told.store_id.len(), 2, "{told:?}");
     set_free(&mut cluster, others[0], None);
@@ -182,7 +184,7 @@ fn a_leader_notices_without_a_tick_what_it_has_written() {
     assert_eq!(refusal(&mut cluster, 1).disk_full.unwrap().store_id, [1]);
 }
 
-/// A disk that has this size, and nothing on it but snapshot files.
+/// A simulated disk of a fixed size that holds only snapshot files.
 struct Small {
     files: MemFiles,
     bytes: u64,
@@ -214,7 +216,7 @@ impl SnapFiles for Small {
     }
 }
 
-/// A database that finds the disk full stops its store, whoever has filled it.
+/// Snapshot files must not fill the disk, because a database write on a full disk stops the store.
 #[test]
 fn no_snapshot_takes_the_room_that_the_databases_need() {
     const MIB: usize = 1 << 20;

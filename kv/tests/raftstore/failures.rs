@@ -1,4 +1,5 @@
-//! What is durable before what is said, and what happens when it cannot be made durable.
+//! Tests that state is durable before the messages that depend on it are sent, and how a store handles a
+//! failed write or fsync.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use kv::raftstore::meta::states::load_region_state;
 use kv::raftstore::system::Job;
 use proto::raft_serverpb::PeerState;
 
-/// A cluster whose raftdbs and kvdbs are watched, and the switches that make their syncs fail.
+/// Creates a cluster whose engines log their operations. Returns it with the log, and with a switch per store
+/// that makes its fsyncs fail.
 fn watched(config: kv::config::RaftStoreConfig) -> (Cluster, Log, BTreeMap<u64, Arc<AtomicBool>>) {
     let wire = Arc::new(Wire::default());
     let log = wire.log.clone();
@@ -77,13 +79,13 @@ fn a_store_whose_sync_fails_falls_silent() {
     let events = node.observer.events.lock().unwrap().clone();
     assert!(matches!(events.last(), Some(StoreEvent::Fatal { .. })), "{events:?}");
 
-    // The others go on without it.
+    // The other stores continue without the stopped leader.
     cluster.cut.insert(leader);
     let new = cluster.elect();
     cluster.must_put(new, "a", "3");
 }
 
-/// A leader that cannot read an entry for a follower would keep it waiting for ever, and nobody would hear of it.
+/// Otherwise, a leader that cannot read an entry would leave its follower waiting forever, without any error.
 #[test]
 fn a_leader_that_cannot_read_its_log_stops_and_makes_room_for_another() {
     let config = kv::config::RaftStoreConfig { entry_cache_bytes_max: 1, ..config(ReadMode::Log) };
@@ -112,7 +114,8 @@ fn a_leader_that_cannot_read_its_log_stops_and_makes_room_for_another() {
     cluster.until("the straggler is up to date", |cluster| cluster.on_disk(behind, "b").is_some());
 }
 
-/// Cuts a follower off until it needs a snapshot, lets it take that, and stops just before the data is put in place.
+/// Partitions a follower until it needs a snapshot, lets it receive one, and stops just before the snapshot's
+/// data is installed.
 fn until_installing(cluster: &mut Cluster) -> (u64, u64) {
     let leader = cluster.elect();
     let behind = (1..=3).find(|id| *id != leader).unwrap();

@@ -1,4 +1,4 @@
-//! Bootstrap that may be stopped anywhere, and stores that start, stop and start again on their threads.
+//! Tests a bootstrap that is interrupted at any point, and the start, stop and restart of threaded stores.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -96,7 +96,8 @@ fn a_region_that_the_cluster_did_not_take_can_be_taken_back() {
     assert_eq!(load_prepare_bootstrap(&*engines.kv).unwrap(), None);
 }
 
-/// The power goes between the two databases. Then the region has a life of its own elsewhere, and comes here as any other.
+/// Power fails between the bootstrap's writes to the two databases. The region then starts on other stores,
+/// and later reaches this store through a snapshot.
 #[test]
 fn a_region_that_was_half_bootstrapped_comes_by_a_snapshot() {
     let engines = memory();
@@ -111,7 +112,8 @@ fn a_region_that_was_half_bootstrapped_comes_by_a_snapshot() {
     cluster.until("the data is there", |cluster| cluster.on_disk(4, "a").is_some());
 }
 
-/// Two engines that share a fuse: when it has burnt down, every write and sync fails, and what was not synced is gone.
+/// An engine that shares a countdown of calls with another engine. When it runs out, all writes and fsyncs
+/// fail, and unsynced data is lost.
 struct Fused {
     synced: MemEngine,
     unsynced: std::sync::Mutex<Vec<WriteBatch>>,
@@ -165,7 +167,7 @@ fn a_bootstrap_that_is_stopped_anywhere_can_be_taken_again() {
         let (raft, kv) = (engine(), engine());
         let engines = Engines { raft: raft.clone(), kv: kv.clone() };
         let done = bootstrap(&engines).and_then(|()| RestoreGuard::open(&engines)?.checkpoint()).is_ok();
-        // The power is back; what was not synced is gone.
+        // Power returns, and unsynced data is lost.
         raft.unsynced.lock().unwrap().clear();
         kv.unsynced.lock().unwrap().clear();
         fuse.store(usize::MAX, Ordering::SeqCst);
@@ -187,7 +189,7 @@ impl Transport for Nowhere {
     fn send(&self, _: RaftMessage) {}
 }
 
-/// Tells when the peer has become leader.
+/// An observer that signals when the peer has become the leader.
 struct Elected(std::sync::Mutex<Sender<()>>);
 
 impl Observer for Elected {
@@ -200,7 +202,7 @@ impl Observer for Elected {
     fn on_peer(&self, _: PeerStatus) {}
 }
 
-/// A lone store on threads, as soon as it leads its region.
+/// Starts a single threaded store, and waits until it leads its region.
 fn start_threads(engines: Engines, files: &MemFiles) -> ThreadStore {
     let (elected, is_elected) = channel();
     let builder = StoreBuilder {
@@ -229,7 +231,7 @@ fn a_store_on_threads_serves_and_lets_go_of_everything_when_dropped() {
     let dir = tempfile::tempdir().unwrap();
     let files = MemFiles::default();
     for round in 0..3 {
-        // Opening it again proves that nobody has kept a handle.
+        // Reopening the databases proves that no handle to them has leaked.
         let open = |name: &str| Arc::new(FjallEngine::open(dir.path().join(name), &Cf::ALL).unwrap());
         let engines = Engines { raft: open("raft"), kv: open("kv") };
         bootstrap(&engines).unwrap();
@@ -293,7 +295,8 @@ fn data_that_no_region_holds_goes_at_the_start() {
     cluster.must_put(1, "a", "1");
     cluster.stop(1);
     let engines = cluster.nodes[&1].engines.clone();
-    // The region shrinks on disk, as a snapshot would have it, and the store stops before the rest is cleared away.
+    // Shrink the region on disk, as a snapshot would. The store has stopped before the data outside the new
+    // range was deleted.
     let mut state = load_region_state(&*engines.kv, REGION).unwrap().unwrap();
     state.region.as_mut().unwrap().end_key = Bytes::from_static(b"m");
     let mut batch = WriteBatch::new();

@@ -1,4 +1,4 @@
-//! Bytes, not messages, are what fills mailboxes and rounds.
+//! Tests that mailboxes and rounds are limited by bytes, not only by the number of messages.
 
 use kv::config::{RaftStoreConfig, ReadMode};
 use kv::raftstore::peer_message::PeerMessage;
@@ -64,7 +64,7 @@ fn a_round_takes_so_many_bytes_and_the_rest_waits() {
     slots.iter().for_each(|slot| take(slot).unwrap());
 }
 
-/// A message of peer 20 for peer 10, with entries of so many bytes.
+/// Builds a message from peer 20 to peer 10, with `bytes` bytes of entry data.
 fn message(kind: MessageType, bytes: usize) -> Box<PeerMessage> {
     let entry = Entry { index: 9, term: 9, data: vec![0; bytes].into(), ..Entry::default() };
     let entries = if bytes > 0 { vec![entry] } else { Vec::new() };

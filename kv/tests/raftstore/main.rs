@@ -1,4 +1,4 @@
-//! The raftstore as its drivers see it: real stores and apply sides on memory engines, stepped by hand.
+//! Integration tests of the raftstore: real stores and apply FSMs on in-memory engines, stepped manually.
 
 // Everything here is test code, helpers included.
 #![allow(clippy::unwrap_used)]
@@ -7,7 +7,7 @@ mod apply;
 mod commands;
 mod common;
 mod consistency;
-// The suite of the peer storage uses more of it.
+// This module is shared with the peer storage tests, which use more of it.
 #[allow(dead_code)]
 #[path = "../peer_storage/disk.rs"]
 mod disk;

@@ -1,4 +1,5 @@
-//! Peers come and go: added and removed, told that they are gone, replaced, created by a message.
+//! Tests membership changes: peers that are added, removed, notified of their removal, replaced, or created
+//! by a Raft message.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use raft::Role;
 
 use crate::common::{Asked, Cluster, REGION, config};
 
-/// Three stores with the region, and a fourth without; some data.
+/// Returns a cluster with some data, in which three stores hold the region and a fourth is empty.
 fn four() -> Cluster {
     let mut cluster = Cluster::new(3, config(ReadMode::Index));
     cluster.add_store(4);
@@ -37,7 +38,7 @@ fn a_peer_that_is_added_gets_the_data_and_counts() {
     cluster.until("the data is there", |cluster| cluster.on_disk(4, "a").is_some());
     let region = cluster.region(REGION);
     assert_eq!((region.peers.len(), region.region_epoch.unwrap().conf_ver), (4, 2));
-    // Two of four are no majority.
+    // Two of four voters are not a majority.
     let leader = cluster.leader_of(REGION).unwrap();
     cluster.cut = (1..4).filter(|id| *id != leader).take(1).collect();
     cluster.must_put_in(REGION, "b", "2");
@@ -197,7 +198,7 @@ fn changes_wait_for_each_other() {
     assert!(crate::common::take(&second).unwrap_err().server_is_busy.is_some());
 }
 
-/// Store 4 has a peer that was added, and that nobody makes a snapshot for.
+/// Adds a peer on store 4 that stays uninitialized, because no store generates a snapshot for it.
 fn with_newcomer(cluster: &mut Cluster, id: u64) {
     cluster.makes_no_snapshots = (1..4).collect();
     cluster.must_change(REGION, AddNode, Peer::voter(id, 4));
@@ -227,7 +228,8 @@ fn a_later_peer_that_waits_for_its_snapshot_remembers_its_vote() {
     assert_eq!(vote_on_disk(&cluster, 4), voted);
 }
 
-/// The vote was given by a later peer, and a message for an earlier one comes first after a restart.
+/// A newer peer has voted. After a restart, the first message to arrive is for an older peer of the same
+/// region.
 #[test]
 fn the_end_of_an_earlier_peer_does_not_take_the_vote_of_a_later_one_away() {
     let mut cluster = four();
@@ -287,7 +289,7 @@ fn who_was_told_that_it_is_gone_tells_nobody_else() {
         cluster.must_change(REGION, AddNode, Peer::voter(id * 10, id));
         cluster.until("the data is there", |cluster| cluster.on_disk(id, "a").is_some());
     }
-    // Store 4 knows the first as a member, and not that it is removed.
+    // Store 4 still lists the first peer as a member, because it misses that peer's removal.
     cluster.cut = [away, 4].into();
     cluster.must_change(REGION, RemoveNode, Peer::voter(away * 10, away));
     cluster.cut = [4].into();
@@ -297,7 +299,7 @@ fn who_was_told_that_it_is_gone_tells_nobody_else() {
     assert!(!is_gone(&cluster, 4), "it is a member, and asks a store that is none for its vote");
 }
 
-/// Its old peer may be told by somebody who knows the new one already.
+/// The store's old peer may get its tombstone message from a peer that already knows the new one.
 #[test]
 fn a_later_peer_comes_though_the_earlier_one_has_just_been_told_that_it_is_gone() {
     let mut cluster = four();
@@ -324,7 +326,7 @@ fn a_later_peer_comes_though_the_earlier_one_has_just_been_told_that_it_is_gone(
     cluster.until("with the data", |cluster| cluster.on_disk(away, "a").is_some());
 }
 
-/// Keeps the questions of peers.
+/// A learner never times out in Raft, so the raftstore must notice that its leader is silent.
 #[test]
 fn a_peer_without_a_vote_asks_whether_it_is_a_member_when_its_leader_is_silent() {
     let patient = RaftStoreConfig { leader_missing_ticks: 60, ..config(ReadMode::Index) };
@@ -341,7 +343,8 @@ fn a_peer_without_a_vote_asks_whether_it_is_a_member_when_its_leader_is_silent()
     cluster.until("it asks", |_| asked.0.lock().unwrap().contains(&Peer::voter(40, 4)));
 }
 
-/// Goes on in small steps, with a tick wherever nothing else is to be done, and stops right where it is `done`.
+/// Runs the cluster in single steps, with a tick whenever it is idle, and stops as soon as `done` returns
+/// `true`.
 fn step_until(cluster: &mut Cluster, done: impl Fn(&Cluster) -> bool) {
     for _ in 0..10_000 {
         if done(cluster) {
@@ -354,8 +357,9 @@ fn step_until(cluster: &mut Cluster, done: impl Fn(&Cluster) -> bool) {
     panic!("it never comes to that");
 }
 
-/// The last two: one leads, and takes the other out, but is away before it knows that this is committed. The other leads then, finds its
-/// own removal in the log, commits it, and goes. What it says last is lost.
+/// Two members remain. The leader proposes to remove the other one, and goes offline before it learns that
+/// the change is committed. The other peer becomes the leader, commits its own removal and is destroyed. Its
+/// last messages are lost.
 #[test]
 fn the_last_member_learns_from_a_tombstone_that_it_is_alone() {
     let mut cluster = Cluster::new(2, config(ReadMode::Log));

@@ -1,5 +1,6 @@
-//! The power of one store is cut at every call that changes its disk, while a region is split, gets a peer, loses one, and gets another in
-//! its place. Whatever survives, the store starts again, and in the end everything is where it should be.
+//! Cuts the power of one store at every call that modifies its disk, while a region is split and has a peer
+//! added, removed and replaced. Whichever writes survive, the store must restart, and all stores must end
+//! with the correct regions and data.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,22 +18,23 @@ use crate::common::regions::is_passing;
 use crate::common::{Cluster, REGION, config, put, slot, take};
 use crate::disk::Disk;
 
-/// A cluster in which one store may lose its power, once.
+/// A scenario in which one store of a cluster may lose power once.
 struct Story {
     cluster: Cluster,
-    /// What was acknowledged.
+    /// The writes that were acknowledged.
     written: BTreeMap<String, String>,
 }
 
 impl Story {
-    /// Stores 1 to 3 have the region, store 4 is empty. The power of `victim` goes after so many calls; `loss` says what survives.
+    /// Creates a cluster in which stores 1 to 3 hold the region and store 4 is empty. `victim` loses power
+    /// after `calls` disk calls, and `loss` selects the unsynced batches that survive.
     fn begin(victim: u64, calls: usize, loss: usize) -> (Story, Rc<RefCell<Disk>>) {
         let disk = Rc::new(RefCell::new(Disk::new(usize::MAX)));
         let of = |id: u64| match id {
             _ if id == victim => disk.borrow().engines(),
             _ => Engines { raft: Arc::new(MemEngine::new()), kv: Arc::new(MemEngine::new()) },
         };
-        // Whoever is away for long gets a snapshot.
+        // Keep the log short, so that a store that is offline for long needs a snapshot.
         let config = RaftStoreConfig { raft_log_gc_count_limit: 20, ..config(ReadMode::Index) };
         let mut cluster = Cluster::on(3, config, Arc::default(), of);
         cluster.add_store_on(4, of(4));
@@ -50,7 +52,7 @@ impl Story {
         (Story { cluster, written: BTreeMap::new() }, disk)
     }
 
-    /// Writes a key, wherever it is, until that is acknowledged.
+    /// Writes a key to the region that contains it, and retries until the write is acknowledged.
     fn write(&mut self, key: &str, value: &str) {
         for _ in 0..200 {
             let region = self.region_of(key);
@@ -75,7 +77,7 @@ impl Story {
         panic!("{key} is never written");
     }
 
-    /// The region that holds `key`, as some leader knows it.
+    /// Returns the region that contains `key`, as one of the leaders knows it.
     fn region_of(&mut self, key: &str) -> Region {
         let holds = |region: &Region| {
             let key = key.as_bytes();
@@ -99,7 +101,7 @@ impl Story {
                 return;
             }
             if let Err(error) = self.cluster.split(REGION, "m", 2, false) {
-                // It was split, and has said so only to a store that is gone.
+                // The split may already have been applied, with its response lost in a store that crashed.
                 assert!(is_passing(&error) || error.key_not_in_region.is_some(), "{error:?}");
             }
             (0..5).for_each(|_| self.cluster.tick());
@@ -123,7 +125,7 @@ impl Story {
         self.write("s", "4");
     }
 
-    /// Everybody holds what his regions hold, and nothing else, and knows who he is.
+    /// Checks that each store holds exactly the data of its regions, and has the correct region metadata.
     fn end(mut self) {
         let homes = [(REGION, [1, 2, 3]), (2, [2, 3, 4])];
         let written = self.written.clone();
@@ -164,7 +166,7 @@ fn cut_at_every_call_of(victim: u64) {
     story.end();
     assert!(calls > 10, "store {victim} has written {calls} times");
     for cut in 0..calls {
-        // A prime step visits all ways in which unsynced batches may survive.
+        // A prime multiplier cycles through all combinations of surviving unsynced batches.
         let (mut story, _) = Story::begin(victim, cut, cut * 7);
         story.go_on();
         story.end();
@@ -186,7 +188,7 @@ fn a_store_that_gets_its_first_peer_may_lose_its_power_at_any_time() {
     cut_at_every_call_of(4);
 }
 
-/// The log of the old region is not needed any more by the others when the store comes back.
+/// When the store returns, the other stores no longer need the log of the original region.
 #[test]
 fn a_store_that_is_away_after_a_split_finds_both_regions_again() {
     for victim in 1..=3 {
@@ -200,7 +202,7 @@ fn a_store_that_is_away_after_a_split_finds_both_regions_again() {
             story.write("b", &n.to_string());
         }
         (0..40).for_each(|_| story.cluster.tick());
-        // What it has not synced of its log is how far that was committed.
+        // The only unsynced part of its Raft state is the commit index.
         let after = disk.borrow().after_power_loss(0, 0, usize::MAX);
         story.cluster.nodes.get_mut(&victim).unwrap().engines = after.engines();
         story.cluster.start(victim);

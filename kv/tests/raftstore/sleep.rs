@@ -1,4 +1,4 @@
-//! Idle regions sleep, and wake up for whatever needs them.
+//! Tests that idle regions hibernate, and that they wake up when they are needed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,7 +18,7 @@ fn cluster(read_mode: ReadMode) -> Cluster {
     cluster
 }
 
-/// Whether nobody says anything for longer than the time between two heartbeats.
+/// Returns whether no peer sends a message for longer than the heartbeat interval.
 fn sleeps(cluster: &mut Cluster) -> bool {
     let said = Arc::new(AtomicUsize::new(0));
     let heard = said.clone();
@@ -62,7 +62,7 @@ fn a_region_whose_leader_has_died_in_its_sleep_elects_another_when_it_is_needed(
     cluster.stop(leader);
     assert!(sleeps(&mut cluster), "nobody has noticed");
     let other = (1..4).find(|id| *id != leader).unwrap();
-    // It does not lead, says so, and finds out why its leader is silent.
+    // The follower rejects the write, wakes up, and detects that its leader is down.
     drop(cluster.put(other, "b", "1"));
     cluster.until("another leads", |cluster| cluster.leader().is_some_and(|next| next != leader));
     let next = cluster.leader().unwrap();
@@ -140,7 +140,8 @@ fn a_peer_that_was_removed_in_its_sleep_asks_and_goes() {
     cluster.until("it goes", |cluster| cluster.status(away).is_none());
 }
 
-/// It asks, hears nobody, and waits for an answer: for as long as an election takes elsewhere.
+/// The leader is partitioned after its hibernate request, and waits for responses long enough for the other
+/// peers to elect a new leader.
 #[test]
 fn a_leader_that_has_asked_the_others_to_sleep_has_no_longer_lease() {
     for cut_after in 0..30 {
@@ -166,7 +167,8 @@ fn a_leader_that_has_asked_the_others_to_sleep_has_no_longer_lease() {
                 break;
             }
         }
-        // They may have fallen asleep before: then nobody else leads.
+        // The other peers may have started to hibernate before the partition, in which case they elect no
+        // leader.
         let Some(next) = others_leader(&cluster) else { continue };
         cluster.must_put(next, "a", "new");
         let seen = read(&mut cluster);

@@ -1,4 +1,4 @@
-//! The whole way of a snapshot through real stores, disturbed at each of its steps.
+//! Tests snapshots from generation to installation on real stores, with a fault at each step.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -13,12 +13,13 @@ use kv::raftstore::system::Job;
 use kv::snap::SnapFiles;
 use proto::raft_serverpb::PeerState;
 
-/// A log is cut off soon, whoever needs it.
+/// Returns a configuration that compacts the log early, even if a follower still needs the entries.
 fn short_logs() -> RaftStoreConfig {
     RaftStoreConfig { raft_log_gc_count_limit: 40, ..config(ReadMode::Log) }
 }
 
-/// A cluster in which the stores `behind` need a snapshot, but cannot be reached yet; and its leader.
+/// Creates a cluster in which `behind` stores are partitioned and need a snapshot. Returns the cluster, the
+/// leader and those stores.
 fn with_stragglers(stores: u64, behind: usize, config: RaftStoreConfig) -> (Cluster, u64, Vec<u64>) {
     let mut cluster = Cluster::new(stores, config);
     let leader = cluster.elect();
@@ -46,7 +47,8 @@ fn data(cluster: &Cluster, id: u64) -> BTreeMap<Bytes, Bytes> {
     engine.range(Cf::Default, Bound::Unbounded, Bound::Unbounded).unwrap().map(Result::unwrap).collect()
 }
 
-/// All stores come to the same applied index, with the same data, and no file is left in use.
+/// Runs the cluster until all stores have the same applied index, and checks that their data is equal and no
+/// snapshot file is in use.
 fn converge(cluster: &mut Cluster) {
     cluster.until("all stores have applied the same", |cluster| {
         let ids: Vec<u64> = cluster.nodes.keys().copied().collect();
@@ -104,7 +106,7 @@ fn has_installed(cluster: &Cluster, id: u64) -> bool {
     events(cluster, id).iter().any(|event| matches!(event, StoreEvent::SnapshotInstalled { .. }))
 }
 
-/// Lets all stores take steps, with time going by, until this one has taken so many.
+/// Runs and ticks the cluster until store `id` has taken `steps` steps.
 fn run_steps(cluster: &mut Cluster, id: u64, steps: usize) {
     let mut taken = 0;
     while taken < steps {
@@ -118,7 +120,7 @@ fn run_steps(cluster: &mut Cluster, id: u64, steps: usize) {
     }
 }
 
-/// The straggler is killed after any number of its steps, from the moment at which it hears of the others again.
+/// The lagging follower is killed after each possible number of steps, counted from the end of its partition.
 #[test]
 fn a_follower_may_die_at_every_step() {
     let mut finished = 0;
@@ -138,7 +140,7 @@ fn a_follower_may_die_at_every_step() {
     panic!("the installation never came to its end");
 }
 
-/// The leader is killed when the snapshot is about to be generated, and when it just was.
+/// The leader is killed just before the snapshot is generated, or just after.
 #[test]
 fn a_leader_may_die_over_a_snapshot() {
     for generated in [false, true] {

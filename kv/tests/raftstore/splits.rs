@@ -1,4 +1,4 @@
-//! One region becomes several: on all stores, on those that are late, and on those that were not there.
+//! Tests region splits on stores that are up to date, on stores that lag, and on stores that join later.
 
 use std::sync::{Arc, Mutex};
 
@@ -58,7 +58,7 @@ fn the_new_region_is_led_at_once_from_where_the_old_one_is() {
     let mut cluster = cluster();
     let leader = cluster.elect();
     cluster.split(REGION, "m", 2, false).unwrap();
-    // The others split when they hear that it is committed, with the next heartbeat: long before an election timeout.
+    // The followers apply the split when the next heartbeat commits it, long before an election timeout.
     (0..3).for_each(|_| cluster.tick());
     assert_eq!(cluster.leader_of(2), Some(leader));
 }
@@ -115,13 +115,14 @@ fn a_store_that_applies_late_takes_its_new_peer_over_when_it_gets_there() {
     assert!(!cluster.has_event(late, |event| matches!(event, StoreEvent::SnapshotInstalled { .. })));
 }
 
-/// Its old half comes by a snapshot of before the split, and until it has applied the split, a message has created the new peer.
+/// The store receives the parent region in a snapshot from before the split. A Raft message creates the new
+/// region's peer before the store applies the split.
 #[test]
 fn a_peer_that_a_message_has_created_is_the_one_that_the_split_creates() {
     let mut cluster = cluster();
     cluster.add_store(4);
     let leader = cluster.elect();
-    // The snapshot is made, and does not arrive.
+    // The snapshot is generated, but is not delivered yet.
     cluster.asleep = [4].into();
     cluster.must_change(REGION, AddNode, Peer::voter(40, 4));
     (0..20).for_each(|_| cluster.tick());
@@ -146,10 +147,10 @@ fn a_region_is_removed_from_a_store_while_its_sibling_stays() {
     assert!(cluster.on_disk(leaving, "a").is_some() && cluster.on_disk(leaving, "h").is_some());
 }
 
-/// A region, its leader, and where it wants to be cut.
+/// A split request to the scheduler: the region, its leader and the split keys.
 type Question = (Arc<Region>, Peer, Vec<Bytes>);
 
-/// Keeps the questions for the scheduler.
+/// A mock scheduler that records split requests.
 #[derive(Default)]
 struct Asked(Mutex<Vec<Question>>);
 
@@ -222,7 +223,8 @@ fn a_replica_with_other_data_than_its_leader_stops() {
     cluster.until("it is gone", |cluster| cluster.on_disk(wrong, "a").is_none());
 }
 
-/// Whatever comes when: requests that are under way at the same time, in one region or in several, are answered by messages alone.
+/// Concurrent requests, in one region or in several, complete through messages alone, in any order and
+/// without a tick.
 #[test]
 fn no_request_waits_for_a_tick() {
     let mut cluster = cluster();

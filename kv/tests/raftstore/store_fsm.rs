@@ -1,4 +1,4 @@
-//! What concerns a store as a whole: unreachable stores, messages without a peer, its own ticks.
+//! Tests the store FSM: unreachable stores, messages for regions without a peer, and store-wide ticks.
 
 use std::sync::{Arc, Mutex};
 
@@ -17,7 +17,8 @@ use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use crate::common::apply::{Tasks, context};
 use crate::common::{REGION, first_region};
 
-/// Keeps what peers are told, and which are created; there is a peer of one region only.
+/// Mock mailboxes that record the messages to peers and the peers that are created. Only one region has a
+/// peer.
 #[derive(Default)]
 struct Told {
     messages: Mutex<Vec<PeerMsg>>,

@@ -1,4 +1,5 @@
-//! Three stores serve reads and writes, survive restarts and partitions, and bring stragglers up to date.
+//! Tests that three stores serve reads and writes, survive restarts and partitions, and bring lagging
+//! followers up to date.
 
 use crate::common::{Cluster, config, delete, take};
 use kv::config::ReadMode;
@@ -60,7 +61,8 @@ fn a_peer_is_woken_up_for_what_was_applied_only_if_that_waits() {
     cluster.settle();
     take(&slot).unwrap();
     assert_eq!(applied(&cluster), before, "nobody has woken it up");
-    // The put is committed, so the read waits for it; nothing but the apply side can tell the peer that it need not.
+    // The write is committed, so the read waits until it is applied. Only a report from the apply FSM can
+    // unblock the read.
     let written = cluster.put(1, "a", "2");
     let read = cluster.read(1);
     cluster.settle();
@@ -130,7 +132,7 @@ fn a_deposed_leader_answers_no_read_and_its_write_is_stale() {
     assert_eq!(cluster.must_get(new, "a"), value("2"));
 }
 
-/// Its latches and its memory are needed for other regions.
+/// The write's latches and memory must be released, because other regions need them.
 #[test]
 fn a_write_is_given_up_when_nobody_has_led_for_long() {
     let mut cluster = Cluster::new(3, config(ReadMode::Index));
@@ -147,7 +149,7 @@ fn a_write_is_given_up_when_nobody_has_led_for_long() {
     assert!(value == self::value("1") || value == self::value("2"), "{value:?}");
 }
 
-/// A follower misses so much that the log does not hold it any more.
+/// Makes a follower lag so far that the entries which it needs are compacted.
 fn straggler(cluster: &mut Cluster) -> (u64, u64) {
     let leader = cluster.elect();
     let behind = (1..=3).find(|id| *id != leader).unwrap();
@@ -181,7 +183,7 @@ fn a_straggler_gets_a_snapshot_and_then_the_log() {
     assert_eq!(cluster.on_disk(behind, "k59"), value("x"));
     assert_eq!(cluster.on_disk(behind, "old"), None, "what the snapshot does not hold is gone");
 
-    // It takes part again, also after a restart, and can lead.
+    // The follower takes part in Raft again, even after a restart, and can become the leader.
     for id in 1..=3 {
         cluster.stop(id);
     }
@@ -197,7 +199,7 @@ fn truncated(cluster: &Cluster, id: u64) -> u64 {
     cluster.status(id).unwrap().apply_state.truncated_state.unwrap().index
 }
 
-/// Writes much more than the log is kept for, and lets the leader look at it many times.
+/// Writes far more entries than the log limit, and lets the leader run many log compaction checks.
 fn write_much(cluster: &mut Cluster, leader: u64) {
     for i in 0..120 {
         cluster.must_put(leader, &format!("m{i}"), "some ten bytes or more");
@@ -205,7 +207,7 @@ fn write_much(cluster: &mut Cluster, leader: u64) {
     }
 }
 
-/// Goes on until a snapshot has come to a store, which does nothing from then on.
+/// Runs the cluster until a snapshot is delivered to store `id`, and then pauses that store.
 fn sleep_on_delivery(cluster: &mut Cluster, id: u64) {
     for _ in 0..1000 {
         cluster.tick_only();
@@ -230,7 +232,7 @@ fn the_log_behind_a_snapshot_is_there_when_it_is_installed() {
     config.raft_log_gc_count_limit = 40;
     let mut cluster = Cluster::new(3, config);
     let (leader, behind) = straggler(&mut cluster);
-    // First it is long in the making, and then it is long in being installed.
+    // Delay first the generation of the snapshot, and then its installation.
     cluster.makes_no_snapshots.insert(leader);
     cluster.cut.clear();
     for _ in 0..20 {
@@ -299,7 +301,7 @@ fn compacting_the_log_does_not_make_it_longer_for_ever() {
     (config.raft_log_gc_ticks, config.raft_log_gc_threshold) = (1, 3);
     let mut cluster = Cluster::new(3, config);
     let leader = cluster.elect();
-    // Entries are replicated, but not applied, for many looks at the log.
+    // Entries are replicated but not applied, during many log compaction checks.
     cluster.lazy.extend(1..=3);
     let slots: Vec<_> = (0..20).map(|i| cluster.put(leader, &format!("k{i}"), "x")).collect();
     cluster.tick();
@@ -329,7 +331,7 @@ fn a_follower_that_was_cut_off_does_not_depose_the_leader() {
     let term = cluster.status(leader).unwrap().raft.term;
     let away = (1..=3).find(|id| *id != leader).unwrap();
     cluster.cut.insert(away);
-    // Long enough for many campaigns.
+    // Run long enough for many elections.
     for _ in 0..200 {
         cluster.tick();
     }

@@ -1,4 +1,4 @@
-//! What the tests share: FSMs that do as their messages say, and a handler that writes everything down.
+//! Shared test fixtures: FSMs that are scripted by their messages, and a handler that records everything.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,28 +6,29 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::batch::poller::Poller;
 use crate::batch::{Address, BatchConfig, Capacity, Fsm, PollHandler, Router, create};
 
-/// What FSMs are told to do.
+/// A message that tells a test FSM what to do.
 #[derive(Debug)]
 pub(super) enum Order {
-    /// Remember this number.
+    /// Record this number.
     Number(u32),
-    /// Remember this number, when there is something else to do.
+    /// Record this number. The message does not wake an idle FSM.
     Patient(u32),
-    /// Remember this number, and have something to do in so many rounds after this one.
+    /// Record the number, and stay busy for the given number of further rounds.
     Busy(u32, usize),
-    /// Leave this order and those behind it alone until more orders than now are waiting.
+    /// Leave this message and all later ones in the mailbox until another message arrives.
     Wait,
-    /// Sleep until another order comes, and count here each look at the sleeper.
+    /// Hibernate until another message arrives, and count each check of the hibernation state in this
+    /// counter.
     Sleep(Arc<AtomicUsize>),
-    /// Stop.
+    /// Stop the FSM.
     Stop,
-    /// Remember this number; the order holds so many bytes; 0 makes it a word.
+    /// Record the number. The second field is the payload size in bytes, where 0 makes it a control message.
     Bulk(u32, u64),
-    /// Just die with the message.
+    /// Do nothing. The token counts when the message is dropped.
     Token(#[allow(dead_code)] Token),
 }
 
-/// Something that counts when it is dropped.
+/// A value that increments a counter when it is dropped.
 #[derive(Debug)]
 pub(super) struct Token(Arc<AtomicUsize>);
 
@@ -37,7 +38,7 @@ impl Drop for Token {
     }
 }
 
-/// A mailbox's room for so many messages.
+/// Returns a mailbox capacity of `messages` messages.
 pub(super) fn room(messages: usize) -> Capacity {
     Capacity::of_messages(messages)
 }
@@ -46,15 +47,15 @@ pub(super) fn token(dropped: &Arc<AtomicUsize>) -> Token {
     Token(dropped.clone())
 }
 
-/// An FSM that does as it is told.
+/// A test FSM whose behavior is scripted by its messages.
 #[derive(Debug)]
 pub(super) struct Puppet {
     pub(super) address: Address,
     busy: usize,
     pub(super) stopped: bool,
-    /// Looks at it, if it sleeps.
+    /// While the FSM hibernates, the counter of checks of its hibernation state.
     pub(super) sleep: Option<Arc<AtomicUsize>>,
-    /// Counts its own end.
+    /// A token that counts when the FSM is dropped.
     _token: Option<Token>,
 }
 
@@ -67,7 +68,7 @@ impl Puppet {
         Puppet::new(Address::Normal(id))
     }
 
-    /// A normal FSM that counts in `dropped` when it ends.
+    /// Creates a normal FSM that increments `dropped` when it is dropped.
     pub(super) fn counted(id: u64, dropped: &Arc<AtomicUsize>) -> Box<Puppet> {
         Box::new(Puppet { _token: Some(token(dropped)), ..*Puppet::normal(id) })
     }
@@ -96,18 +97,18 @@ impl Fsm for Puppet {
     }
 }
 
-/// What a handler saw.
+/// A call that the recording handler has received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Event {
     Begin(usize),
-    /// An FSM was polled, and was told these numbers.
+    /// The FSM at this address was polled, and received these numbers.
     Polled(Address, Vec<u32>),
     /// A round ended with these normal FSMs.
     End(Vec<Address>),
     Pause,
 }
 
-/// Writes everything down.
+/// A poll handler that records each call as an event.
 #[derive(Default)]
 pub(super) struct Recorder {
     events: Vec<Event>,
@@ -141,7 +142,7 @@ impl Recorder {
         (puppet.busy == 0).then_some(orders.len())
     }
 
-    /// Events since the last call.
+    /// Takes the events that were recorded since the last call.
     pub(super) fn take(&mut self) -> Vec<Event> {
         std::mem::take(&mut self.events)
     }
@@ -169,7 +170,7 @@ impl PollHandler<Puppet, Puppet> for Recorder {
     }
 }
 
-/// A batch system of puppets with one poller, which is stepped by hand.
+/// Creates a batch system of test FSMs with one poller, which the test runs round by round.
 pub(super) fn single(batch_size_max: usize, messages_per_round: usize) -> (Router<Puppet, Puppet>, Stepper) {
     let config = BatchConfig {
         batch_size_max,
@@ -182,11 +183,11 @@ pub(super) fn single(batch_size_max: usize, messages_per_round: usize) -> (Route
     (router, Stepper(poller))
 }
 
-/// A poller as the thread driver uses it, round by round.
+/// A poller that works like one of the thread driver, but runs one round per call.
 pub(super) struct Stepper(pub(super) Poller<Puppet, Puppet, Recorder>);
 
 impl Stepper {
-    /// One round: who was polled with what.
+    /// Runs one round, and returns each polled FSM with the numbers that it received.
     pub(super) fn step(&mut self) -> Vec<(Address, Vec<u32>)> {
         self.0.top_up();
         self.0.round();
@@ -197,7 +198,7 @@ impl Stepper {
         polled.collect()
     }
 
-    /// One round: the numbers of the normal FSMs that were polled.
+    /// Runs one round, and returns the addresses of the normal FSMs that were polled.
     pub(super) fn who(&mut self) -> Vec<u64> {
         let normals = self.step().into_iter().filter_map(|(address, _)| match address {
             Address::Normal(id) => Some(id),

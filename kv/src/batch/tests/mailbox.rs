@@ -1,4 +1,4 @@
-//! The hand-over between mailbox and poller, step by step.
+//! Tests the transfer of an FSM between its mailbox and a poller, step by step.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -43,7 +43,7 @@ fn a_message_that_came_meanwhile_keeps_the_fsm_awake() {
     assert_eq!(numbers(&mailbox, 9), [1]);
     assert!(mailbox.send(Order::Number(2)).unwrap().is_none());
     let fsm = mailbox.release(fsm, 0).expect("a message waits");
-    // As many as the FSM has seen, and left: it wants to sleep until there are more.
+    // The FSM has seen the queued message and left it, so it stays idle until another one arrives.
     assert!(mailbox.release(fsm, 1).is_none());
     assert!(mailbox.send(Order::Number(3)).unwrap().is_some());
     assert_eq!(numbers(&mailbox, 9), [2, 3]);
@@ -212,7 +212,7 @@ fn a_stopped_fsm_stays_until_its_mailbox_is_empty() {
     assert!(matches!(mailbox.send(Order::Number(3)), Err(SendError::Disconnected(_))));
 }
 
-/// A message that is sent to the mailbox in which it dies.
+/// A message whose destructor sends another message to the same mailbox.
 struct Echo(Option<BasicMailbox<Chamber>>);
 
 struct Chamber;

@@ -1,4 +1,4 @@
-//! The manual driver: what is ready, and that only what was chosen is polled.
+//! Tests that the manual driver lists the ready FSMs, and polls only the chosen ones.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -114,7 +114,8 @@ fn dropping_the_driver_drops_everything() {
     assert!(router.send(3, Order::Number(1)).is_err());
 }
 
-/// Everybody sends to others for a while; the choice of who is polled comes from a small generator.
+/// Lets the FSMs receive messages for a while, polls them in an order drawn from `seed`, and returns the
+/// events.
 fn run(seed: u64) -> Vec<Event> {
     let (router, mut puppets) = puppets(8);
     let (mut state, mut events) = (seed, Vec::new());

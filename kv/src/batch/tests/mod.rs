@@ -1,5 +1,5 @@
-//! Tests of the batch system: by hand, under threads, and (feature `shuttle`) under a model checker, where nothing else
-//! runs.
+//! Tests of the batch system: stepped manually, on threads, and under a model checker. With the feature
+//! `shuttle`, only the model checker's tests run.
 
 #[cfg_attr(feature = "shuttle", allow(dead_code))]
 mod kit;

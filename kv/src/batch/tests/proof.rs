@@ -1,7 +1,8 @@
 //! The thread driver under a model checker: `make proof`.
 //!
-//! The checker decides at every lock, wait and thread start who runs next. It finds a lost wake-up as a deadlock, since then
-//! everybody waits; a lost or doubled message shows in the counts. An FSM in two places does not compile: there is one `Box`.
+//! The checker chooses the next thread at every lock, wait and thread start. A lost wake-up appears as a
+//! deadlock, because all threads then wait. A lost or duplicated message appears in the counts. An FSM cannot
+//! have two owners, because it is a single `Box`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,9 +15,9 @@ use super::kit::{Order, Puppet, count, room, token};
 use crate::batch::mailbox::BasicMailbox;
 use crate::batch::{Address, BatchConfig, Capacity, Fsm, PollHandler, Router, Threads, create};
 
-/// Random runs for each test.
+/// Number of random schedules for each test.
 const RUNS: usize = 2000;
-/// Bound of exhaustive search.
+/// Maximum number of schedules in an exhaustive search.
 const EXHAUSTIVE_RUNS: usize = 100_000;
 
 const CONFIG: BatchConfig = BatchConfig {
@@ -26,7 +27,7 @@ const CONFIG: BatchConfig = BatchConfig {
     control_capacity: Capacity::of_messages(9),
 };
 
-/// What has been handled, as `(FSM, number)`.
+/// The record of handled messages, as `(FSM, number)`.
 #[derive(Clone)]
 struct Ledger(Arc<(Mutex<Vec<(Address, u32)>>, Condvar)>);
 
@@ -35,7 +36,7 @@ impl Ledger {
         Ledger(Arc::new((Mutex::new(Vec::new()), Condvar::new())))
     }
 
-    /// Waits until so many messages have been handled.
+    /// Waits until `total` messages have been handled.
     fn wait_for(&self, total: usize) -> Vec<(Address, u32)> {
         let mut entries = self.0.0.lock().unwrap();
         while entries.len() < total {
@@ -82,8 +83,8 @@ fn numbers(entries: &[(Address, u32)], address: Address, sender: u32) -> Vec<u32
     own.map(|(_, number)| number % 10).collect()
 }
 
-/// Two senders, two normal FSMs and the control FSM, two pollers: each message is handled once, in the order of its
-/// sender.
+/// Two senders, two normal FSMs and the control FSM, two pollers: each message is handled once, in the order
+/// of its sender.
 fn exactly_once(config: BatchConfig) {
     let (router, threads, ledger) = start(2, config);
     router.register(1, Puppet::normal(1), room(9));
@@ -121,7 +122,7 @@ fn every_message_is_handled_exactly_once() {
     shuttle::check_random(move || exactly_once(config), RUNS);
 }
 
-/// A tick strikes a sleeper off just as a message wakes it up.
+/// A tick removes a hibernating FSM from the awake set while a message concurrently wakes it.
 #[test]
 fn whoever_is_woken_up_during_a_tick_gets_the_next_one() {
     let race = || {
@@ -140,8 +141,8 @@ fn whoever_is_woken_up_during_a_tick_gets_the_next_one() {
     shuttle::check_random(race, RUNS);
 }
 
-/// The hand-over itself, in every order of steps: two senders and a poller that lays the FSM down. Whoever gets the FSM
-/// polls it, until it is laid down for good; then both messages have been read, once.
+/// Explores every interleaving of two senders and a poller that releases the FSM. The thread that gets the
+/// FSM polls it until it is released. In the end, each message must have been handled exactly once.
 #[test]
 fn a_message_that_meets_a_release_is_not_lost() {
     let hand_over = || {
@@ -172,8 +173,8 @@ fn a_message_that_meets_a_release_is_not_lost() {
     assert!(runs < EXHAUSTIVE_RUNS, "there are more orders than were tried");
 }
 
-/// Whether somebody closes the mailbox, stops the FSM or shuts down while others send: each message is handled, given back
-/// or dropped, and in the end no message and no FSM is left.
+/// Runs `end`, which closes the mailbox, stops the FSM or shuts down, while other threads send. Checks that
+/// each message is handled, returned or dropped, and that no message or FSM leaks.
 fn accounts(end: impl Fn(&Router<Puppet, Puppet>) + Send + 'static) {
     let (messages, fsms) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let (router, threads, _) = start(2, CONFIG);
@@ -220,7 +221,7 @@ fn nothing_is_left_when_all_is_shut_down_under_fire() {
     shuttle::check_random(|| accounts(Router::shutdown), RUNS);
 }
 
-/// An address gets a new owner while the old one is leaving: the new one stays reachable.
+/// A new FSM is registered under an address while the old FSM is stopping. The new one must stay reachable.
 #[test]
 fn a_new_owner_survives_the_old_one() {
     let succession = || {
@@ -236,7 +237,7 @@ fn a_new_owner_survives_the_old_one() {
     shuttle::check_random(succession, RUNS);
 }
 
-/// The first message of an FSM is the one that it is registered with, however fast others are.
+/// The message that an FSM is registered with arrives first, even with concurrent senders.
 #[test]
 fn the_chosen_message_is_the_first() {
     let registration = || {
@@ -277,7 +278,7 @@ fn an_fsm_has_one_poller_at_a_time() {
     );
 }
 
-/// Knows whether it is being polled.
+/// An FSM that counts the pollers that are handling it at the same time.
 struct Lonely(Arc<AtomicUsize>);
 
 impl Fsm for Lonely {
@@ -292,7 +293,7 @@ impl Fsm for Lonely {
     }
 }
 
-/// Counts handled messages, and stays with an FSM for a while.
+/// A handler that counts messages, and lets other threads run while it holds an FSM.
 struct Watch(Arc<(Mutex<usize>, Condvar)>);
 
 impl PollHandler<Lonely, Lonely> for Watch {

@@ -1,4 +1,4 @@
-//! Rounds of a poller: their order, and who stays, rests, makes room or leaves.
+//! Tests a poller's rounds: their order, and which FSMs are kept, released, rescheduled or dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -106,7 +106,7 @@ fn closing_while_an_fsm_waits_lets_it_finish() {
     let dropped = Arc::new(AtomicUsize::new(0));
     let (router, mut poller) = single(8, 1);
     router.register(1, Puppet::counted(1, &dropped), room(9));
-    // It would go on forever, but there is nobody left to talk to it.
+    // The FSM would stay busy for many rounds, but its mailbox is closed.
     router.send(1, Order::Busy(1, 1000)).unwrap();
     router.send(1, Order::Number(2)).unwrap();
     assert_eq!(poller.step(), [(A, vec![1])]);
@@ -235,12 +235,13 @@ fn every_second_hot_fsm_goes_to_the_end_of_the_ready_list() {
     for _ in 0..4 {
         assert_eq!(poller.who(), [1, 2, 3]);
     }
-    // 2 went back. It comes in again at once, as nobody else waits, but behind the others.
+    // FSM 2 was rescheduled. No other FSM is waiting, so it rejoins at once, at the end of the batch.
     assert_eq!(poller.who(), [1, 3, 2]);
 }
 
-/// Some FSMs are flooded, or busy without an end. Whoever else gets a message is polled within a bounded number of rounds:
-/// at most all others that were ready come first, and a place in the batch becomes free at least every fourth round.
+/// While some FSMs are flooded or permanently busy, any other FSM with a message is polled within a bounded
+/// number of rounds. At worst it waits for all FSMs that were ready before it, and a slot in the batch
+/// becomes free at least every fourth round.
 #[test]
 fn nobody_starves_beside_hot_fsms() {
     for batch_size_max in 1..=5 {
@@ -275,7 +276,8 @@ fn after_a_shutdown_nothing_is_left() {
     for id in 1..=4 {
         router.register(id, Puppet::counted(id, &fsms), room(9));
     }
-    // 1 is in the batch and has a message, 2 waits for a place, 3 sleeps over a message, 4 never did anything.
+    // FSM 1 is in the batch and has a message, 2 is on the ready list, 3 is idle with a queued message, and 4
+    // was never polled.
     router.send(3, Order::Wait).unwrap();
     poller.step();
     router.send(1, Order::Busy(1, 9)).unwrap();
@@ -295,7 +297,7 @@ fn after_a_shutdown_nothing_is_left() {
     assert!(router.addresses().is_empty());
 }
 
-/// What a random FSM may be told.
+/// A randomly generated instruction for a test FSM.
 #[derive(Clone, Copy, Debug)]
 enum Told {
     Number,
@@ -305,8 +307,8 @@ enum Told {
 }
 
 proptest! {
-    /// Whatever happens in a round, and in whatever mixture: FSMs are polled once a round at most, each gets its messages
-    /// in order, and none is lost with an FSM that lives.
+    /// For any mix of instructions, each FSM is polled at most once per round and receives its messages in
+    /// order, and a running FSM loses no message.
     #[test]
     fn no_mixture_loses_an_fsm_or_a_message(
         batch_size_max in 1..4_usize,

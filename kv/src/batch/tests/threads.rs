@@ -1,5 +1,5 @@
-//! The thread driver. No test here depends on time: each waits for a count to be reached, or for threads to end, and only
-//! one that fails gives up after a while.
+//! Tests the thread driver. No test depends on timing: each waits for a counter or for threads to exit, and
+//! only a failing test reaches the timeout.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,7 +16,7 @@ const CONFIG: BatchConfig = BatchConfig {
     control_capacity: Capacity::of_messages(8),
 };
 
-/// Only a test that fails waits so long.
+/// The timeout of all waits, which only a failing test reaches.
 const GIVE_UP: Duration = Duration::from_secs(60);
 
 /// Lets tests wait for a number of events.
@@ -40,7 +40,7 @@ impl Tally {
     }
 }
 
-/// Puppets that may block their thread.
+/// A handler that blocks its poll thread until the test lets it continue.
 struct Gate {
     recorder: Recorder,
     reached: Tally,
@@ -86,7 +86,7 @@ fn a_shutdown_finishes_the_round_and_drops_the_rest() {
     }
     let make = || Gate { recorder: Recorder::default(), reached: reached.clone(), opened: opened.clone() };
     let threads = system.spawn("test", 1, make).unwrap();
-    // The poller is in the middle of its first round now, and is let go only when the shutdown is under way.
+    // The poller is now in its first round, and is unblocked only after the shutdown has begun.
     reached.wait_for(1);
     let (watched, gate) = (router.clone(), opened.clone());
     let opener = std::thread::Builder::new().spawn(move || {
@@ -102,7 +102,7 @@ fn a_shutdown_finishes_the_round_and_drops_the_rest() {
     assert!(router.addresses().is_empty());
 }
 
-/// Counts how often it has nothing to do.
+/// A handler that counts how often its poller has no work.
 struct Idler(Tally);
 
 impl PollHandler<Puppet, Puppet> for Idler {
@@ -137,7 +137,7 @@ fn a_poller_says_when_it_goes_to_sleep() {
     threads.shutdown();
 }
 
-/// Fails when it is polled.
+/// A handler that panics when it polls an FSM.
 struct Faulty;
 
 impl PollHandler<Puppet, Puppet> for Faulty {
@@ -161,7 +161,7 @@ fn a_panic_goes_on_in_whoever_shuts_down() {
     router.register(1, Puppet::counted(1, &fsms), room(9));
     router.send(1, Order::Token(token(&messages))).unwrap();
     let threads = system.spawn("test", 2, || Faulty).unwrap();
-    // Its FSM dies with it, and so does its mailbox.
+    // The panic drops the FSM and closes its mailbox.
     let gone = || matches!(router.send(1, Order::Number(1)), Err(SendError::Disconnected(_)));
     let mut attempts = 0..10_000_000;
     while !gone() && attempts.next().is_some() {
@@ -173,23 +173,24 @@ fn a_panic_goes_on_in_whoever_shuts_down() {
     assert_eq!((count(&messages), count(&fsms)), (1, 1));
 }
 
-/// A walker goes from FSM to FSM until it has no steps left.
+/// A message that is forwarded from FSM to FSM until it has no steps left.
 struct Walker {
     steps_left: u32,
     state: u64,
-    /// The FSM that sent it, and how many that one had sent to this one before.
+    /// The FSM that sent the walker. `ticket` is the number of walkers that it had sent to the same receiver
+    /// before.
     from: u64,
     ticket: u64,
     done: Tally,
 }
 
-/// A place that walkers pass through.
+/// An FSM that forwards walkers.
 struct Place {
     address: u64,
     passed: u64,
     /// Walkers sent, by target.
     sent: BTreeMap<u64, u64>,
-    /// Walkers that came, by sender: what the next ticket of that sender must be.
+    /// Number of walkers received from each sender, which is the next ticket to expect from that sender.
     came: BTreeMap<u64, u64>,
 }
 
@@ -261,8 +262,8 @@ impl PollHandler<Place, Place> for Roads {
     fn end(&mut self, _: &mut [Box<Place>]) {}
 }
 
-/// 4,000 FSMs, 2,000 walkers, 100 steps each, two poll threads: every step is taken once, in order between any two places,
-/// and nothing is left over.
+/// 4,000 FSMs, 2,000 walkers, 100 steps each, two poll threads: every step is taken once, in order between
+/// any two places, and nothing is left over.
 #[test]
 fn walkers_take_every_step_exactly_once() {
     const WALKERS: u64 = 2000;
@@ -276,7 +277,7 @@ fn walkers_take_every_step_exactly_once() {
     let threads = system.spawn("test", 2, || Roads { router: router.clone(), passed: passed.clone() });
     for id in 0..WALKERS {
         let done = done.clone();
-        // The control FSM is where they start: it has tickets for all of them.
+        // All walkers start at the control FSM, which numbers them in order.
         let walker = Walker { steps_left: STEPS, state: id, from: u64::MAX - 1, ticket: id, done };
         assert!(router.force_send_control(walker).is_ok());
     }

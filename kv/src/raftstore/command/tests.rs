@@ -1,4 +1,4 @@
-//! What becomes a command, what does not, and that a command is encoded as it was parsed.
+//! Tests which requests are valid commands, and that parsing and encoding round-trip.
 
 use proto::eraftpb::ConfChangeType;
 use proto::raft_cmdpb::{
@@ -69,7 +69,7 @@ fn body(request: RaftCmdRequest) -> CommandBody {
     Command::parse(request).unwrap().body
 }
 
-/// What is said of a request that makes no sense.
+/// Returns the error message with which an invalid request is rejected.
 fn refused(request: RaftCmdRequest) -> String {
     match Command::parse(request.clone()) {
         Err(Error::Invalid(why)) => why,
@@ -77,7 +77,7 @@ fn refused(request: RaftCmdRequest) -> String {
     }
 }
 
-/// Every kind of command.
+/// Returns a request for every kind of command.
 fn all() -> Vec<RaftCmdRequest> {
     let compact_log = Some(CompactLogRequest { compact_index: 7, compact_term: 6 });
     let transfer_leader = Some(TransferLeaderRequest { peer: Some(Peer::voter(20, 2)) });
@@ -102,7 +102,7 @@ fn change_peer(change_type: ConfChangeType, peer: Peer) -> RaftCmdRequest {
     of_admin(AdminRequest { change_peer, ..admin(AdminCmdType::ChangePeer) })
 }
 
-/// Cuts, each with the ids of a region and of its one peer.
+/// Builds a batch split request from split keys, each with a new region id and the id of its only peer.
 fn batch_split(cuts: &[(&'static str, u64, u64)]) -> RaftCmdRequest {
     let requests = cuts.iter().map(|(key, new_region_id, peer_id)| SplitRequest {
         split_key: (*key).into(),

@@ -134,8 +134,8 @@ impl PeerFsm {
     }
 }
 
-/// Tells the observer if a heartbeat commits an entry that the peer lacks. A heartbeat commits no more than its
-/// receiver has acknowledged, so the peer's log has gone back in time.
+/// Tells the observer if a heartbeat commits an entry that the peer lacks. A heartbeat commits no more than
+/// its receiver has acknowledged, so the peer's log has gone back in time.
 fn check_log_is_complete(ctx: &StoreContext, peer: &Peer, message: &PeerMessage) {
     let PeerContent::Raft(heartbeat) = &message.content else { return };
     if heartbeat.msg_type() != MessageType::MsgHeartbeat

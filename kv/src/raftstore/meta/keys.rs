@@ -1,5 +1,5 @@
-//! Every key that the raftstore writes. All of them live in [`crate::engine::Cf::Raft`], of raftdb or kvdb, so that no user
-//! key ever collides with one.
+//! Every key that the raftstore writes. All of them live in [`crate::engine::Cf::Raft`], of raftdb or kvdb,
+//! so that no user key ever collides with one.
 //!
 //! | key | bytes | value | database |
 //! |---|---|---|---|

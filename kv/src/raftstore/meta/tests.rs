@@ -1,4 +1,4 @@
-//! Values round trip, damage is named, and a region knows its keys.
+//! Tests the encoding of stored values, the reporting of corruption, and the checks of ranges and epochs.
 
 use bytes::Bytes;
 use proto::eraftpb::{Entry, EntryType, Message, MessageType};
@@ -131,7 +131,7 @@ fn ranges_overlap_if_a_key_is_in_both() {
 #[test]
 fn an_epoch_matters_in_the_parts_that_a_command_depends_on() {
     let region = region("", "");
-    // Whether another version matters, and whether another conf_ver does.
+    // For each selection of epoch parts, check whether a different `version` or `conf_ver` is rejected.
     let members = EpochParts { version: false, conf_ver: true };
     for parts in [EpochParts::RANGE, members, EpochParts::BOTH, EpochParts::NONE] {
         let fails = |conf_ver, version| {

@@ -1,4 +1,5 @@
-//! The apply side of one region by itself: entries in, answers and reports out.
+//! A fixture that runs one region's apply FSM in isolation: tests feed it entries, and check its responses
+//! and reports.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -33,14 +34,15 @@ use proto::raft_serverpb::{RaftApplyState, RaftMessage, RaftTruncatedState};
 
 use super::{REGION, Recorder, Slot, first_region, slot};
 
-/// An engine that checks each batch of applied data, and fails when told to.
+/// An engine that checks each batch of applied data, and can be made to fail.
 pub struct WatchedEngine {
     engine: MemEngine,
     pub fails: AtomicBool,
     pub batches: AtomicUsize,
-    /// So many batches are written, and then none.
+    /// The number of batches that can still be written before writes fail.
     pub batches_left: AtomicUsize,
-    /// Whether batches may come that only delete data, and how long the longest of them was, in bytes.
+    /// Whether batches that only delete data are allowed. `deleted_bytes_max` is the size in bytes of the
+    /// largest such batch.
     pub deletes_ahead: AtomicBool,
     pub deleted_bytes_max: AtomicUsize,
 }
@@ -127,7 +129,7 @@ impl<T: Send> Queue<T> for Tasks<T> {
     }
 }
 
-/// A store of which there is only what it is given.
+/// Builds a store context from the given parts, without starting a store.
 pub fn context(
     engines: Engines,
     mailboxes: Arc<dyn Mailboxes>,
@@ -175,7 +177,7 @@ pub struct ApplySide {
 pub type Answer = Slot<Result<CmdResult, Dropped>>;
 
 impl ApplySide {
-    /// A region that was just bootstrapped, in term 6.
+    /// Creates the fixture for a newly bootstrapped region, in term 6.
     pub fn new() -> ApplySide {
         let engine = WatchedEngine {
             engine: MemEngine::new(),
@@ -188,7 +190,7 @@ impl ApplySide {
         ApplySide::on(Arc::new(engine), 5, RaftStoreConfig::default())
     }
 
-    /// That region, with so much applied, on an engine that was used before.
+    /// Creates the fixture on an existing `engine`, on which the region has applied its log up to `applied`.
     pub fn on(engine: Arc<WatchedEngine>, applied: u64, config: RaftStoreConfig) -> ApplySide {
         let (observer, reports) = (Arc::new(Recorder::default()), Arc::new(Reports::default()));
         let snapshot_tasks = Arc::new(Tasks(Mutex::default()));
@@ -200,13 +202,13 @@ impl ApplySide {
         ApplySide { engine, observer, snapshot_tasks, reports, poller, fsm, next: applied + 1, term: 6 }
     }
 
-    /// One round with these messages, all of which it handles.
+    /// Runs one round with `messages`, and asserts that all of them are handled.
     pub fn round(&mut self, messages: Vec<ApplyMsg>) {
         let left = self.round_with(messages);
         assert!(left.is_empty(), "{} messages are left", left.len());
     }
 
-    /// One round with these messages; returns those that are left for the next one.
+    /// Runs one round with `messages`, and returns those that are left for the next round.
     pub fn round_with(&mut self, mut messages: Vec<ApplyMsg>) -> Vec<ApplyMsg> {
         self.poller.begin(1);
         let wish = self.poller.handle_normal(&mut self.fsm, &mut messages);
@@ -219,7 +221,7 @@ impl ApplySide {
         messages
     }
 
-    /// A proposal for the next entry, and that entry.
+    /// Returns the response slot, the proposal and the log entry for `request` at the next index.
     pub fn proposed(&mut self, request: &RaftCmdRequest) -> (Answer, Proposal, Entry) {
         let (answer, callback) = slot();
         let (index, term) = (self.next, self.term);
@@ -228,7 +230,7 @@ impl ApplySide {
         (answer, Proposal { index, term, callback: Callback::new(callback) }, entry)
     }
 
-    /// Applies commands, all in one round, and returns their answers.
+    /// Applies `requests` in one round, and returns their responses.
     pub fn apply(&mut self, requests: &[RaftCmdRequest]) -> Vec<Answer> {
         let mut answers = Vec::new();
         let (mut proposals, mut entries) = (Vec::new(), Vec::new());
@@ -255,7 +257,7 @@ impl ApplySide {
     }
 }
 
-/// Where an apply side starts.
+/// Returns the initial state of an apply FSM that has applied the log of `region` up to `index`.
 pub fn registration(index: u64, region: Region) -> Registration {
     let truncated_state = Some(RaftTruncatedState { index, term: 5 });
     let apply_state = RaftApplyState { applied_index: index, truncated_state };

@@ -1,4 +1,5 @@
-//! A cluster in one process: real stores on memory engines, stepped by hand, wired by lists.
+//! A test cluster in one process: real stores on in-memory engines, which the test steps manually and
+//! connects through message queues.
 
 pub mod apply;
 pub mod regions;
@@ -27,20 +28,20 @@ use proto::raft_serverpb::RaftMessage;
 use raft::{Role, SnapshotStatus};
 
 pub const REGION: u64 = 1;
-/// Nothing in these tests takes longer.
+/// Maximum number of steps in which a cluster must become idle.
 const ROUNDS_MAX: usize = 20_000;
 
-/// Messages that have been sent and not been delivered.
+/// The test network, which holds the messages that were sent but are not delivered yet.
 #[derive(Default)]
 pub struct Wire {
     waiting: Mutex<Vec<RaftMessage>>,
-    /// Told of each message.
+    /// The log in which each sent message is recorded.
     pub log: traced::Log,
-    /// Sees each message before it is on its way.
+    /// An optional hook that sees each message before it is queued.
     pub watch: Mutex<Option<Watch>>,
 }
 
-/// See [`Wire::watch`].
+/// The type of the hook in [`Wire::watch`].
 pub type Watch = Box<dyn FnMut(&RaftMessage) + Send>;
 
 impl Transport for Wire {
@@ -53,11 +54,11 @@ impl Transport for Wire {
     }
 }
 
-/// Remembers what it is told.
+/// An observer that records a store's events and the latest status of its peers.
 #[derive(Default)]
 pub struct Recorder {
     pub events: Mutex<Vec<StoreEvent>>,
-    /// By region.
+    /// The latest status of each peer, by region id.
     pub peers: Mutex<BTreeMap<u64, PeerStatus>>,
 }
 
@@ -74,7 +75,7 @@ impl Observer for Recorder {
     }
 }
 
-/// A scheduler that remembers who has asked whether it is a member, and does not answer.
+/// A mock scheduler that records the peers that ask whether they are still members, and never responds.
 #[derive(Default)]
 pub struct Asked(pub Mutex<Vec<Peer>>);
 
@@ -93,10 +94,10 @@ pub struct Node {
     pub store: Option<ManualStore>,
 }
 
-/// The engines of a store that has stopped by itself, as it finds them when it starts again.
+/// A hook that returns the engines with which a store restarts after it has stopped itself.
 pub type Revive = Box<dyn FnMut(u64) -> Engines>;
 
-/// What a callback was told, as soon as it was.
+/// A cell that holds a callback's result once the callback has been invoked.
 pub type Slot<T> = Arc<Mutex<Option<T>>>;
 
 pub struct Cluster {
@@ -105,26 +106,26 @@ pub struct Cluster {
     pub clock: Arc<ManualClock>,
     pub config: RaftStoreConfig,
     now: u64,
-    /// Stores that hear and reach nobody.
+    /// The stores that are partitioned from all other stores.
     pub cut: BTreeSet<u64>,
-    /// Whoever sends to them does not notice: the network swallows it.
+    /// Whether messages to partitioned stores are dropped without an unreachable report to the sender.
     pub cut_silently: bool,
     pub snapshots_delivered: usize,
-    /// Stores whose apply side gets no time.
+    /// The stores whose apply pollers do not run.
     pub lazy: BTreeSet<u64>,
-    /// Stores that get no time at all.
+    /// The stores that are paused completely.
     pub asleep: BTreeSet<u64>,
-    /// Stores that get no time to make snapshots.
+    /// The stores whose snapshot workers do not run.
     pub makes_no_snapshots: BTreeSet<u64>,
-    /// Brings stores back that have stopped by themselves.
+    /// The hook that restarts stores which have stopped themselves.
     pub revive: Option<Revive>,
-    /// What stores are given as their scheduler when they start.
+    /// The scheduler interface that stores get when they start.
     pub placement: Arc<dyn Placement>,
-    /// So many of the next snapshot files have a bit flipped on their way.
+    /// The number of upcoming snapshot transfers in which a bit of the file is flipped.
     pub snapshots_to_spoil: usize,
 }
 
-/// Small figures, so that everything happens soon.
+/// Returns a configuration with small timeouts and limits, so that tests reach them quickly.
 pub fn config(read_mode: ReadMode) -> RaftStoreConfig {
     RaftStoreConfig {
         raft_base_tick_ms: 10,
@@ -136,7 +137,7 @@ pub fn config(read_mode: ReadMode) -> RaftStoreConfig {
     }
 }
 
-/// The region that all stores begin with.
+/// Returns the cluster's first region, which has a peer on each of the initial stores.
 pub fn first_region(stores: u64) -> Region {
     let epoch = RegionEpoch { conf_ver: 1, version: 1 };
     let peers = (1..=stores).map(|store_id| Peer::voter(store_id * 10, store_id)).collect();
@@ -149,7 +150,7 @@ impl Cluster {
         Cluster::on(stores, config, Arc::default(), memory)
     }
 
-    /// A cluster on these engines, and this wire.
+    /// Creates a cluster on the given engines and network.
     pub fn on(
         stores: u64,
         config: RaftStoreConfig,
@@ -200,12 +201,12 @@ impl Cluster {
         node.store = Some(builder.start_manual().unwrap());
     }
 
-    /// A new store, without any region.
+    /// Adds a store without any region.
     pub fn add_store(&mut self, id: u64) {
         self.add_store_on(id, Engines { raft: Arc::new(MemEngine::new()), kv: Arc::new(MemEngine::new()) });
     }
 
-    /// The same, on these engines.
+    /// Adds a store without any region, on the given engines.
     pub fn add_store_on(&mut self, id: u64, engines: Engines) {
         bootstrap_store(&engines, 1, id).unwrap();
         let node = Node { engines, files: MemFiles::default(), observer: Arc::default(), store: None };
@@ -217,7 +218,7 @@ impl Cluster {
         self.nodes.get_mut(&id).unwrap().store = None;
     }
 
-    /// Does everything that there is to do without a tick.
+    /// Runs the cluster without ticks until it is idle.
     pub fn settle(&mut self) {
         for _ in 0..ROUNDS_MAX {
             if !self.step() {
@@ -227,7 +228,7 @@ impl Cluster {
         panic!("the stores never come to rest");
     }
 
-    /// One step of each store, and the delivery of all messages; false if there was nothing to do.
+    /// Runs one step of each store, and delivers all messages. Returns `false` if there was nothing to do.
     pub fn step(&mut self) -> bool {
         let mut busy = false;
         for (id, node) in &mut self.nodes {
@@ -298,13 +299,13 @@ impl Cluster {
         receiving.finish().is_ok()
     }
 
-    /// One base tick for everybody, and all that follows.
+    /// Sends one base tick to all stores, and runs the cluster until it is idle.
     pub fn tick(&mut self) {
         self.tick_only();
         self.settle();
     }
 
-    /// One base tick for everybody, which nobody has noticed yet.
+    /// Sends one base tick to all stores, without running them.
     pub fn tick_only(&mut self) {
         self.now += self.config.raft_base_tick_ms * 1000;
         self.clock.set(Micros(self.now));
@@ -315,12 +316,12 @@ impl Cluster {
         }
     }
 
-    /// Time passes, and nobody gets a tick.
+    /// Advances the clock by `millis` milliseconds without sending ticks.
     pub fn advance_clock(&self, millis: u64) {
         self.clock.set(Micros(self.now + millis * 1000));
     }
 
-    /// Ticks until `done`.
+    /// Ticks the cluster until `done` returns `true`. Panics with `what` if that takes too long.
     pub fn until(&mut self, what: &str, mut done: impl FnMut(&Cluster) -> bool) {
         for _ in 0..2000 {
             if done(self) {
@@ -349,14 +350,14 @@ impl Cluster {
         self.status_of(id, REGION)
     }
 
-    /// The peer of a region on this store.
+    /// Returns the status of the region's peer on store `id`.
     pub fn status_of(&self, id: u64, region_id: u64) -> Option<PeerStatus> {
         let node = &self.nodes[&id];
         node.store.as_ref()?;
         node.observer.peers.lock().unwrap().get(&region_id).cloned()
     }
 
-    /// The store that leads in the highest term, among those that reach others.
+    /// Returns the store of the leader with the highest term, ignoring partitioned stores.
     pub fn leader(&self) -> Option<u64> {
         let leads = |id: &&u64| {
             !self.cut.contains(id) && self.status(**id).is_some_and(|peer| peer.raft.role == Role::Leader)
@@ -383,7 +384,7 @@ impl Cluster {
         RaftStorage::new(Arc::new(self.nodes[&id].store.as_ref().unwrap().router()))
     }
 
-    /// Starts a write at this store.
+    /// Starts a write on store `id`.
     pub fn write(&self, id: u64, modifies: Vec<Modify>) -> Slot<kv::storage::Result<()>> {
         let (slot, callback) = slot();
         self.storage(id).async_write(&self.context(id), 0, modifies, Box::new(callback));
@@ -394,28 +395,29 @@ impl Cluster {
         self.write(id, vec![put(key, value)])
     }
 
-    /// Starts a read at this store.
+    /// Starts a read on store `id`.
     pub fn read(&self, id: u64) -> Slot<kv::storage::Result<Box<dyn Reader>>> {
         let (slot, callback) = slot();
         self.storage(id).async_snapshot(&self.context(id), Box::new(callback));
         slot
     }
 
-    /// Writes, and expects it to succeed.
+    /// Writes a key through store `id`, and asserts that the write succeeds.
     pub fn must_put(&mut self, id: u64, key: &str, value: &str) {
         let slot = self.put(id, key, value);
         self.until("the write is answered", |_| slot.lock().unwrap().is_some());
         take(&slot).unwrap();
     }
 
-    /// Reads, and expects it to succeed.
+    /// Reads a key through store `id`, and asserts that the read succeeds.
     pub fn must_get(&mut self, id: u64, key: &str) -> Option<Bytes> {
         let slot = self.read(id);
         self.until("the read is answered", |_| slot.lock().unwrap().is_some());
         take(&slot).unwrap().get_cf(Cf::Default, key.as_bytes()).unwrap()
     }
 
-    /// Starts a read at this store that need not go to the peer if there is a lease.
+    /// Starts a read through the local reader of store `id`, which bypasses the peer if the leader has a
+    /// lease.
     pub fn read_locally(&self, id: u64) -> Slot<kv::storage::Result<Box<dyn Reader>>> {
         let (slot, callback) = slot();
         let storage = RaftStorage::new(Arc::new(self.nodes[&id].store.as_ref().unwrap().local_reader()));
@@ -423,7 +425,7 @@ impl Cluster {
         slot
     }
 
-    /// Starts any command at this store.
+    /// Sends an arbitrary command to store `id`.
     pub fn command(&self, id: u64, request: RaftCmdRequest) -> Slot<Result<RaftCmdResponse, Dropped>> {
         let (slot, answer) = slot();
         let callback = Callback::new(move |result: Result<CmdResult, Dropped>| {
@@ -434,12 +436,12 @@ impl Cluster {
         slot
     }
 
-    /// What the engine of a store holds, Raft or not.
+    /// Reads `key` directly from the kvdb of store `id`, bypassing Raft.
     pub fn on_disk(&self, id: u64, key: &str) -> Option<Bytes> {
         self.nodes[&id].engines.kv.get(Cf::Default, key.as_bytes()).unwrap()
     }
 
-    /// Runs the steps of one store only, until it rests. Messages stay on the wire.
+    /// Runs only store `id` until it is idle. The messages that it sends are not delivered.
     pub fn run_alone(&mut self, id: u64) {
         let store = self.nodes.get_mut(&id).unwrap().store.as_mut().unwrap();
         for _ in 0..ROUNDS_MAX {
@@ -449,7 +451,7 @@ impl Cluster {
         panic!("store {id} never comes to rest");
     }
 
-    /// Runs the raft side of one store only.
+    /// Runs only the raft poller of store `id`.
     pub fn run_raft(&mut self, id: u64) {
         let store = self.nodes.get_mut(&id).unwrap().store.as_mut().unwrap();
         for _ in 0..ROUNDS_MAX {
@@ -470,7 +472,7 @@ pub fn delete(key: &str) -> Modify {
     Modify::Delete { cf: Cf::Default, key: Bytes::copy_from_slice(key.as_bytes()) }
 }
 
-/// A slot, and what fills it, once.
+/// Returns an empty slot, and the callback that fills it.
 pub fn slot<T: Send + 'static>() -> (Slot<T>, impl FnOnce(T) + Send + 'static) {
     let slot = Slot::default();
     let filled = slot.clone();
@@ -481,7 +483,7 @@ pub fn slot<T: Send + 'static>() -> (Slot<T>, impl FnOnce(T) + Send + 'static) {
     (slot, fill)
 }
 
-/// What the slot was filled with.
+/// Takes the value from `slot`, and panics if it is empty.
 pub fn take<T>(slot: &Slot<T>) -> T {
     let value = slot.lock().unwrap().take();
     value.expect("there is no answer yet")

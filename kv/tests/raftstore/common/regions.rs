@@ -1,4 +1,4 @@
-//! Clusters of many regions: who leads which, and commands that change them.
+//! Helpers for test clusters with several regions: finding leaders, and sending admin commands.
 
 use kv::raftstore::command::{AdminCommand, ChangePeer, Command, CommandBody, Cut, Split};
 use kv::raftstore::context::{Commands, StoreEvent};
@@ -15,7 +15,7 @@ use raft::Role;
 
 use super::{Cluster, Slot, put, slot, take};
 
-/// Whether it is worth while to ask again.
+/// Returns whether `error` is temporary, so that the request should be retried.
 pub fn is_passing(error: &errorpb::Error) -> bool {
     error.server_is_busy.is_some()
         || error.not_leader.is_some()
@@ -24,11 +24,11 @@ pub fn is_passing(error: &errorpb::Error) -> bool {
         || error.stale_command.is_some()
 }
 
-/// What a command came to.
+/// The result of an admin command: its response, or a region error.
 pub type Told = Result<AdminResponse, Box<errorpb::Error>>;
 
 impl Cluster {
-    /// The store that leads a region, in the highest term, among those that reach others.
+    /// Returns the store of the region's leader with the highest term, ignoring partitioned stores.
     pub fn leader_of(&self, region_id: u64) -> Option<u64> {
         let leads = |id: &&u64| {
             let status = self.status_of(**id, region_id);
@@ -44,13 +44,13 @@ impl Cluster {
         self.leader_of(region_id).unwrap()
     }
 
-    /// A region as its leader knows it.
+    /// Returns the region's metadata as its leader knows it.
     pub fn region(&mut self, region_id: u64) -> Region {
         let leader = self.elect_in(region_id);
         Region::clone(&self.status_of(leader, region_id).unwrap().region)
     }
 
-    /// Sends an administrative command to a store, as somebody does who knows this region.
+    /// Sends an admin command to store `id`, with the epoch of `region`.
     pub fn admin_at(&self, id: u64, region: &Region, admin: AdminCommand) -> Slot<Told> {
         let peer = region.peers.iter().find(|peer| peer.store_id == id).copied();
         let header = RaftRequestHeader {
@@ -63,7 +63,8 @@ impl Cluster {
         let (slot, answer) = slot();
         let callback = Callback::new(move |result: Result<kv::raftstore::msg::CmdResult, _>| {
             answer(match result {
-                // The store has stopped, or the peer has gone: ask again, and see.
+                // The store has stopped or the peer was destroyed. Return a temporary error, so that the
+                // caller retries.
                 Err(_) => Err(Box::new(errorpb::Error {
                     server_is_busy: Some(errorpb::ServerIsBusy::default()),
                     ..errorpb::Error::default()
@@ -79,7 +80,7 @@ impl Cluster {
         slot
     }
 
-    /// The same, to the leader of the region as it is now, and waits for the answer.
+    /// Sends an admin command to the region's current leader, and waits for the result.
     pub fn admin(&mut self, region_id: u64, admin: AdminCommand) -> Told {
         let region = self.region(region_id);
         let leader = self.leader_of(region_id).unwrap();
@@ -88,7 +89,7 @@ impl Cluster {
         take(&slot)
     }
 
-    /// Changes a member, however often the leader says that it is busy.
+    /// Makes a membership change, and retries while the leader returns temporary errors.
     pub fn must_change(&mut self, region_id: u64, change_type: ConfChangeType, peer: Peer) {
         for _ in 0..100 {
             let peers = self.region(region_id).peers;
@@ -105,7 +106,8 @@ impl Cluster {
         panic!("never: {change_type:?} {peer:?}");
     }
 
-    /// Splits a region at `key`. The new region gets this id, and peers with ten times that and their store's id.
+    /// Splits a region at `key`. The new region gets the id `new_id`, and each of its peers gets
+    /// `10 * new_id` plus its store's id.
     pub fn split(&mut self, region_id: u64, key: &str, new_id: u64, right_derive: bool) -> Told {
         let region = self.region(region_id);
         let peer_ids = region.peers.iter().map(|peer| new_id * 10 + peer.store_id).collect();
@@ -113,7 +115,7 @@ impl Cluster {
         self.admin(region_id, AdminCommand::Split(Split { cuts: vec![cut], right_derive }))
     }
 
-    /// For requests of somebody who knows this region, to its peer on a store.
+    /// Returns a request context with the epoch of `region`, addressed to its peer on store `id`.
     pub fn context_of(&self, id: u64, region: &Region) -> Context {
         Context {
             region_id: region.id,
@@ -123,7 +125,7 @@ impl Cluster {
         }
     }
 
-    /// Writes into a region, through its leader.
+    /// Writes a key through the region's leader, and asserts that the write succeeds.
     pub fn must_put_in(&mut self, region_id: u64, key: &str, value: &str) {
         let region = self.region(region_id);
         let leader = self.leader_of(region_id).unwrap();
@@ -134,13 +136,13 @@ impl Cluster {
         take::<kv::storage::Result<()>>(&slot).unwrap();
     }
 
-    /// What the disk of a store says of its peer of a region.
+    /// Returns the peer state and the metadata that store `id` has persisted for a region.
     pub fn state_on_disk(&self, id: u64, region_id: u64) -> Option<(PeerState, Region)> {
         let state = states::load_region_state(&*self.nodes[&id].engines.kv, region_id).unwrap()?;
         Some((state.state(), state.region.unwrap()))
     }
 
-    /// Whether something has happened on a store.
+    /// Returns whether store `id` has reported an event for which `is_it` returns `true`.
     pub fn has_event(&self, id: u64, is_it: impl Fn(&StoreEvent) -> bool) -> bool {
         self.nodes[&id].observer.events.lock().unwrap().iter().any(is_it)
     }

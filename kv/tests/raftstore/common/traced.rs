@@ -1,4 +1,4 @@
-//! Engines that say what is done to them, and fail when told to.
+//! Engines that log their writes and fsyncs, and can be made to fail.
 
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use kv::engine::{self, Cf, Engine, Iter, MemEngine, Read, Snapshot, WriteBatch};
 
-/// What happened, in order: a store, and what it did.
+/// An ordered log of operations, each with the id of the store that performed it.
 #[derive(Clone, Default)]
 pub struct Log(Arc<Mutex<Vec<(u64, &'static str)>>>);
 
@@ -16,7 +16,7 @@ impl Log {
         self.0.lock().unwrap().push((store, what));
     }
 
-    /// What this store did since the last look.
+    /// Takes the operations that `store` has performed since the last call.
     pub fn take(&self, store: u64) -> Vec<&'static str> {
         let mut all = self.0.lock().unwrap();
         let taken = all.iter().filter(|(who, _)| *who == store).map(|(_, what)| *what).collect();
@@ -25,13 +25,13 @@ impl Log {
     }
 }
 
-/// An engine of one store, under the name of what its writes and syncs are logged as.
+/// An in-memory engine that records its writes and fsyncs in a log, under given names.
 pub struct Traced {
     engine: MemEngine,
     store: u64,
     names: (&'static str, &'static str),
     log: Log,
-    /// Makes the next sync fail, and everything after it.
+    /// When set, the next fsync and all later operations fail.
     pub fails: Arc<AtomicBool>,
 }
 
