@@ -102,7 +102,10 @@ impl Disk {
         };
         let before = self.usage.swap(usage.into(), Ordering::Relaxed);
         if before != i32::from(usage) {
-            log::warn!("disk usage changed to {usage:?}; the store tries to keep {} bytes free", self.reserve_bytes);
+            log::warn!(
+                "disk usage changed to {usage:?}; the store tries to keep {} bytes free",
+                self.reserve_bytes
+            );
         }
     }
 }

@@ -15,7 +15,8 @@
 //! used. For each column family, `SnapshotMeta` holds the total length and the CRC32 of the contents of its
 //! blocks. Nothing may follow the end block.
 //!
-//! Every version must keep the layout of the header, so that a reader can tell a newer file from a damaged one.
+//! Every version must keep the layout of the header, so that a reader can tell a newer file from a damaged
+//! one.
 
 use std::io::{self, Read};
 

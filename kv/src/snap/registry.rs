@@ -81,7 +81,8 @@ pub(super) struct FileState {
 }
 
 impl Registry {
-    /// Locks the state and ignores poisoning. Each update is a single step, so a panic cannot leave the state inconsistent.
+    /// Locks the state and ignores poisoning. Each update is a single step, so a panic cannot leave the state
+    /// inconsistent.
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -39,7 +39,7 @@ impl Fixture {
         (1..=3).find(|id| *id != self.leader).unwrap()
     }
 
-    /// Builds a command with the current leader and epoch in its header.
+    /// Builds a valid command that is addressed to the current leader.
     fn command(&self, requests: Vec<proto::raft_cmdpb::Request>) -> RaftCmdRequest {
         let mut command = command(requests);
         let header = command.header.as_mut().unwrap();

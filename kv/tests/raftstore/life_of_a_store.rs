@@ -202,7 +202,7 @@ impl Observer for Elected {
     fn on_peer(&self, _: PeerStatus) {}
 }
 
-/// Starts a single threaded store, and waits until it leads its region.
+/// Starts one store on its own threads, and waits until it leads its region.
 fn start_threads(engines: Engines, files: &MemFiles) -> ThreadStore {
     let (elected, is_elected) = channel();
     let builder = StoreBuilder {

@@ -289,7 +289,7 @@ fn who_was_told_that_it_is_gone_tells_nobody_else() {
         cluster.must_change(REGION, AddNode, Peer::voter(id * 10, id));
         cluster.until("the data is there", |cluster| cluster.on_disk(id, "a").is_some());
     }
-    // Store 4 still lists the first peer as a member, because it misses that peer's removal.
+    // Store 4 is partitioned during the removal, so it still lists the removed peer as a member.
     cluster.cut = [away, 4].into();
     cluster.must_change(REGION, RemoveNode, Peer::voter(away * 10, away));
     cluster.cut = [4].into();

@@ -113,7 +113,9 @@ impl StoreFsm {
         let Ok(command) = Command::new(header, CommandBody::Admin(AdminCommand::ComputeHash)) else { return };
         let command = RaftCommand { command, guard_term: 0, callback: Callback::none() };
         if ctx.mailboxes.send_peer(region_id, PeerMsg::RaftCommand(Box::new(command))).is_err() {
-            log::debug!("region {region_id} misses a consistency check: it is busy, or its peer was destroyed");
+            log::debug!(
+                "region {region_id} misses a consistency check: it is busy, or its peer was destroyed"
+            );
         }
     }
 

@@ -86,10 +86,7 @@ pub fn create_by_message(ctx: &StoreContext, message: Box<PeerMessage>) -> Resul
             return Ok(());
         }
         if let Some(other) = meta.overlapping(&range) {
-            log::debug!(
-                "region {} overlaps region {region_id}: its peer cannot be created yet",
-                other.id
-            );
+            log::debug!("region {} overlaps region {region_id}: its peer cannot be created yet", other.id);
             if is_vote_msg(content) {
                 // Most likely, this store has not yet applied the split that separates the two regions.
                 meta.newcomers.keep_vote(message);

@@ -1,11 +1,11 @@
-//! The queues of ReadIndex reads, which are served without a log entry.
+//! The queues of `ReadIndex` reads, which are served without a log entry.
 
 use std::collections::VecDeque;
 
 use crate::raftstore::command::{CommandHeader, ReadOp};
 use crate::raftstore::msg::Callback;
 
-/// A read command that waits to be served through ReadIndex, without a log entry.
+/// A read command that waits to be served through `ReadIndex`, without a log entry.
 #[derive(Debug)]
 pub struct PendingRead {
     /// The command's header, with its target peer, epoch and term.
@@ -16,7 +16,7 @@ pub struct PendingRead {
     pub callback: Callback,
 }
 
-/// The pending ReadIndex reads of a leader, in three queues.
+/// The pending `ReadIndex` reads of a leader, in three queues.
 ///
 /// ```text
 ///   push ──▶ gathered ── one ReadIndex request at a time ──▶ asked ── read index known ──▶ confirmed ──▶ served
@@ -24,20 +24,20 @@ pub struct PendingRead {
 ///                └───────────── leadership is lost: `NotLeader` ───────────────────────────────┘
 /// ```
 ///
-/// A ReadIndex request costs a round trip to each other peer, however many reads it covers. So reads that
+/// A `ReadIndex` request costs a round trip to each other peer, however many reads it covers. So reads that
 /// arrive while a request is in flight wait for its response, and then share the next request. The busier the
 /// store is, the fewer requests each read needs.
 #[derive(Debug, Default)]
 pub struct PendingReads {
     gathered: Vec<PendingRead>,
-    /// The batches whose ReadIndex request is in flight, in ascending order of their numbers.
+    /// The batches whose `ReadIndex` request is in flight, in ascending order of their numbers.
     asked: VecDeque<Asked>,
     /// The confirmed batches, each with the read index that must be applied first, in ascending order.
     confirmed: VecDeque<(u64, Vec<PendingRead>)>,
     last_number: u64,
 }
 
-/// A batch of reads that share one ReadIndex request.
+/// A batch of reads that share one `ReadIndex` request.
 #[derive(Debug)]
 struct Asked {
     /// The sequence number that identifies the request.
@@ -48,31 +48,31 @@ struct Asked {
 }
 
 impl PendingReads {
-    /// Queues a read for the next ReadIndex request.
+    /// Queues a read for the next `ReadIndex` request.
     pub fn push(&mut self, read: PendingRead) {
         self.gathered.push(read);
     }
 
-    /// Returns whether a ReadIndex request from the current base tick `now` is in flight. An older request
+    /// Returns whether a `ReadIndex` request from the current base tick `now` is in flight. An older request
     /// may have been lost, so it does not delay new reads.
     pub fn expect_answer(&self, now: u64) -> bool {
         self.asked.back().is_some_and(|last| last.at == now)
     }
 
-    /// Returns whether any ReadIndex request is in flight, however old it is. Its response can still confirm
-    /// reads.
+    /// Returns whether any `ReadIndex` request is in flight, however old it is. Its response can still
+    /// confirm reads.
     pub fn await_answer(&self) -> bool {
         !self.asked.is_empty()
     }
 
-    /// Returns whether a ReadIndex request should be made now: reads are queued, and no request from the
+    /// Returns whether a `ReadIndex` request should be made now: reads are queued, and no request from the
     /// current base tick is in flight.
     pub fn are_to_be_asked(&self, now: u64) -> bool {
         !self.gathered.is_empty() && !self.expect_answer(now)
     }
 
-    /// Turns the queued reads into a batch if a ReadIndex request should be made now, and returns the number
-    /// for that request.
+    /// Turns the queued reads into a batch if a `ReadIndex` request should be made now, and returns the
+    /// number for that request.
     pub fn ask(&mut self, now: u64) -> Option<u64> {
         if !self.are_to_be_asked(now) {
             return None;
@@ -91,7 +91,7 @@ impl PendingReads {
         }
     }
 
-    /// Removes and returns the reads for which no ReadIndex request has been made yet.
+    /// Removes and returns the reads for which no `ReadIndex` request has been made yet.
     pub fn take_gathered(&mut self) -> Vec<PendingRead> {
         std::mem::take(&mut self.gathered)
     }
@@ -129,8 +129,8 @@ impl PendingReads {
 mod tests {
     use super::*;
 
-    /// Queues `count` reads at base tick `now`, and returns the number of the resulting ReadIndex request, if
-    /// any.
+    /// Queues `count` reads at base tick `now`, and returns the number of the resulting `ReadIndex` request,
+    /// if any.
     fn ask_after(reads: &mut PendingReads, count: usize, now: u64) -> Option<u64> {
         let read = || PendingRead {
             header: CommandHeader::default(),
