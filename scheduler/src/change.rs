@@ -1,13 +1,13 @@
-//! What the scheduler keeps on disk: keys and values, which only this package understands.
+//! The scheduler's persistent state as keys and values. Only this crate interprets them.
 //!
 //! | key | value | written when |
 //! |---|---|---|
-//! | `cluster` | cluster id, replicas | the cluster is new, or gets another number of replicas |
+//! | `cluster` | cluster id, replicas | the cluster is created, or its number of replicas changes |
 //! | `format` | [`FORMAT_VERSION`]; format 1 has no such key | the cluster is new, or is upgraded |
-//! | `ids` | first id that may not be given yet | a block of ids has been used up |
-//! | `tso` | first millisecond that timestamps may not use yet | they come near it |
-//! | `gc` | safe point of garbage collection | it moves |
-//! | `option/…` | a number | an operator has set that option |
+//! | `ids` | the exclusive upper bound of reserved ids | a block of ids has been used up |
+//! | `tso` | the exclusive upper bound of reserved time, in milliseconds | a timestamp reaches the bound |
+//! | `gc` | safe point of garbage collection | the safe point advances |
+//! | `option/…` | a number | an administrator sets that option |
 //! | `store/…` | `metapb::Store` | a store registers or moves |
 //! | `region/…` | `metapb::Region` | a region's epoch changes |
 //! | `hold/…` | a timestamp and an expiry time | a program holds the safe point back |
@@ -18,19 +18,19 @@
 
 use crate::error::{Error, Result};
 
-/// A key and its new value; no value: the key goes away. Takes effect on disk before the answer that it belongs to is given.
+/// A write to the persistent state. It must be durable before the response that caused it is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// Where.
+    /// The key to write.
     pub key: Vec<u8>,
-    /// What.
+    /// The new value, or `None` to delete the key.
     pub value: Option<Vec<u8>>,
 }
 
 /// A key and its value.
 pub type Pair = (Vec<u8>, Vec<u8>);
 
-/// Key of the cluster's identity. Alone, it makes a cluster without stores.
+/// The key of the cluster's identity. A state with only this key is a cluster without stores.
 pub const CLUSTER: &[u8] = b"cluster";
 /// The version of this format.
 pub const FORMAT_VERSION: u64 = 2;
@@ -52,15 +52,15 @@ pub(crate) const IDS: &[u8] = b"ids";
 pub(crate) const TSO: &[u8] = b"tso";
 /// Key of the safe point.
 pub(crate) const GC: &[u8] = b"gc";
-/// Keys of options begin so.
+/// The prefix of the keys of options.
 pub(crate) const OPTION: &[u8] = b"option/";
-/// Keys of stores begin so.
+/// The prefix of the keys of stores.
 pub(crate) const STORE: &[u8] = b"store/";
-/// Keys of regions begin so.
+/// The prefix of the keys of regions.
 pub(crate) const REGION: &[u8] = b"region/";
 
 impl Change {
-    /// Whether it concerns the time that is claimed for timestamps.
+    /// Returns whether the change reserves more time for timestamps.
     pub fn is_of_time(&self) -> bool {
         self.key == TSO
     }
@@ -75,28 +75,28 @@ impl Change {
         [CLUSTER, BOOTSTRAPPED, KEY_FORMAT, STORE, OPTION].iter().any(|prefix| self.key.starts_with(prefix))
     }
 
-    /// Sets `key`.
+    /// Returns a change that sets `key` to `value`.
     pub(crate) fn put(key: &[u8], value: impl Into<Vec<u8>>) -> Change {
         Change { key: key.to_vec(), value: Some(value.into()) }
     }
 
-    /// Sets `key` to a number.
+    /// Returns a change that sets `key` to a number.
     pub(crate) fn put_number(key: &[u8], value: u64) -> Change {
         Change::put(key, value.to_be_bytes())
     }
 
-    /// Sets `key` to two numbers.
+    /// Returns a change that sets `key` to two numbers.
     pub(crate) fn put_numbers(key: &[u8], values: [u64; 2]) -> Change {
         Change::put(key, values.map(u64::to_be_bytes).concat())
     }
 
-    /// Removes `key`.
+    /// Returns a change that deletes `key`.
     pub(crate) fn delete(key: Vec<u8>) -> Change {
         Change { key, value: None }
     }
 }
 
-/// Key of the thing with this id among those whose keys begin with `prefix`.
+/// Returns the key that consists of `prefix` and the big-endian `id`.
 pub(crate) fn key_of(prefix: &[u8], id: u64) -> Vec<u8> {
     [prefix, &id.to_be_bytes()].concat()
 }
@@ -120,13 +120,13 @@ pub(crate) fn numbers(key: &[u8], value: &[u8]) -> Result<[u64; 2]> {
     Ok([number(key, first)?, number(key, second)?])
 }
 
-/// The number that is kept as `value` under `key`.
+/// Decodes `value` as a number. `key` is used only in the error.
 pub(crate) fn number(key: &[u8], value: &[u8]) -> Result<u64> {
     let bytes = value.try_into().map_err(|_| corrupt(key))?;
     Ok(u64::from_be_bytes(bytes))
 }
 
-/// What is kept under `key` is not what was written.
+/// Returns the error for a value under `key` that cannot be decoded.
 pub(crate) fn corrupt(key: &[u8]) -> Error {
     Error::Corrupt(key.escape_ascii().to_string())
 }

@@ -1,4 +1,4 @@
-//! The whole cluster as the scheduler knows it.
+//! The scheduler's record of the whole cluster: stores, regions, ids and timestamps.
 
 mod leaving;
 mod lookup;
@@ -32,32 +32,35 @@ pub use self::reports::Uninformed;
 use self::time::Hold;
 pub use self::tuning::Setting;
 
-/// What a cluster begins with.
+/// The settings with which a cluster is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClusterConfig {
-    /// Tells this cluster from all others; not 0.
+    /// The unique id of the cluster. It must not be 0.
     pub cluster_id: u64,
-    /// Peers of each region: so many stores have to register before there is one. At least 1.
+    /// The number of peers per region, at least 1. The first region is created when this many stores have
+    /// registered.
     pub replicas: usize,
 }
 
-/// Longest address of a store, in bytes: a name of the domain system, and a port.
+/// The maximum length of a store's address in bytes: a DNS name and a port.
 const ADDRESS_BYTES_MAX: usize = 255 + 6;
-/// Most stores that are known at a time, tombstones too. Registering takes no password, and each one stays.
+/// The maximum number of stores, including tombstones. Registration needs no authentication and is permanent,
+/// so the number must be bounded.
 const STORES_MAX: usize = 4000;
-/// Most peers that a region may have.
+/// The maximum number of peers of a region.
 const PEERS_MAX: usize = 100;
-/// Most regions that can be split off at once.
+/// The maximum number of new regions in one split.
 const SPLITS_MAX: u32 = 1000;
-/// Epochs and terms beyond this are never reached by counting up from 0. Whoever were believed with one would be the newest for
-/// ever.
+/// The highest epoch or term that a heartbeat may report. Counting from 0 never reaches it, and accepting
+/// such a value would make all later heartbeats look stale.
 const COUNT_MAX: u64 = u64::MAX / 2;
-/// Longest key at which a region may begin or end, in bytes.
+/// The maximum length of a region's start or end key, in bytes.
 const REGION_KEY_BYTES_MAX: usize = 64 << 10;
 
-/// A cluster. Changes that must reach the disk before the answer does gather in [`Cluster::take_changes`].
+/// The state of a cluster. The caller must persist the result of [`Cluster::take_changes`] before it responds
+/// to a request.
 ///
-/// Life of a cluster:
+/// A cluster goes through these states:
 ///
 /// ```text
 ///             put_store            put_store of the last of N
@@ -83,16 +86,16 @@ pub struct Cluster {
     key_format: KeyFormat,
     reports: Reports,
     options: Options,
-    /// What they are but for those that operators have set, …
+    /// The options from the scheduler's flags, before an administrator's changes.
     defaults: Options,
-    /// … which are these, by name.
+    /// The options that an administrator has set, by name.
     tuned: BTreeMap<String, u64>,
     placement: Placement,
     changes: Vec<Change>,
 }
 
 impl Cluster {
-    /// A new cluster, without stores.
+    /// Creates a cluster without stores.
     pub fn new(config: ClusterConfig) -> Cluster {
         assert!(config.cluster_id != 0, "cluster id 0 means none");
         assert!(config.replicas > 0, "a region without peers holds nothing");
@@ -133,35 +136,38 @@ impl Cluster {
         }
     }
 
-    /// What has to be on disk, in this order, before the answers given since the last call may leave.
+    /// Removes and returns the pending changes, in order. They must be durable before any response that was
+    /// computed since the previous call is sent.
     pub fn take_changes(&mut self) -> Vec<Change> {
         self.revise_if_decided();
         std::mem::take(&mut self.changes)
     }
 
-    /// Which cluster it is, and how many replicas it keeps.
+    /// Returns the cluster's id and its number of replicas.
     pub fn config(&self) -> ClusterConfig {
         self.config
     }
 
-    /// Whether there is a first region.
+    /// Returns whether the first region has been created.
     pub fn is_bootstrapped(&self) -> bool {
         self.was_bootstrapped || !self.regions.is_empty()
     }
 
-    /// A new id, for anything.
+    /// Allocates a new id for a store, a region or a peer.
     pub fn alloc_id(&mut self) -> u64 {
         self.ids.allocate(&mut self.changes)
     }
 
-    /// Registers a store, or tells its new address. The one that makes the number full bootstraps the cluster. `now_ms` is a
-    /// clock that never goes back, in milliseconds.
+    /// Registers a store or updates its address. Bootstraps the cluster when there is a store for each
+    /// replica. `now_ms` is the time of a monotonic clock, in milliseconds.
     ///
-    /// A store may move, but not run twice: see [`Liveness`]. One that is registered at another address counts as dead once it
-    /// has been silent for `dead_after_ms`.
+    /// A store may change its address, but two processes must not use the same store id (see [`Liveness`]). A
+    /// store is allowed to change its address after it has sent no heartbeat from the old one for
+    /// `dead_after_ms`.
     ///
     /// # Errors
-    /// [`Error::Invalid`], [`Error::AddressTaken`], [`Error::StoreTombstone`], [`Error::MayBeAlive`], [`Error::StoreAlive`].
+    /// [`Error::Invalid`], [`Error::AddressTaken`], [`Error::StoreTombstone`], [`Error::MayBeAlive`],
+    /// [`Error::StoreAlive`].
     pub fn put_store(&mut self, store: Store, now_ms: u64, dead_after_ms: u64) -> Result<()> {
         self.check_store(&store)?;
         let known = self.stores.get(&store.id).filter(|known| known.address != store.address);
@@ -169,7 +175,8 @@ impl Cluster {
             self.check_move(&store, registered, now_ms, dead_after_ms)?;
         }
         self.liveness.heard(store.id, now_ms);
-        // Whoever is about to leave does not know it.
+        // A store does not know that it is being decommissioned, so its registration must not reset that
+        // state.
         let state = self.stores.get(&store.id).map_or(store.state, |known| known.state);
         self.save_store(Store { state, ..store });
         self.maybe_bootstrap();
@@ -225,8 +232,8 @@ impl Cluster {
         }
     }
 
-    /// Creates the first region as soon as there are stores for all of its peers. It is decided once, here, and every store
-    /// gets the same: so the peers can start with equal states, without having heard of each other.
+    /// Creates the first region as soon as there is a store for each of its peers. Every store receives this
+    /// same region, so the peers start in equal states without contacting each other.
     fn maybe_bootstrap(&mut self) -> bool {
         if self.is_bootstrapped() || self.stores.len() < self.config.replicas {
             return false;
@@ -243,13 +250,17 @@ impl Cluster {
         true
     }
 
-    /// Ids for `count` regions that are to be split off `region`, each with as many peers as it has now. Ids that are not used are lost.
+    /// Allocates ids for `count` regions that will be split off `region`, each with as many peers as `region`
+    /// has. Unused ids are never reused.
     ///
     /// # Errors
-    /// [`Error::RegionNotFound`]; [`Error::Stale`] if the region has changed since; [`Error::Invalid`] for too many at once.
+    /// [`Error::RegionNotFound`]; [`Error::Stale`] if the epoch of `region` is outdated; [`Error::Invalid`]
+    /// if `count` is 0 or more than 1,000.
     pub fn ask_split(&mut self, region: &Region, count: u32) -> Result<Vec<SplitId>> {
         if count == 0 || count > SPLITS_MAX {
-            return Err(Error::Invalid(format!("{count} new regions at once: 1 to {SPLITS_MAX} can be")));
+            return Err(Error::Invalid(format!(
+                "cannot allocate ids for {count} new regions: the count must be between 1 and {SPLITS_MAX}"
+            )));
         }
         let known = &self.region(region.id)?.region;
         let epoch = |region: &Region| region.region_epoch.unwrap_or_default();
@@ -264,7 +275,7 @@ impl Cluster {
         Ok((0..count).map(ids).collect())
     }
 
-    /// The store with this id.
+    /// Returns the store with this id, and its latest statistics if it has sent any.
     ///
     /// # Errors
     /// [`Error::StoreNotFound`].
@@ -273,27 +284,29 @@ impl Cluster {
         Ok((store, self.stats.get(&id)))
     }
 
-    /// All stores, by id.
+    /// Returns the stores in the order of their ids.
     pub fn stores(&self, with_tombstones: bool) -> impl Iterator<Item = &Store> {
         self.stores.values().filter(move |store| with_tombstones || !is_tombstone(store))
     }
 
-    /// For how long a store was silent, in milliseconds. `now_ms` is the clock of [`Cluster::put_store`].
+    /// Returns the milliseconds since a store's last heartbeat. `now_ms` is the clock of
+    /// [`Cluster::put_store`].
     pub fn silent_ms(&self, store_id: u64, now_ms: u64) -> u64 {
         self.liveness.silent_ms(store_id, now_ms)
     }
 
-    /// What a store bears.
+    /// Returns the regions, leaders and data size of a store.
     pub fn load_of(&self, store_id: u64) -> &Load {
         self.regions.loads().of(store_id)
     }
 
-    /// How many regions there are, and of how many the leader was heard.
+    /// Returns the number of regions, and the number of those whose leader is known.
     pub fn count_regions(&self) -> (usize, usize) {
         (self.regions.len(), self.regions.loads().led())
     }
 
-    /// A store tells how it is, and so that it lives. `now_ms` is the clock of [`Cluster::put_store`].
+    /// Records a store heartbeat: the store's statistics, and that it is alive. `now_ms` is the clock of
+    /// [`Cluster::put_store`].
     ///
     /// # Errors
     /// [`Error::StoreNotFound`], [`Error::StoreTombstone`].
@@ -307,11 +320,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// A leader tells about its region. What is known of the range is replaced, and reaches the disk if the epoch is new.
+    /// Records a heartbeat from a region's leader. The region replaces all known regions in its range, and is
+    /// persisted if its metadata has changed.
     ///
     /// # Errors
-    /// [`Error::Stale`] for old news, [`Error::Invalid`] for a region that cannot be, [`Error::StoreNotFound`] for a leader on a
-    /// store that nobody knows, [`Error::NotBootstrapped`].
+    /// [`Error::Stale`] if the scheduler has newer information, [`Error::Invalid`] for a malformed region,
+    /// [`Error::StoreNotFound`] if the leader's store is not registered, and [`Error::NotBootstrapped`].
     pub fn region_heartbeat(&mut self, info: RegionInfo) -> Result<()> {
         self.check_bootstrapped()?;
         let (region, leader) = (&info.region, info.leader.unwrap_or_default());
@@ -321,21 +335,22 @@ impl Cluster {
         let is_changed = self.regions.get(id).is_none_or(|known| known.region != *region);
         let encoded = is_changed.then(|| region.encode_to_vec());
         let gone = self.regions.update(info)?;
-        // Regions that are gone leave the disk before the one in their place reaches it, in one batch.
+        // One batch deletes the replaced regions and then writes the new one.
         self.changes.extend(gone.into_iter().map(|id| Change::delete(change::key_of(change::REGION, id))));
         self.changes.extend(encoded.map(|bytes| Change::put(&change::key_of(change::REGION, id), bytes)));
         Ok(())
     }
 
-    /// What the leader of a region, which has just told of itself, is to do. `now_ms` is the clock of [`Cluster::put_store`].
+    /// Returns the instruction, if any, for the leader of a region that has just sent a heartbeat. `now_ms`
+    /// is the clock of [`Cluster::put_store`].
     pub fn instruct(&mut self, region_id: u64, now_ms: u64) -> Option<Instruction> {
         self.plan(now_ms, |placement, view, new_id| {
             placement.on_heartbeat(view, view.regions.get(region_id)?, new_id)
         })
     }
 
-    /// Looks whether the stores are even, if it is time, and plans what is to be done about it; buries stores that have left. To be
-    /// called again and again.
+    /// Runs the balancer if a pass is due, and marks decommissioned stores without replicas as tombstones.
+    /// The caller must call this periodically.
     pub fn balance(&mut self, now_ms: u64) {
         self.plan(now_ms, Placement::balance);
         self.bury();
@@ -351,21 +366,23 @@ impl Cluster {
         plan(placement, view, &mut || ids.allocate(changes))
     }
 
-    /// Regions that a store leads, and that are to change: whoever tells of them hears how.
+    /// Returns the regions that a store leads and that have a running operator. The store should send their
+    /// heartbeats now, because the responses carry the operators' instructions.
     pub fn to_change(&self, store_id: u64) -> Vec<u64> {
         let led = &self.regions.loads().of(store_id).leaders;
         self.placement.operators().map(|operator| operator.region_id).filter(|id| led.contains(id)).collect()
     }
 
-    /// What is under way, and what was.
+    /// Returns the running and the recently ended operators.
     pub fn placement(&self) -> &Placement {
         &self.placement
     }
 
-    /// Moves a region to the stores that bear least. `now_ms` is the clock of [`Cluster::put_store`].
+    /// Starts moving a region to the least loaded stores. `now_ms` is the clock of [`Cluster::put_store`].
     ///
     /// # Errors
-    /// [`Error::NotBootstrapped`], [`Error::RegionNotFound`]; [`Error::Busy`] if it cannot be moved now.
+    /// [`Error::NotBootstrapped`], [`Error::RegionNotFound`]; [`Error::Busy`] if the region already has an
+    /// operator or an unhealthy peer.
     pub fn scatter(&mut self, region_id: u64, now_ms: u64) -> Result<()> {
         self.region(region_id)?;
         let begun = self.plan(now_ms, |placement, view, new_id| {

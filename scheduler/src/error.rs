@@ -1,96 +1,99 @@
-//! Why the scheduler refuses.
+//! The errors with which the scheduler rejects requests.
 
 /// Result of scheduler calls.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Why. Nothing has changed.
+/// The reason why a request was rejected. A rejected request changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Fewer stores have registered than a region has replicas: ask again later.
+    /// Fewer stores have registered than a region has replicas. The caller should retry later.
     #[error("the cluster is not ready: {registered} of {needed} stores have registered")]
     NotBootstrapped {
-        /// Stores so far.
+        /// The number of stores that have registered.
         registered: usize,
-        /// Stores that the first region needs.
+        /// The number of stores that the first region needs.
         needed: usize,
     },
-    /// No region by this id, or none before this key.
+    /// No known region matches the requested id or key.
     #[error("there is no such region: {0}")]
     RegionNotFound(String),
-    /// No store by this id.
+    /// No store with this id has registered.
     #[error("there is no store {0}")]
     StoreNotFound(u64),
-    /// The store left the cluster for good: its directory must not be used again.
+    /// The store was permanently removed from the cluster, so its directory must not be used again.
     #[error("store {0} is a tombstone: remove its directory, and let it join as a new store")]
     StoreTombstone(u64),
-    /// The store is known at another address, and may still run there: ask again until it is decided.
+    /// The store is registered at another address and may still be running there. The caller should retry.
     #[error(
         "store {store_id} is registered at {registered}, and may still run there: once it has been silent \
          for {dead_after_ms} ms, it may come back at {address}"
     )]
     MayBeAlive {
-        /// The store.
+        /// The store's id.
         store_id: u64,
-        /// Where it is registered.
+        /// The address at which the store is registered.
         registered: String,
-        /// Where somebody says that it is.
+        /// The new address in the request.
         address: String,
-        /// Since it was last heard, in milliseconds.
+        /// The time since the store's last heartbeat, in milliseconds.
         silent_ms: u64,
-        /// Silence after which a store counts as dead, in milliseconds.
+        /// The time without a heartbeat after which a store counts as dead, in milliseconds.
         dead_after_ms: u64,
     },
-    /// The store goes on at its registered address: whoever came with its id has a copy of its directory.
+    /// The store is still running at its registered address, so the requester must have a copy of its
+    /// directory.
     #[error(
         "store {store_id} runs at {registered}: it cannot run at {address} too. If this directory is a copy, remove it, and \
          start a store with an empty one; if the store is to move, stop the one at {registered} first"
     )]
     StoreAlive {
-        /// The store.
+        /// The store's id.
         store_id: u64,
-        /// Where it runs.
+        /// The address at which the store is running.
         registered: String,
-        /// Where somebody says that it is.
+        /// The new address in the request.
         address: String,
     },
-    /// A store cannot leave, as its regions would have nowhere to go.
+    /// The store cannot be decommissioned, because too few stores would remain for all replicas.
     #[error(
         "store {store_id} cannot leave: {others} others are up, and each region has {replicas} replicas. Start another store first"
     )]
     StoreNeeded {
-        /// The store.
+        /// The store's id.
         store_id: u64,
-        /// Other stores that are up.
+        /// The number of other stores that are up.
         others: usize,
-        /// Peers of a region.
+        /// The number of replicas per region.
         replicas: usize,
     },
     /// Two stores cannot share an address.
     #[error("address {address} belongs to store {owner}: start that store again, or choose another address")]
     AddressTaken {
-        /// The address.
+        /// The requested address.
         address: String,
-        /// Store that has it.
+        /// The id of the store that is registered at the address.
         owner: u64,
     },
-    /// A heartbeat that tells older news than the scheduler has. It is of a deposed leader, or was late: ignore the answer.
+    /// The scheduler has newer information than this heartbeat, which was delayed or came from a deposed
+    /// leader. The sender can ignore this error.
     #[error("stale heartbeat of region {region_id}: {what}")]
     Stale {
-        /// Region of the heartbeat.
+        /// The id of the heartbeat's region.
         region_id: u64,
-        /// What is newer.
+        /// A description of the newer information.
         what: String,
     },
-    /// For a moment after a split, one half has told of itself, and the other has not.
+    /// No known region contains this key. This happens briefly after a split, until both halves have sent a
+    /// heartbeat.
     #[error("no region is known from the key {0:?} on: ask again soon")]
     Gap(String),
-    /// A region that is just being changed, or is not whole.
+    /// The region already has an operator, or one of its replicas is missing or unhealthy.
     #[error("region {0} is being moved, or lacks a replica: ask again later")]
     Busy(u64),
-    /// The request itself is wrong.
+    /// The request is malformed, or one of its values is out of range.
     #[error("invalid request: {0}")]
     Invalid(String),
-    /// The directory does not hold the state of a scheduler.
+    /// The stored value under this key cannot be decoded.
     #[error(
         "the scheduler's state is corrupt at {0}: move it away, and start the scheduler with --rebuild to get it \
          back from the stores"

@@ -1,29 +1,30 @@
-//! Ids of stores, regions and peers: one counter for all, so that no two things ever share one.
+//! Allocation of ids. Stores, regions and peers share one counter, so no two of them have the same id.
 
 use crate::change::{self, Change};
 
-/// Ids that are made safe at once. A restart skips at most so many.
+/// The number of ids that one write reserves. A restart skips at most this many.
 pub(crate) const BLOCK: u64 = 1000;
 
-/// Gives out 1, 2, 3, …
+/// Allocates the ids 1, 2, 3, and so on.
 ///
-/// Invariant: `next <= saved`, and everything below `saved` may have been given away before a restart.
+/// Invariant: `next <= saved`. After a restart, every id below `saved` counts as used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdAllocator {
-    /// Next id. Volatile.
+    /// The next id to allocate. It is not persisted.
     next: u64,
-    /// First id that may not be given yet. On disk as `ids`.
+    /// The exclusive upper bound of the reserved ids. It is persisted under the key `ids`.
     saved: u64,
 }
 
 impl IdAllocator {
-    /// One that goes on behind what may have been given away when `saved` was on disk; 0 for a new cluster.
+    /// Creates an allocator that continues at the persisted bound `saved`, which is 0 for a new cluster.
     pub fn new(saved: u64) -> IdAllocator {
         let saved = saved.max(1);
         IdAllocator { next: saved, saved }
     }
 
-    /// An id that was never given before, and never will be again, once the changes are safe.
+    /// Allocates an id. It is unique across restarts, provided that `changes` are persisted before it is
+    /// used.
     pub fn allocate(&mut self, changes: &mut Vec<Change>) -> u64 {
         if self.next == self.saved {
             self.saved += BLOCK;

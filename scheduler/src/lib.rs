@@ -1,35 +1,36 @@
-//! The scheduler's core: who is in the cluster, which region is where, ids and timestamps.
+//! The scheduler's core, which corresponds to TiKV's placement driver (PD). It tracks stores and regions,
+//! allocates ids and timestamps, and decides which replicas move.
 //!
-//! Pure: values in, values out, no I/O, no thread, no clock. The shell around it is the package `tinyscheduler-server`, and
-//! does for every request:
+//! The core has no I/O, threads or clock. The crate `tinyscheduler-server` supplies those, and handles every
+//! request in three steps:
 //!
 //! ```text
 //! let answer = cluster.alloc_id();                // 1. ask the core
-//! disk.write_and_sync(cluster.take_changes())?;   // 2. make safe what it decided
-//! reply(answer)                                   // 3. only then answer
+//! disk.write_and_sync(cluster.take_changes())?;   // 2. persist its decisions
+//! reply(answer)                                   // 3. only then respond
 //! ```
 //!
-//! A scheduler that stops between 2 and 3 has at worst given away an id or a stretch of time that nobody uses. One that
-//! answered before 2 could give the same id, or the same timestamp, twice. If 2 fails, the core knows what the disk may not:
-//! it must not be asked again, and nothing more may leave.
+//! A crash between steps 2 and 3 at worst wastes some ids or timestamps. Responding before step 2 could
+//! allocate the same id or timestamp twice. If step 2 fails, the core may be ahead of the disk, so the server
+//! must discard it and send no more responses.
 //!
-//! | file | what it tells |
+//! | module | purpose |
 //! |---|---|
-//! | [`cluster`] | the whole: registration of stores, the first region, heartbeats, stores that leave, recovery |
-//! | [`regions`] | regions by key range, and which of two reports about one range is newer |
-//! | [`ids`] | ids that are never given twice |
-//! | [`liveness`] | who was heard when: a store may move, but not run twice |
-//! | [`tso`], [`clock`] | timestamps that never go back or stand still |
-//! | [`placement`], [`operator`] | where regions are to be, and how they get there, a step at a time |
+//! | [`cluster`] | the entry point: store registration, bootstrap, heartbeats, decommissioning and recovery |
+//! | [`regions`] | regions by key range, and the check that rejects stale heartbeats |
+//! | [`ids`] | allocation of unique ids |
+//! | [`liveness`] | the time of each store's last heartbeat; detection of copied stores |
+//! | [`tso`], [`clock`] | the timestamp oracle (TSO), whose timestamps strictly increase |
+//! | [`placement`], [`operator`] | starting operators, and advancing them step by step |
 //! | [`view`], [`running`] | the inputs of placement decisions: the state of the cluster, and the running operators |
-//! | [`replicas`], [`balance`], [`scatter`] | who wants a region to move |
-//! | [`options`] | how eagerly, and what of that operators can tune |
-//! | [`loads`], [`plans`] | what each store bears, and will bear |
-//! | [`change`] | what is kept on disk, as keys and values |
+//! | [`replicas`], [`balance`], [`scatter`] | the replica checker, the balancers and scattering, which create operators |
+//! | [`options`] | the options of placement |
+//! | [`loads`], [`plans`] | each store's load now, and after the running operators finish |
+//! | [`change`] | the persistent state as keys and values |
 //!
-//! Several schedulers may stand ready: only one of them has a core, and its state is read anew by the next one.
+//! With several schedulers, only the leader has a core. A new leader loads the state again.
 //!
-//! **Left out:** labels, hot spots, more than one first region.
+//! **Not implemented:** store labels, hot-region scheduling, and bootstrapping with more than one region.
 
 pub mod balance;
 pub mod change;

@@ -1,7 +1,8 @@
-//! Which stores were heard when, and whether one that comes from another address has moved or is a copy.
+//! Tracks store heartbeats, and decides whether a store at a new address has moved or is a copy.
 //!
-//! A directory that was copied holds a store's identity, but two processes must not share one: they would vote twice and
-//! confirm what they do not have. Both look the same to the scheduler, until one of them is silent:
+//! A copied directory contains the store's identity. Two processes with one identity could vote twice, or
+//! acknowledge entries that they do not have. The scheduler tells a move from a copy by watching the old
+//! address:
 //!
 //! ```text
 //!                 asks from another address
@@ -10,53 +11,55 @@
 //!                                              └─ heard twice since the question ────▶ refused: it runs where it was
 //! ```
 //!
-//! Twice, as one heartbeat may have been under way when its sender died. So a copy is refused by what was heard, and never
-//! because something was slow.
+//! Two heartbeats are required, because one may have been in flight when its sender died. A request is
+//! therefore rejected only on evidence that the original is alive, and never because of a delay.
 
 use std::collections::BTreeMap;
 
-/// If nobody at all was heard for so long, in milliseconds, it was this scheduler that stood still, or was cut off.
+/// If no store has made contact for this many milliseconds, the scheduler assumes that it was itself paused
+/// or cut off.
 const OWN_SILENCE_MS: u64 = 5000;
-/// Heartbeats since the question that prove that the registered store lives.
+/// The number of heartbeats after a request to move that prove that the registered store is alive.
 const PROOF: u64 = 2;
 
-/// When stores were heard. Volatile: after a restart of the scheduler nobody was heard, and silence counts from the first
-/// question on.
+/// The time of each store's last heartbeat. This is not persisted, so the times start again when the
+/// scheduler restarts.
 #[derive(Debug, Default)]
 pub struct Liveness {
     stores: BTreeMap<u64, Heard>,
-    /// When anybody was heard last.
+    /// The last time at which any store made contact.
     at_ms: u64,
-    /// Since then those are silent who were never heard.
+    /// The time from which a store that has never made contact counts as silent.
     since_ms: u64,
 }
 
 #[derive(Debug, Default)]
 struct Heard {
-    /// The last time, in milliseconds of the caller's clock; `None`: not since the scheduler has been started.
+    /// The time of the last heartbeat on the caller's clock, or `None` if there was none since the scheduler
+    /// started.
     at_ms: Option<u64>,
-    /// How often.
+    /// The number of heartbeats received.
     count: u64,
-    /// Who asked last to be this store, and what `count` was when it began to ask.
+    /// The last other address that claimed this store's id, and the value of `count` at its first request.
     asked: Option<(String, u64)>,
 }
 
-/// The answer to a store that comes from another address than the registered one.
+/// The decision about a store that registers from a new address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Move {
-    /// The one at the registered address is dead.
+    /// The store at the registered address is dead, so the address may change.
     Granted,
-    /// It was not heard since, but may live: ask again.
+    /// The store at the registered address may still be alive. The caller should retry.
     Undecided {
-        /// Since it was last heard, in milliseconds.
+        /// The time since the store's last heartbeat, in milliseconds.
         silent_ms: u64,
     },
-    /// It lives.
+    /// The store at the registered address is alive, so the requester is a copy.
     Refused,
 }
 
 impl Liveness {
-    /// Store `id` was heard at its registered address.
+    /// Records a heartbeat from store `id` at its registered address.
     pub fn heard(&mut self, id: u64, now_ms: u64) {
         self.hear(now_ms);
         let heard = self.stores.entry(id).or_default();
@@ -64,7 +67,7 @@ impl Liveness {
         heard.count += 1;
     }
 
-    /// Somebody speaks. What passed in a silence of all counts for nobody's.
+    /// Records contact with any store. A long period without any contact does not count against the stores.
     fn hear(&mut self, now_ms: u64) {
         let silence_ms = now_ms.saturating_sub(std::mem::replace(&mut self.at_ms, now_ms));
         if silence_ms > OWN_SILENCE_MS {
@@ -74,15 +77,16 @@ impl Liveness {
         }
     }
 
-    /// For how long a store has been silent; since the first question about it if it was never heard.
+    /// Returns the milliseconds since a store's last heartbeat, or since the scheduler started if there was
+    /// none.
     pub fn silent_ms(&self, id: u64, now_ms: u64) -> u64 {
         let at_ms = self.stores.get(&id).and_then(|heard| heard.at_ms);
-        // A scheduler that has just been started has heard nobody.
+        // A scheduler that has just started has received no heartbeat yet.
         now_ms.saturating_sub(at_ms.unwrap_or(self.since_ms))
     }
 
-    /// Somebody at `address` says to be store `id`, which is registered elsewhere, and is dead after a silence of
-    /// `dead_after_ms`.
+    /// Decides whether store `id`, which is registered elsewhere, may move to `address`. The registered
+    /// process counts as dead after `dead_after_ms` without a heartbeat.
     pub fn ask_to_move(&mut self, id: u64, address: &str, now_ms: u64, dead_after_ms: u64) -> Move {
         self.hear(now_ms);
         let heard = self.stores.entry(id).or_default();
@@ -96,7 +100,7 @@ impl Liveness {
             _ => heard.asked.insert((address.to_owned(), heard.count)).1,
         };
         if heard.count >= count_then + PROOF {
-            // Should the same one come again, the proof begins anew: the other may have died meanwhile.
+            // A later request needs new proof, because the registered store may have died by then.
             heard.asked = None;
             return Move::Refused;
         }
@@ -171,7 +175,7 @@ mod tests {
         (0..50).for_each(|now| liveness.heard(1, now));
         assert_eq!(ask(&mut liveness, "b", 50), Move::Undecided { silent_ms: 1 });
         (50..60).for_each(|now| liveness.heard(1, now));
-        // Another asker, another question.
+        // A request from another address starts its own count.
         assert_eq!(ask(&mut liveness, "c", 60), Move::Undecided { silent_ms: 1 });
     }
 

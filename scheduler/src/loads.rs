@@ -1,39 +1,41 @@
-//! What each store bears: regions, leaders, bytes. Kept with every change of a region, and never counted anew.
+//! The load of each store: its regions, leaders and bytes. It is updated incrementally whenever a region
+//! changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::regions::RegionInfo;
 
-/// A region weighs at least so much, in bytes: with many small ones, their number is what matters.
+/// The minimum weight of a region, in bytes. It makes the balancer spread small regions by their number.
 const REGION_BYTES_MIN: u64 = 1 << 20;
 
-/// What one store bears.
+/// The load of one store.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Load {
-    /// Regions with a peer there.
+    /// The ids of the regions that have a peer on the store.
     pub regions: BTreeSet<u64>,
-    /// Those of them that are led from there.
+    /// The ids of the regions whose leader is on the store.
     pub leaders: BTreeSet<u64>,
-    /// What they weigh together.
+    /// The sum of the weights of the store's regions, in bytes.
     pub weight: u64,
 }
 
-/// What all stores bear.
+/// The loads of all stores, by store id.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Loads(BTreeMap<u64, Load>);
 
-/// What a region weighs, for a store that has a peer of it.
+/// Returns the weight that a region adds to each store that has one of its peers: its size, and at least 1
+/// MiB.
 pub fn weight(info: &RegionInfo) -> u64 {
     info.bytes.max(REGION_BYTES_MIN)
 }
 
-/// Whether two reports about one region say the same of what stores bear.
+/// Returns whether two reports about a region contribute the same load to every store.
 pub fn are_same(one: &RegionInfo, other: &RegionInfo) -> bool {
     one.leader == other.leader && one.region.peers == other.region.peers && weight(one) == weight(other)
 }
 
 impl Loads {
-    /// A region is there.
+    /// Adds a region to the loads of its stores.
     pub fn add(&mut self, info: &RegionInfo) {
         for peer in &info.region.peers {
             let load = self.0.entry(peer.store_id).or_default();
@@ -45,7 +47,7 @@ impl Loads {
         }
     }
 
-    /// It is there no more, or is about to be added as it is now.
+    /// Subtracts a region from the loads of its stores, before it is deleted or updated.
     pub fn remove(&mut self, info: &RegionInfo) {
         for peer in &info.region.peers {
             if let Some(load) = self.0.get_mut(&peer.store_id) {
@@ -58,12 +60,12 @@ impl Loads {
         }
     }
 
-    /// How many regions have a leader that was heard.
+    /// Returns the number of regions whose leader is known.
     pub fn led(&self) -> usize {
         self.0.values().map(|load| load.leaders.len()).sum()
     }
 
-    /// What a store bears; nothing if nobody has told of it.
+    /// Returns the load of a store. The load is empty if no known region has a peer there.
     pub fn of(&self, store_id: u64) -> &Load {
         static NOTHING: Load = Load { regions: BTreeSet::new(), leaders: BTreeSet::new(), weight: 0 };
         self.0.get(&store_id).unwrap_or(&NOTHING)

@@ -1,7 +1,8 @@
-//! Operators: a region's way to another placement, one step at a time.
+//! Operators. An operator is a list of steps that changes the peers or the leader of one region.
 //!
-//! Regions change themselves: the scheduler only answers a leader's heartbeat with the next step, and sees by the following ones whether
-//! it was taken. So nothing is lost if an answer is, and nothing is done twice.
+//! The scheduler never changes a region itself. It responds to the leader's heartbeat with the next step, and
+//! later heartbeats show whether the step was taken. A lost response only causes the step to be sent again,
+//! and no step takes effect twice.
 
 use proto::eraftpb::ConfChangeType;
 use proto::metapb::Peer;
@@ -9,34 +10,34 @@ use proto::metapb::Peer;
 use crate::regions::RegionInfo;
 use crate::view::View;
 
-/// One step. Each can be seen in the region once it is taken.
+/// One step of an operator. The region's heartbeats show when it is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// A new peer gets the data, and does not vote yet.
+    /// Add a learner, which receives the data but does not vote.
     AddLearner(Peer),
-    /// It votes.
+    /// Promote a learner to a voter.
     Promote(Peer),
-    /// A peer leads.
+    /// Transfer leadership to this peer.
     TransferLeader(Peer),
-    /// A peer goes, with its data.
+    /// Remove this peer, and delete its data.
     RemovePeer(Peer),
 }
 
-/// What a leader is told to do.
+/// A command for a region's leader, sent in the response to its heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Instruction {
-    /// Change a member.
+    /// Propose this membership change.
     ChangePeer(ConfChangeType, Peer),
-    /// Hand over.
+    /// Transfer leadership to this peer.
     TransferLeader(Peer),
 }
 
 impl Step {
-    /// Whether a region looks as it does after this step.
+    /// Returns whether the region's state shows that this step is complete.
     fn is_done(self, info: &RegionInfo) -> bool {
         let find = |peer: Peer| info.region.peers.iter().find(|other| other.id == peer.id);
         match self {
-            // One that still waits for its data, or is silent, would be no help if it voted.
+            // A learner that is down or still catching up would not help to form a quorum.
             Step::AddLearner(peer) => find(peer).is_some() && info.is_fit(&peer),
             Step::Promote(peer) => find(peer).is_some_and(|known| !known.is_learner()),
             Step::TransferLeader(peer) => info.leader.is_some_and(|leader| leader.id == peer.id),
@@ -44,7 +45,8 @@ impl Step {
         }
     }
 
-    /// What its leader is to do; `None` if nothing can be done now. One that has to go hands over first.
+    /// Returns the instruction for this step, or `None` if it cannot proceed now. To remove the leader, the
+    /// instruction first transfers leadership.
     fn instruction(self, info: &RegionInfo, may_lead: &dyn Fn(u64) -> bool) -> Option<Instruction> {
         Some(match self {
             Step::RemovePeer(peer) if info.leader.is_some_and(|leader| leader.id == peer.id) => {
@@ -54,7 +56,7 @@ impl Step {
             }
             Step::AddLearner(peer) => Instruction::ChangePeer(ConfChangeType::AddLearnerNode, peer),
             Step::Promote(peer) => Instruction::ChangePeer(ConfChangeType::AddNode, peer),
-            // To a store that has died since, it would be handed over again and again.
+            // Without this check, the leader would keep trying to transfer to a store that has died.
             Step::TransferLeader(peer) if !may_lead(peer.store_id) => return None,
             Step::TransferLeader(peer) => Instruction::TransferLeader(peer),
             Step::RemovePeer(peer) => Instruction::ChangePeer(ConfChangeType::RemoveNode, peer),
@@ -66,58 +68,62 @@ impl Step {
     }
 }
 
-/// Why a region is to change. Later ones are more urgent, and take the place of earlier ones.
+/// The purpose of an operator, in order of increasing urgency. A replica repair can replace a less urgent
+/// operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// Another store has fewer leaders.
+    /// Moves a leader to a store with fewer leaders.
     BalanceLeader,
-    /// Another store has less data.
+    /// Moves a replica to a store with less data.
     BalanceRegion,
-    /// Somebody wants it elsewhere.
+    /// Moves a region to the least loaded stores, at the request of a client or an administrator.
     Scatter,
-    /// A replica is missing, or is about to be.
+    /// Adds, replaces or removes a replica, so that the region has the configured number on live stores.
     Replica,
 }
 
-/// A region's way to another placement.
+/// A list of steps that changes the peers or the leader of one region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operator {
-    /// Which region.
+    /// The id of the region.
     pub region_id: u64,
-    /// Why.
+    /// The purpose of the operator.
     pub kind: Kind,
-    /// All that it takes.
+    /// All steps, in order.
     steps: Vec<Step>,
-    /// How many of them are taken.
+    /// The number of completed steps.
     taken: usize,
-    /// Members of the region before the next step: any other number means that somebody else has changed them.
+    /// The region's expected `conf_ver` before the next step. Any other value means that its members were
+    /// changed outside this operator.
     conf_ver: u64,
-    /// Its range; another one is another region.
+    /// The region's `version` when the operator was created. It changes when the region splits.
     version: u64,
-    /// When it began, by the caller's clock.
+    /// The time at which the operator was created, on the caller's clock.
     pub began_ms: u64,
-    /// What it may take beyond [`Options::operator_ms`](crate::placement::Options::operator_ms), for all that must be copied.
+    /// The extra time for copying the region's data, which is added to
+    /// [`Options::operator_ms`](crate::placement::Options::operator_ms).
     copying_ms: u64,
 }
 
-/// A store that gets its data more slowly than this, in bytes a millisecond, is in trouble.
+/// The slowest expected rate of copying a region, in bytes per millisecond.
 const SLOWEST_COPY: u64 = 1_000;
 
-/// Where an operator stands.
+/// The state of an operator after a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// The leader is to do this, perhaps again.
+    /// The leader should execute this instruction, which may be a repetition.
     Next(Instruction),
-    /// Nothing: a new peer gets its data.
+    /// There is no instruction now: a new peer is catching up, or no peer can take over leadership.
     Waits,
-    /// All steps are taken.
+    /// All steps are complete.
     Finished,
-    /// The region has changed by itself: what was planned does not suit it any more.
+    /// The region has split or changed its members outside the operator, so the remaining steps no longer
+    /// apply.
     Overtaken,
 }
 
 impl Operator {
-    /// For `info` as it is now.
+    /// Creates an operator for the region in its current state `info`.
     pub fn new(info: &RegionInfo, kind: Kind, steps: Vec<Step>, now_ms: u64) -> Operator {
         let epoch = info.region.region_epoch.unwrap_or_default();
         Operator {
@@ -132,7 +138,8 @@ impl Operator {
         }
     }
 
-    /// Moves on over all steps that the region shows. `may_lead` tells which stores may.
+    /// Skips the steps that `info` shows as complete, and returns what happens next. `may_lead` returns
+    /// whether the store with a given id may receive a leader.
     pub fn advance(&mut self, info: &RegionInfo, may_lead: &dyn Fn(u64) -> bool) -> Progress {
         let epoch = info.region.region_epoch.unwrap_or_default();
         if epoch.version != self.version {
@@ -140,7 +147,7 @@ impl Operator {
         }
         while let Some(step) = self.steps.get(self.taken).copied() {
             let is_taken = step.is_done(info);
-            // It is there, but waits for its data.
+            // The learner has been added, but may still be catching up.
             let is_under_way = matches!(step, Step::AddLearner(peer) if info.region.peers.iter().any(|other| other.id == peer.id));
             let changed = u64::from(step.changes_members() && (is_taken || is_under_way));
             if epoch.conf_ver < self.conf_ver + changed
@@ -160,12 +167,12 @@ impl Operator {
         if epoch.conf_ver == self.conf_ver { Progress::Finished } else { Progress::Overtaken }
     }
 
-    /// Whether it may go on.
+    /// Returns whether the operator has not yet timed out.
     pub fn is_in_time(&self, view: View<'_>) -> bool {
         view.now_ms.saturating_sub(self.began_ms) < view.options.operator_ms.saturating_add(self.copying_ms)
     }
 
-    /// The stores where a peer comes, or goes, by steps that are still to be taken: `(store, comes)`.
+    /// Returns the store of each peer that the remaining steps add (`true`) or remove (`false`).
     pub fn moves(&self) -> impl Iterator<Item = (u64, bool)> + '_ {
         self.steps[self.taken..].iter().filter_map(|step| match step {
             Step::AddLearner(peer) => Some((peer.store_id, true)),
@@ -174,7 +181,7 @@ impl Operator {
         })
     }
 
-    /// The stores that get the leader, or lose it.
+    /// Returns the stores to which the remaining steps transfer leadership.
     pub fn leads(&self) -> impl Iterator<Item = u64> + '_ {
         self.steps[self.taken..].iter().filter_map(|step| match step {
             Step::TransferLeader(peer) => Some(peer.store_id),
@@ -182,7 +189,7 @@ impl Operator {
         })
     }
 
-    /// All steps, in words.
+    /// Returns a human-readable description of all steps.
     pub fn describe(&self) -> String {
         let step = |step: &Step| match step {
             Step::AddLearner(peer) => format!("add peer {} on store {}", peer.id, peer.store_id),
@@ -194,7 +201,7 @@ impl Operator {
     }
 }
 
-/// Steps that put `new` in the place of `old`.
+/// Returns the steps that replace the peer `old` by the peer `new`.
 pub fn replace(old: Peer, new: Peer) -> Vec<Step> {
     vec![Step::AddLearner(new), Step::Promote(new), Step::RemovePeer(old)]
 }

@@ -89,7 +89,7 @@ impl Tunable {
 
 const ON_OFF: (u64, u64) = (0, 1);
 const COUNT: (u64, u64) = (1, 1000);
-/// From a second to a month.
+/// The range of most durations: from a second to 30 days.
 const TIME_MS: (u64, u64) = (1000, 30 * 24 * 3_600_000);
 /// Stores send a heartbeat every two seconds, so a shorter timeout would treat healthy stores as silent.
 const SILENCE_MS: (u64, u64) = (5000, TIME_MS.1);

@@ -1,14 +1,15 @@
-//! Decides which regions move: asks the checkers and balancers below for operators, and advances the running ones.
+//! Decides which regions move. This module asks the following modules for operators, and advances the running
+//! ones.
 //!
-//! | file | what it wants |
+//! | module | goal |
 //! |---|---|
-//! | [`crate::replicas`] | as many peers as there should be, none on a store that is dead or leaves |
-//! | [`crate::balance`] | data and leaders spread evenly |
-//! | [`crate::scatter`] | one region where least is, because somebody has asked for it |
+//! | [`crate::replicas`] | each region has the configured number of peers, and none on a dead or decommissioned store |
+//! | [`crate::balance`] | data and leaders are spread evenly |
+//! | [`crate::scatter`] | one region moves to the least loaded stores on request |
 //!
-//! All see what stores will bear ([`crate::plans`]).
+//! All three use the load that stores will have after the running operators finish ([`crate::plans`]).
 //!
-//! A region has one operator at most. A more urgent one takes the place of another.
+//! A region has at most one operator. The repair of a lost replica replaces an operator of another kind.
 
 use crate::operator::{Instruction, Kind, Operator, Progress};
 pub use crate::options::Options;
@@ -18,7 +19,8 @@ pub use crate::view::View;
 use crate::{balance, replicas, scatter};
 
 impl Placement {
-    /// What the leader of a region is to do, as it has just told of itself. `new_id` gives ids for new peers.
+    /// Handles a region heartbeat, and returns the next instruction for the leader, if any. `new_id`
+    /// allocates ids for new peers.
     pub fn on_heartbeat(
         &mut self,
         view: View<'_>,
@@ -29,7 +31,8 @@ impl Placement {
         if !view.is_warm() {
             return None;
         }
-        // A region that moves has one peer more for a moment; only the loss of one is more urgent.
+        // A moving region briefly has an extra peer, which must not trigger a repair. Only a lost peer
+        // interrupts the move.
         let is_urgent =
             |under_way: &Operator| under_way.kind != Kind::Replica && replicas::has_lost(view, info);
         let is_checked = view.options.repairs && !view.options.is_manual;
@@ -52,7 +55,8 @@ impl Placement {
         None
     }
 
-    /// Looks at the balance, if it is time: begins operators that improve it. Leaders hear of them when they tell of themselves next.
+    /// Runs the balancers if a pass is due, and starts their operators. Each leader receives its first
+    /// instruction in the response to its next heartbeat.
     pub fn balance(&mut self, view: View<'_>, new_id: &mut dyn FnMut() -> u64) {
         let is_early = view.now_ms.saturating_sub(self.last_balance_ms) < view.options.balance_ms;
         if view.options.is_manual || is_early || !view.is_warm() {
@@ -72,7 +76,8 @@ impl Placement {
         }
     }
 
-    /// Brings a region to where least is. Returns whether it can be moved: nobody else does, and all its peers are well.
+    /// Moves the region's peers to the least loaded stores. Returns `false` if the region already has an
+    /// operator or an unhealthy peer.
     pub fn scatter(&mut self, view: View<'_>, info: &RegionInfo, new_id: &mut dyn FnMut() -> u64) -> bool {
         let is_well = info.is_well(view.replicas)
             && info.region.peers.iter().all(|peer| !peer.is_learner() && view.is_alive(peer.store_id));

@@ -1,6 +1,7 @@
-//! What stores will bear once all operators that are under way have ended.
+//! The load that each store will have after all running operators finish.
 //!
-//! Decisions rest on this, and not on what is so now: otherwise everything would move to the store that is empty at this moment.
+//! Placement decisions use this expected load. With the current load, every region would move to the store
+//! that is emptiest at the moment.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +9,18 @@ use crate::loads::weight;
 use crate::operator::{Kind, Operator};
 use crate::view::View;
 
-/// One store's share.
+/// The expected load of one store.
 #[derive(Clone, Copy, Debug, Default)]
 struct Plan {
     weight: i64,
     leaders: i64,
-    /// Regions that come, or go, for the balance.
+    /// The number of replicas that the balancer is moving to or from the store.
     moves: usize,
-    /// Regions that come as replicas are missing.
+    /// The number of replicas that repairs are adding to the store.
     repairs: usize,
 }
 
-/// What all stores will bear.
+/// The expected load of all stores.
 #[derive(Debug)]
 pub struct Plans {
     stores: BTreeMap<u64, Plan>,
@@ -27,7 +28,7 @@ pub struct Plans {
 }
 
 impl Plans {
-    /// What `operators` will have made of what `view` shows.
+    /// Computes the loads that result from applying `operators` to the cluster in `view`.
     pub fn new<'a>(view: View<'_>, operators: impl Iterator<Item = &'a Operator>) -> Plans {
         let plan = |id: &u64| {
             let load = view.load(*id);
@@ -61,27 +62,27 @@ impl Plans {
         }
     }
 
-    /// Weight of the regions of a store.
+    /// Returns the expected total weight of a store's regions, in bytes.
     pub fn weight(&self, store_id: u64) -> i64 {
         self.of(store_id).weight
     }
 
-    /// How many regions a store leads.
+    /// Returns the expected number of leaders on a store.
     pub fn leaders(&self, store_id: u64) -> i64 {
         self.of(store_id).leaders
     }
 
-    /// Regions that come to a store, or leave it, for the balance.
+    /// Returns the number of replicas that balancing or scattering is moving to or from a store.
     pub fn moves(&self, store_id: u64) -> usize {
         self.of(store_id).moves
     }
 
-    /// Regions that come to a store as replicas are missing.
+    /// Returns the number of replicas that repairs are adding to a store.
     pub fn repairs(&self, store_id: u64) -> usize {
         self.of(store_id).repairs
     }
 
-    /// Leaders that change, in the whole cluster.
+    /// Returns the number of pending leader transfers in the whole cluster.
     pub fn transfers(&self) -> usize {
         self.transfers
     }

@@ -1,4 +1,4 @@
-//! As many replicas as there should be, where they are safe.
+//! The replica checker. It keeps the configured number of replicas of each region on live stores.
 
 use proto::metapb::Peer;
 
@@ -7,20 +7,20 @@ use crate::regions::RegionInfo;
 use crate::running::Placement;
 use crate::view::View;
 
-/// Whether a peer is on a store that is dead, or leaves.
+/// Returns whether the region has a *lost* peer: one whose store is dead or being decommissioned.
 pub fn has_lost(view: View<'_>, info: &RegionInfo) -> bool {
     info.region.peers.iter().any(|peer| !view.is_alive(peer.store_id))
 }
 
-/// Steps for a region that has too few voters, too many, or one where it cannot stay. `None` if all is well, or nothing can be done now.
+/// Returns the steps that repair a region's replicas, or `None` if no repair is needed or possible now.
 ///
-/// | what there is | what is done |
+/// | state of the region | steps |
 /// |---|---|
-/// | a peer that is lost, and enough voters besides | it goes |
-/// | too few voters that are safe | a learner that has its data votes, or else a new peer comes; then one that is lost goes |
-/// | more voters than there should be | one goes |
-/// | a learner, and voters enough | it goes: somebody has left a move half done |
-/// | a learner that waits for its data, on a store without room | it goes, and another one comes |
+/// | a lost peer, and enough other voters | remove the lost peer |
+/// | too few voters on live stores | promote a learner that has caught up, or add and promote a new peer; then remove a lost peer |
+/// | too many voters | remove one |
+/// | enough voters, and a learner from an unfinished move | remove the learner |
+/// | too few voters, and a learner that is catching up on a nearly full store | remove the learner, so that another store is tried |
 pub fn check(
     view: View<'_>,
     placement: &Placement,
@@ -36,7 +36,8 @@ pub fn check(
     if voters < view.replicas {
         match learner {
             Some(learner) if !info.is_fit(&learner) => {
-                // Its store may have no room for the data: then another one gets a chance.
+                // If the learner's store is nearly full, remove the learner so that another store can be
+                // chosen.
                 return (!view.has_room(learner.store_id)).then(|| vec![Step::RemovePeer(learner)]);
             }
             Some(learner) => steps.push(Step::Promote(learner)),
@@ -53,7 +54,7 @@ pub fn check(
     (!steps.is_empty()).then_some(steps)
 }
 
-/// The store that should get a peer of the region: of those that may, the one with the least to bear.
+/// Returns the least loaded store that may receive a new peer of the region.
 fn target(view: View<'_>, placement: &Placement, info: &RegionInfo) -> Option<u64> {
     let plans = placement.plans(view);
     let may = |id: &u64| {
@@ -62,8 +63,8 @@ fn target(view: View<'_>, placement: &Placement, info: &RegionInfo) -> Option<u6
     view.stores.keys().copied().filter(may).min_by_key(|id| plans.weight(*id))
 }
 
-/// Of the peers that do not lead, a learner; or else one whose store was not heard lately, or that is not fit; or else the one whose
-/// store bears most.
+/// Returns the best peer to remove, never the leader. A learner comes first, then an unhealthy peer, and then
+/// the peer on the most loaded store.
 fn heaviest<'a>(view: View<'_>, info: &'a RegionInfo) -> Option<&'a Peer> {
     let leads = |peer: &Peer| info.leader.is_some_and(|leader| leader.id == peer.id);
     let others = info.region.peers.iter().filter(|peer| !leads(peer));

@@ -1,5 +1,5 @@
-//! The operators that are running, and the most recent ones that have ended. [`crate::placement`] decides which
-//! to start.
+//! The operators that are running, and the most recent ones that have ended. [`crate::placement`] decides
+//! which to start.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,50 +10,51 @@ use crate::view::View;
 /// How an operator ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The region is where it should be.
+    /// All steps were completed.
     Finished,
-    /// It has changed by itself.
+    /// The region split or changed its members outside the operator.
     Overtaken,
-    /// It took too long.
+    /// The operator exceeded its time limit.
     TimedOut,
-    /// Something was more urgent.
+    /// A more urgent operator took its place.
     Replaced,
 }
 
-/// Most ended operators that are remembered.
+/// The maximum number of ended operators that are remembered.
 const RECORDS_MAX: usize = 1000;
 
 /// The running operators, at most one for each region, and those that have ended.
 #[derive(Debug, Default)]
 pub struct Placement {
     pub(crate) operators: BTreeMap<u64, Operator>,
-    /// The newest last.
+    /// The ended operators, from the oldest to the newest.
     ended: VecDeque<(Operator, Outcome)>,
     pub(crate) last_balance_ms: u64,
 }
 
 impl Placement {
-    /// The operator of a region, if it has one.
+    /// Returns the running operator of a region, if it has one.
     pub fn operator(&self, region_id: u64) -> Option<&Operator> {
         self.operators.get(&region_id)
     }
 
-    /// All that are under way.
+    /// Returns all running operators.
     pub fn operators(&self) -> impl Iterator<Item = &Operator> {
         self.operators.values()
     }
 
-    /// Those that have ended, the newest first.
+    /// Returns the ended operators with their outcomes, newest first.
     pub fn ended(&self) -> impl Iterator<Item = &(Operator, Outcome)> {
         self.ended.iter().rev()
     }
 
-    /// What the stores will bear once all is done that is under way.
+    /// Returns the loads that the stores will have after all running operators finish.
     pub fn plans(&self, view: View<'_>) -> Plans {
         Plans::new(view, self.operators())
     }
 
-    /// Ends what takes too long: of a region that is gone, or has no leader, nobody may ever tell.
+    /// Ends the operators that have timed out. Heartbeats cannot do this for a region that has no leader or
+    /// no longer exists.
     pub(crate) fn give_up(&mut self, view: View<'_>) {
         let is_late = |operator: &&Operator| !operator.is_in_time(view);
         let late: Vec<u64> = self.operators().filter(is_late).map(|operator| operator.region_id).collect();

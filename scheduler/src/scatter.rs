@@ -1,4 +1,5 @@
-//! One region's peers go where least is, at once: whoever has just cut a table into many regions does not wait until the balance sees it.
+//! Scattering moves one region to the least loaded stores immediately. A client that has just split a range
+//! into many regions uses it instead of waiting for the balancer.
 
 use proto::metapb::Peer;
 
@@ -8,8 +9,8 @@ use crate::regions::RegionInfo;
 use crate::running::Placement;
 use crate::view::View;
 
-/// Steps that bring the region to the stores that will bear least with it, and have the one lead that will lead least. No steps: it is
-/// there.
+/// Returns the steps that move the region to the least loaded stores, and its leader to the one of them with
+/// the fewest leaders. The list is empty if the region is already there.
 pub fn steps(
     view: View<'_>,
     placement: &Placement,
@@ -18,7 +19,7 @@ pub fn steps(
 ) -> Vec<Step> {
     let plans = placement.plans(view);
     let peers = &info.region.peers;
-    // What the store will bear with this region; among equals the peer stays where it is.
+    // The store's expected load with this region. On a tie, a store that already has a peer wins.
     let burden = |id: u64| {
         let comes = !info.has_peer_on(id);
         (plans.weight(id) + if comes { weight(info) as i64 } else { 0 }, comes)

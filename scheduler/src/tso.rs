@@ -1,32 +1,34 @@
-//! Timestamps of transactions: strictly increasing over the whole life of a cluster.
+//! The timestamp oracle (TSO). Its timestamps strictly increase over the whole life of a cluster.
 
 use proto::pdpb::Timestamp;
 
 use crate::change::{self, Change};
 use crate::error::{Error, Result};
 
-/// Timestamps that fit into one millisecond: a version is `physical << 18 | logical`.
+/// The number of logical values in one millisecond. A timestamp is encoded as `physical << 18 | logical`.
 pub const LOGICAL_MAX: u64 = 1 << 18;
-/// How far ahead of the clock time is claimed on disk, in milliseconds. A restart skips at most so much.
+/// The milliseconds of future time that one write reserves. A restart skips at most this much.
 pub const AHEAD_MS: u64 = 3000;
 
-/// Hands out timestamps: physical time in milliseconds, and a counter within the millisecond.
+/// Allocates timestamps, which consist of a physical time in milliseconds and a counter within that
+/// millisecond.
 ///
 /// Invariants:
-/// 1. every timestamp given is larger than all given before, whatever the machine's clock does;
-/// 2. `physical < saved`: what was given lies below what is on disk, so a restart goes on above it.
+/// 1. Every timestamp is greater than all earlier ones, whatever the system clock does.
+/// 2. Every allocated physical time is less than the persisted `saved`, so a restart can safely continue from
+///    there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tso {
-    /// Millisecond of the last timestamp given. Volatile.
+    /// The physical time of the last timestamp. It is not persisted.
     physical: u64,
-    /// Timestamps given within it. Volatile.
+    /// The number of timestamps allocated in that millisecond. It is not persisted.
     logical: u64,
-    /// First millisecond that may not be used yet. On disk as `tso`.
+    /// The exclusive upper bound of the reserved time, in milliseconds. It is persisted under the key `tso`.
     saved: u64,
 }
 
 impl Tso {
-    /// One that goes on above everything given while `saved` was on disk; 0 for a new cluster.
+    /// Creates an oracle that continues at the persisted bound `saved`, which is 0 for a new cluster.
     pub fn new(saved: u64) -> Tso {
         Tso { physical: saved, logical: 0, saved }
     }
@@ -36,14 +38,14 @@ impl Tso {
         self.physical
     }
 
-    /// `count` timestamps, of which the *last* is returned: the caller may use its logical part and the `count - 1` numbers
-    /// below. `now_ms` is the machine's clock, in milliseconds since 1970.
+    /// Allocates `count` consecutive timestamps and returns the *last* one. The caller owns its logical value
+    /// and the `count - 1` values below. `now_ms` is the system time in milliseconds since 1970.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a count of 0, or of more than fit into one millisecond.
+    /// [`Error::Invalid`] if `count` is 0 or does not fit into one millisecond.
     pub fn allocate(&mut self, count: u32, now_ms: u64, changes: &mut Vec<Change>) -> Result<Timestamp> {
         let count = u64::from(count);
-        // Logical numbers are 1..LOGICAL_MAX: 0 would leave the first of a batch nothing to count down to.
+        // Logical values lie in 1..LOGICAL_MAX, so a batch has at most LOGICAL_MAX - 1 timestamps.
         if count == 0 || count >= LOGICAL_MAX {
             return Err(Error::Invalid(format!("{count} timestamps: ask for 1 to {}", LOGICAL_MAX - 1)));
         }
@@ -51,7 +53,8 @@ impl Tso {
             (self.physical, self.logical) = (now_ms, 0);
         }
         if self.logical + count >= LOGICAL_MAX {
-            // The millisecond is used up, or the clock went back: time goes on by itself.
+            // This millisecond's logical values are used up, so continue with the next one ahead of the
+            // clock.
             (self.physical, self.logical) = (self.physical + 1, 0);
         }
         self.logical += count;

@@ -13,56 +13,60 @@ use crate::regions::Regions;
 /// The state of the cluster at one moment.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
-    /// Stores, by id.
+    /// The registered stores, by id.
     pub stores: &'a BTreeMap<u64, Store>,
-    /// What they have told of themselves.
+    /// The statistics from each store's last heartbeat, by store id.
     pub stats: &'a BTreeMap<u64, StoreStats>,
-    /// When they were heard.
+    /// The time of each store's last heartbeat.
     pub liveness: &'a Liveness,
-    /// Regions.
+    /// The known regions.
     pub regions: &'a Regions,
-    /// Peers that a region should have.
+    /// The number of peers that each region should have.
     pub replicas: usize,
-    /// How eager to be.
+    /// The placement options.
     pub options: &'a Options,
-    /// The time.
+    /// The current time on the scheduler's monotonic clock, in milliseconds.
     pub now_ms: u64,
 }
 
-/// A store whose disk has less than this share free, `1 / SPACE_SHARE`, gets no more regions.
+/// A store with less than `1 / SPACE_SHARE` of its disk free receives no more regions.
 const SPACE_SHARE: u64 = 20;
-/// Share of the regions whose leaders must have been heard before anything moves, in percent.
+/// The percentage of regions whose leader must be known before any region moves.
 const HEARD_PERCENT: usize = 80;
 
 impl View<'_> {
-    /// What a store bears.
+    /// Returns the current load of a store.
     pub fn load(&self, store_id: u64) -> &Load {
         self.regions.loads().of(store_id)
     }
 
-    /// Whether a store may keep what it has: it is up, and was heard not too long ago.
+    /// Returns whether a store may keep its replicas: it is not being decommissioned, and has sent a
+    /// heartbeat within `down_ms`.
     pub fn is_alive(&self, store_id: u64) -> bool {
         self.is_heard(store_id, self.options.down_ms)
     }
 
-    /// Whether a store may lead a region: it is up, was heard lately, and keeps up.
+    /// Returns whether a store may receive a leader: it is not being decommissioned, is not busy, and has
+    /// sent a heartbeat within `disconnected_ms`.
     pub fn takes_leaders(&self, store_id: u64) -> bool {
         let keeps_up = self.stats.get(&store_id).is_none_or(|stats| !stats.is_busy);
         keeps_up && self.is_heard(store_id, self.options.disconnected_ms)
     }
 
-    /// Whether a store may get a region: it has room as well.
+    /// Returns whether a store may receive a replica: it may receive a leader, and it has free disk space.
     pub fn takes_regions(&self, store_id: u64) -> bool {
         self.has_room(store_id) && self.takes_leaders(store_id)
     }
 
-    /// Whether a store has room for more than it has.
+    /// Returns whether at least 5 % of a store's disk is free. A store that has sent no statistics counts as
+    /// having space.
     pub fn has_room(&self, store_id: u64) -> bool {
         let has_room = |stats: &StoreStats| stats.available >= stats.capacity / SPACE_SHARE;
         self.stats.get(&store_id).is_none_or(has_room)
     }
 
-    /// Whether enough is known to move regions.
+    /// Returns whether regions may move: either 80 % of them have a known leader, or the warm-up time has
+    /// passed.
     pub fn is_warm(&self) -> bool {
         let (led, all) = (self.regions.loads().led(), self.regions.len());
         100 * led >= HEARD_PERCENT * all || self.now_ms >= self.options.warm_up_ms

@@ -12,7 +12,7 @@ use scheduler::{Cluster, Error};
 /// Milliseconds of silence after which a store is dead.
 const DEAD_AFTER: u64 = 1000;
 
-/// A cluster and its disk, which is written before anything is answered.
+/// A cluster with an in-memory disk, which is written before each call returns.
 struct Running {
     cluster: Cluster,
     disk: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -142,7 +142,7 @@ fn a_copy_is_refused_while_the_original_lives_and_the_original_stays() {
         assert!(refused.to_string().contains(word), "{word:?} is not in: {refused}");
     }
     assert_eq!(running.cluster.store(first).unwrap().0.address, "a:1");
-    // The original may come back where it was at any time.
+    // The original store may register again at its old address at any time.
     running.cluster.put_store(store(first, "a:1"), 5, DEAD_AFTER).unwrap();
 }
 
@@ -220,7 +220,7 @@ fn impossible_heartbeats_are_refused() {
         let told = running.cluster.region_heartbeat(told(&region, leader, 6));
         assert!(matches!(told, Err(Error::Invalid(_))));
     }
-    // Whoever claims such a number once would be the newest for ever.
+    // If such a number were accepted once, every later heartbeat would look stale.
     let with = |version, conf_ver| Region {
         region_epoch: Some(RegionEpoch { version, conf_ver }),
         ..region.clone()
@@ -372,7 +372,7 @@ fn a_write_that_was_cut_short_leaves_the_newest_regions() {
     running.heartbeat(&right, 0, 6).unwrap();
     let before = running.disk.clone();
     running.heartbeat(&Region { region_epoch: epoch(3), ..region.clone() }, 0, 6).unwrap();
-    // The new region is there, and the one that it has swallowed has not gone.
+    // The new region was written, but the region that it replaces was not deleted.
     running
         .disk
         .extend(before.into_iter().filter(|(key, _)| !running.disk.contains_key(key)).collect::<Vec<_>>());

@@ -1,4 +1,5 @@
-//! Placement alone, simulated: stores with uneven regions that come, leave and die, and leaders that do what they are told, some of it late.
+//! Simulates placement without Raft. Stores join, are decommissioned and die, regions have uneven sizes, and
+//! leaders follow instructions, sometimes late.
 //!
 //! `make placement` does it with a hundred stores and a hundred thousand regions (`STORES`, `REGIONS`).
 
@@ -18,11 +19,11 @@ use scheduler::regions::RegionInfo;
 const MIB: u64 = 1 << 20;
 /// Time between two heartbeats of a store, in milliseconds.
 const STORE_MS: u64 = 2000;
-/// The same of a region that has nothing new to tell, and is not asked either.
+/// The time between two heartbeats of a region that is unchanged and has no operator, in milliseconds.
 const REGION_MS: u64 = 10_000;
-/// Regions that tell of themselves in one round, at most, unless they are asked: so the more there are, the less often they do.
+/// The maximum number of periodic region heartbeats per round. With more regions, each sends them less often.
 const TELL_MAX: u64 = 100;
-/// Silence after which replicas are made anew.
+/// The time without a heartbeat after which a store's replicas are recreated, in milliseconds.
 const DOWN_MS: u64 = 60_000;
 
 struct Simulation {
@@ -30,27 +31,27 @@ struct Simulation {
     regions: BTreeMap<u64, RegionInfo>,
     dead: Vec<u64>,
     now_ms: u64,
-    /// Peers that were added.
+    /// The number of peers that were added.
     added: usize,
-    /// Which region has left which store, since stores have come or gone.
+    /// The regions that have left each store since the set of stores last changed.
     left: BTreeSet<(u64, u64)>,
-    /// How often one came back.
+    /// The number of times that a region returned to a store that it had left.
     returns: usize,
     transfers: usize,
-    /// How fast a new peer gets its data, in bytes a millisecond.
+    /// The rate at which a new peer receives its data, in bytes per millisecond.
     copied_a_ms: u64,
-    /// When those peers have theirs that still wait for it.
+    /// The time at which each pending peer will have received its data.
     whole_at_ms: BTreeMap<u64, u64>,
     draws: ChaCha8Rng,
 }
 
 impl Simulation {
-    /// `stores`, and `regions` of them on the first three, all led by the first one.
+    /// Creates `stores` stores, with `regions` regions on the first three and all leaders on the first.
     fn new(stores: u64, regions: u64, seed: u64) -> Simulation {
         Simulation::crowded(stores, 3, regions, seed)
     }
 
-    /// `stores`, and `regions` of them on the first `full`.
+    /// Creates `stores` stores, with `regions` regions on the first `full` of them.
     fn crowded(stores: u64, full: usize, regions: u64, seed: u64) -> Simulation {
         let mut cluster = Cluster::new(ClusterConfig { cluster_id: 7, replicas: 3 });
         cluster.set_options(Options { down_ms: DOWN_MS, ..Options::default() });
@@ -116,17 +117,18 @@ impl Simulation {
         self.cluster.leave(store_id)
     }
 
-    /// Heartbeats of stores until each region has told of itself.
+    /// Returns the number of store heartbeat rounds in which every region sends a heartbeat.
     fn rounds(&self) -> u64 {
         (REGION_MS / STORE_MS).max(self.regions.len() as u64 / TELL_MAX)
     }
 
-    /// Lets so much time pass that what a dead store had is made anew.
+    /// Advances time until the replicas of a dead store have been recreated.
     fn repair(&mut self) {
         self.run(2 * (DOWN_MS + self.rounds() * STORE_MS));
     }
 
-    /// Lets time pass until nothing has moved for ten minutes. Prints a line of a picture now and then.
+    /// Advances time until nothing has moved for ten minutes, and periodically prints a histogram of the
+    /// loads.
     fn settle(&mut self) {
         let quiet_ms = HOUR / 6;
         println!("Stores by how much they have, from nothing to five times the mean:");
@@ -144,7 +146,8 @@ impl Simulation {
         panic!("it never settles");
     }
 
-    /// How many stores have how much: a column for each tenth of the mean, the darker the more stores are there.
+    /// Returns a histogram of the stores' loads. Each column is a tenth of the mean, and darker means more
+    /// stores.
     fn fullness(&self) -> String {
         let shares = self.shares();
         let mean = shares.values().map(|share| share.0).sum::<u64>() / shares.len() as u64;
@@ -163,7 +166,7 @@ impl Simulation {
         format!("{:7.1} h |{line}|", self.now_ms as f64 / HOUR as f64)
     }
 
-    /// Lets time pass.
+    /// Advances time by `ms` milliseconds.
     fn run(&mut self, ms: u64) {
         let end = self.now_ms + ms;
         while self.now_ms < end {
@@ -179,7 +182,8 @@ impl Simulation {
                 self.cluster.store_heartbeat(stats, self.now_ms).expect("it is known");
             }
             self.cluster.balance(self.now_ms);
-            // Leaders tell at intervals, at different times; when they are asked; and at once what is new.
+            // Leaders send heartbeats at staggered intervals, when the scheduler asks, and immediately after
+            // a change.
             let rounds = self.rounds();
             let round = self.now_ms / STORE_MS;
             let is_time = |id: &u64| (round + id).is_multiple_of(rounds);
@@ -191,7 +195,8 @@ impl Simulation {
         }
     }
 
-    /// A leader tells of its region, and does what it is told, unless that gets lost. Returns whether there is something new.
+    /// Sends a region heartbeat and executes the instruction, unless it is lost. Returns whether the region
+    /// changed.
     fn tell(&mut self, region_id: u64) -> bool {
         let dead = self.dead.clone();
         let info = self.regions.get_mut(&region_id).expect("it is one of ours");
@@ -211,7 +216,7 @@ impl Simulation {
         true
     }
 
-    /// Each instruction has to be possible, and to leave a majority that lives.
+    /// Executes an instruction. Asserts that it is valid and leaves a majority of live voters.
     fn obey(&mut self, region_id: u64, instruction: Instruction) {
         let info = self.regions.get_mut(&region_id).expect("it is one of ours");
         let leader = info.leader.expect("it has told");
@@ -260,7 +265,7 @@ impl Simulation {
         assert!(voters().count() >= 3.min(info.region.peers.len()), "too few voters: {info:?}");
     }
 
-    /// Bytes, and leaders, of each store that is up.
+    /// Returns the bytes and the number of leaders of each store that is up.
     fn shares(&self) -> BTreeMap<u64, (u64, u64)> {
         let up = self.cluster.stores(false).filter(|store| store.state() == StoreState::Up);
         let up = up.filter(|store| !self.dead.contains(&store.id));
@@ -276,7 +281,7 @@ impl Simulation {
         shares
     }
 
-    /// The widest distance of a store from the mean, in percent of it: of bytes, and of leaders.
+    /// Returns the largest deviation of a store from the mean, in percent, for bytes and for leaders.
     fn spread(&self) -> (u64, u64) {
         let shares = self.shares();
         let widest = |of: fn(&(u64, u64)) -> u64| {
@@ -305,7 +310,7 @@ fn uneven_regions_spread_and_stay_where_they_are() {
         simulation.run(2 * HOUR);
         let (bytes, leaders) = simulation.spread();
         assert!(bytes <= 5 && leaders <= 5, "seed {seed}: {bytes} % of the data, {leaders} % of the leaders");
-        // Seven of ten shares have to leave the first three stores.
+        // Seven tenths of the data must leave the first three stores.
         let (moves, fewest) = (simulation.added, 500 * 3 * 7 / 10);
         assert!(2 * moves <= 3 * fewest, "seed {seed}: {moves} moves, and {fewest} would do");
         let transfers = simulation.transfers;
@@ -348,7 +353,7 @@ fn a_dead_store_is_replaced_after_its_time_and_not_before() {
 fn regions_that_take_long_to_copy_are_moved_once() {
     let mut simulation = Simulation::new(4, 8, 0);
     simulation.regions.values_mut().for_each(|region| region.bytes = 4 << 30);
-    // For longer than any small move may take.
+    // Run for longer than the timeout of a small move.
     simulation.copied_a_ms = 2_000;
     simulation.run(12 * HOUR);
     assert_eq!(simulation.returns, 0);
@@ -378,7 +383,7 @@ fn stores_that_die_leave_and_join_amid_moves_leave_no_region_behind() {
     }
 }
 
-/// `obey` sees to it that a majority lives.
+/// `obey` asserts that a majority of the voters stays alive.
 #[test]
 fn fewer_replicas_are_those_that_are_well() {
     for seed in 0..5 {
@@ -421,7 +426,7 @@ fn a_large_cluster_settles_with_few_moves_whatever_happens_to_its_stores() {
     let full = stores / 5;
     let mut simulation = Simulation::crowded(stores, full as usize, regions, 1);
     simulation.settle();
-    // Four of five shares have to leave the first stores.
+    // Four fifths of the data must leave the first stores.
     let (moves, fewest) = (simulation.added as u64, regions * 3 * (stores - full) / stores);
     let (returns, hours) = (simulation.returns as u64, simulation.now_ms as f64 / HOUR as f64);
     let (bytes, leaders) = simulation.spread();

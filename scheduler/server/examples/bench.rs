@@ -1,4 +1,5 @@
-//! `make bench-scheduler`: how many regions, heartbeats and timestamps a scheduler bears.
+//! `make bench-scheduler`: measures the scheduler's memory per region, and its rates of heartbeats and
+//! timestamps.
 
 use std::time::{Duration, Instant};
 
@@ -14,15 +15,15 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
 const STORES: u64 = 100;
-/// Regions whose leaders tell of them again and again.
+/// The number of regions in the heartbeat benchmark.
 const REGIONS: u64 = 100_000;
-/// How often each does.
+/// The number of heartbeats that each region sends.
 const ROUNDS: u64 = 20;
-/// Regions that register.
+/// The number of regions in the registration benchmark.
 const MANY: u64 = 1_000_000;
-/// Requests for timestamps that are under way on one stream.
+/// The number of timestamp requests in flight on the stream.
 const ASKED: usize = 64;
-/// For how long they are asked for.
+/// The duration of the timestamp benchmark.
 const ASKING: Duration = Duration::from_secs(3);
 
 #[tokio::main]
@@ -48,11 +49,11 @@ async fn main() -> Result<()> {
     println!("  {rate:.0} region heartbeats a second, with {REGIONS} regions");
     let rate = timestamps().await?;
     println!("Through gRPC, client and scheduler on this machine:");
-    println!("  {rate:.0} answers with timestamps a second, on one stream");
+    println!("  {rate:.0} timestamp responses a second, on one stream");
     Ok(())
 }
 
-/// A cluster in which so many regions have told of themselves.
+/// Returns a cluster in which `regions` regions have sent a heartbeat.
 fn register(regions: u64) -> Result<Cluster> {
     let mut cluster = Cluster::new(ClusterConfig { cluster_id: 1, replicas: 3 });
     for id in 1..=STORES {
@@ -60,13 +61,13 @@ fn register(regions: u64) -> Result<Cluster> {
     }
     for number in 0..regions {
         cluster.region_heartbeat(region(number))?;
-        // What would go to the disk.
+        // Discard the changes that a server would persist.
         cluster.take_changes();
     }
     Ok(cluster)
 }
 
-/// One of many regions, each with a stretch of the keys, and with peers on three of the stores.
+/// Returns the region with this `number`. It has its own key range and peers on three stores.
 fn region(number: u64) -> RegionInfo {
     let key = |number: u64| format!("{number:012}").into();
     let id = number + 2;
@@ -113,7 +114,7 @@ async fn timestamps() -> Result<f64> {
     Ok(rate)
 }
 
-/// Memory of this process, where the system tells it.
+/// Returns the resident memory of this process, if the operating system reports it.
 fn resident_bytes() -> Option<u64> {
     let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
     let pages: u64 = statm.split(' ').nth(1)?.parse().ok()?;

@@ -9,10 +9,10 @@ use scheduler::placement::Outcome;
 
 use crate::clock::now_ms;
 
-/// Operators that one answer tells of, of each sort.
+/// The maximum number of running operators, and of ended operators, in one response.
 const TOLD_MAX: usize = 100;
 
-/// What is being moved, and what was.
+/// Lists the running and the recently ended operators.
 pub fn tell_all(cluster: &Cluster) -> ListOperatorsResponse {
     let placement = cluster.placement();
     let under_way = placement.operators().take(TOLD_MAX).map(|operator| tell(operator, None));
@@ -46,7 +46,7 @@ pub(crate) fn tell(operator: &Operator, outcome: Option<Outcome>) -> Told {
     }
 }
 
-/// Puts what a leader is to do into the answer to its heartbeat.
+/// Adds an instruction for a region's leader to the response to its heartbeat.
 pub fn instruct(answer: &mut RegionHeartbeatResponse, instruction: Instruction) {
     match instruction {
         Instruction::ChangePeer(kind, peer) => {
@@ -59,12 +59,13 @@ pub fn instruct(answer: &mut RegionHeartbeatResponse, instruction: Instruction) 
     }
 }
 
-/// The store, with the moment at which it was heard last. `now` is the time by which silence is measured.
+/// Returns `store` with the wall-clock time of its last heartbeat filled in. `now` is the scheduler's
+/// monotonic clock.
 pub fn heard(cluster: &Cluster, store: &Store, now: u64) -> Store {
     heard_at(cluster, store, now, now_ms())
 }
 
-/// The same as [`heard`], where the present moment is `time_ms` milliseconds since 1970.
+/// Works like [`heard`], but takes the current wall-clock time as `time_ms`, in milliseconds since 1970.
 pub(crate) fn heard_at(cluster: &Cluster, store: &Store, now: u64, time_ms: u64) -> Store {
     let heard_ms = time_ms.saturating_sub(cluster.silent_ms(store.id, now));
     Store { last_heartbeat: 1_000_000 * heard_ms as i64, ..store.clone() }

@@ -13,38 +13,39 @@ use scheduler::change::{self, FORMAT_VERSION, Pair};
 
 use crate::durable::{Durable, check_format};
 
-/// Where the state lies in the database.
+/// The name of the fjall keyspace that holds the state.
 const KEYSPACE: &str = "scheduler";
 
-/// An open directory. The database lives as long as its keyspace is used.
+/// An open state directory, with its database.
 pub struct Disk {
     database: Database,
     state: Keyspace,
     path: PathBuf,
-    /// Let go last.
+    /// The directory lock. It is the last field, so that it is released after the database has closed.
     _lock: File,
 }
 
-/// Locked by the scheduler that has the directory open.
+/// The file that the scheduler locks while it has the directory open.
 const LOCK: &str = "scheduler.lock";
-/// Longest wait for it, …
+/// The longest time to wait for the directory lock.
 const LOCK_MAX: Duration = Duration::from_secs(1);
-/// … and between two attempts.
+/// The pause between two attempts to take the lock.
 const LOCK_PAUSE: Duration = Duration::from_millis(20);
-/// There while a new database is made. A database that was never finished cannot be opened, and holds nothing: whoever finds this
-/// makes another one.
+/// A marker file that exists while a new database is being created. A half-created database cannot be opened
+/// and holds no data, so a scheduler that finds the marker creates the database again.
 const MAKING: &str = "making";
-/// A text file that repeats the state's format version. Opening the database changes its files, so the version
-/// is checked here first.
+/// A text file that repeats the state's format version. Opening the database changes its files, so the
+/// version is checked here first.
 const FORMAT_FILE: &str = "format";
 /// Folders that show that a directory is a store's, or one of its databases.
 const STORE_FOLDERS: [&str; 3] = ["kv", "raft", "data/db"];
 
 impl Disk {
-    /// Opens `path`, creating it if need be.
+    /// Opens the directory at `path`, and creates it if necessary.
     ///
     /// # Errors
-    /// A directory that another process has open, or that holds no database of ours, or that a newer release wrote.
+    /// Fails if another process has the directory open, if it is not a scheduler's, or if a newer release
+    /// wrote it.
     pub fn open(path: &Path) -> Result<Disk> {
         let cannot = || format!("cannot open {}", path.display());
         if STORE_FOLDERS.iter().any(|folder| path.join(folder).is_dir()) {
@@ -103,7 +104,7 @@ fn lock(path: &Path) -> Result<File> {
     loop {
         match lock.try_lock() {
             Ok(()) => return Ok(lock),
-            // One that was told to stop may need a moment.
+            // A previous scheduler may still be shutting down.
             Err(TryLockError::WouldBlock) if began.elapsed() < LOCK_MAX => thread::sleep(LOCK_PAUSE),
             Err(TryLockError::WouldBlock) => bail!(in_use(path)),
             Err(TryLockError::Error(error)) => return Err(error.into()),
@@ -115,14 +116,15 @@ fn in_use(path: &Path) -> String {
     format!("{} is in use: stop the other scheduler first, or use another --path", path.display())
 }
 
-/// What is in the directory besides the files that are named here.
+/// Returns the entries of the directory other than the lock and the marker file.
 fn others_in(path: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = fs::read_dir(path)?.map(|entry| entry.map(|entry| entry.path()));
     let is_other = |entry: &PathBuf| !entry.ends_with(LOCK) && !entry.ends_with(MAKING);
     Ok(entries.collect::<io::Result<Vec<PathBuf>>>()?.into_iter().filter(is_other).collect())
 }
 
-/// Deletes what was made before, once it is certain that a later start finds out that it was not finished.
+/// Deletes a half-created database. The directory is synced first, so that the marker file survives a crash
+/// during the deletion.
 fn clear(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()?;
     for entry in others_in(path)? {

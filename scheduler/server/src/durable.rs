@@ -1,30 +1,32 @@
-//! Where the state of the core is kept, whatever that is: a directory ([`crate::disk`]), or etcd ([`crate::etcd`]).
+//! The interface to the scheduler's persistent state, which is in a directory ([`crate::disk`]) or in etcd
+//! ([`crate::etcd`]).
 
 use anyhow::{Result, bail};
 use scheduler::Change;
 use scheduler::change::{self, FORMAT_VERSION, Pair};
 use scheduler::cluster::{Cluster, ClusterConfig};
 
-/// Where the core's changes are made safe.
+/// Persistent storage for the core's changes.
 pub trait Durable: Send {
-    /// All that is there.
+    /// Reads all keys and values.
     ///
     /// # Errors
-    /// Of the disk, or of the network.
+    /// Fails on a disk or network error.
     fn read(&mut self) -> Result<Vec<Pair>>;
 
-    /// Makes changes safe; no two of them are of one key. When this returns, all of them are. A crash amid it may leave some, new values
-    /// before deletions.
+    /// Persists `changes`, which must have distinct keys. A crash during the call may persist only some of
+    /// them, but never a deletion without all the new values.
     ///
     /// # Errors
-    /// Nobody knows then what is there: the caller must stop without answering, and write nothing more.
+    /// After an error the stored state is unknown. The caller must send no response and write nothing more.
     fn write(&mut self, changes: Vec<Change>) -> Result<()>;
 }
 
-/// The cluster that is kept there; a new one with `config` if there is none. What a cluster was begun with does not change by this.
+/// Loads the cluster from `storage`, or creates one with `config` if the storage is empty. `config` never
+/// changes an existing cluster.
 ///
 /// # Errors
-/// Those of `storage`, or a state that is not a scheduler's.
+/// Fails if `storage` fails, or if its contents are not a scheduler's state.
 pub fn load(storage: &mut dyn Durable, config: ClusterConfig) -> Result<Cluster> {
     let mut cluster = read_cluster(storage)?.unwrap_or_else(|| Cluster::new(config));
     cluster.upgrade_format();

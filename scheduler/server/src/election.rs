@@ -1,15 +1,16 @@
-//! Several schedulers, of which one leads: the others wait, and send whoever asks to it.
+//! Leader election among several schedulers. The others are standbys, which redirect clients to the leader.
 //!
 //! ```text
-//!            nobody leads, and this one was first          state is loaded
+//!            no leader exists, and it wins the key         state is loaded
 //!   follows ──────────────────────────────────▶ elected ──────────────────▶ leads
 //!      ▲                                                                      │
 //!      └──────────── the lease ran out, or a write has failed ◀───────────────┘
 //! ```
 //!
-//! Leading rests on a lease of etcd, which a scheduler renews several times while it lasts. By its own clock the lease ends earlier than by
-//! etcd's: so it has fallen silent before anybody else can lead, and what the next one gives out is higher than all that it has given.
-//! No machine's clock may lose a tenth on another's, or stand still while the machine is suspended.
+//! Leadership depends on an etcd lease, which the leader renews several times per lease period. By the
+//! leader's own clock, the lease ends earlier than by etcd's. The old leader has therefore stopped responding
+//! before a new one is elected, and the new leader's ids and timestamps are all higher. This assumes that
+//! clock rates differ by less than 10 %, and that no clock stops while its machine is suspended.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,38 +28,40 @@ use crate::leadership::{Leadership, Lease};
 use crate::rebuild;
 use crate::service::Service;
 
-/// A scheduler that has died is missed after so many seconds.
+/// The duration of the lease. A dead leader is replaced after this many seconds.
 const LEASE_SECONDS: i64 = 3;
-/// A lease is renewed so often.
+/// The interval between two renewals of the lease.
 const RENEW: Duration = Duration::from_millis(500);
-/// Time between two looks at who leads.
+/// The interval at which a scheduler reads the leader and the members from etcd.
 const LOOK: Duration = Duration::from_millis(200);
-/// Wait after something has failed.
+/// The pause before a retry after a failure.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// A scheduler among others.
+/// A scheduler that takes part in the election.
 pub struct Candidate {
-    /// Where all of them meet.
+    /// The etcd cluster that all schedulers share.
     pub etcd: Etcd,
-    /// Where it answers.
+    /// The gRPC service, which this candidate switches between leading and following.
     pub service: Service,
-    /// Where others find it.
+    /// The address that this scheduler advertises.
     pub address: String,
-    /// What a new cluster begins with.
+    /// The settings for a new cluster, used if etcd has none.
     pub config: ClusterConfig,
-    /// How eagerly regions are moved.
+    /// The default placement options.
     pub placement: placement::Options,
 }
 
 impl Candidate {
-    /// Follows and leads, until `stopped` says so. Then another one can lead at once.
+    /// Takes part in elections until `stopped` becomes true. Then gives up the lease, so that another
+    /// scheduler can lead immediately.
     pub async fn run(self, stopped: watch::Receiver<bool>) {
         if let Err(error) = self.run_with(stopped, false).await {
             log::error!("{error:#}");
         }
     }
 
-    /// The same. If `rebuilds`, `config` names an existing cluster, whose state etcd may lack.
+    /// Works like [`Candidate::run`]. If `rebuilds` is set, `config` names an existing cluster whose state
+    /// etcd may lack.
     ///
     /// # Errors
     /// A newer release wrote the state. This scheduler could never serve it, so it stays out of the election.
@@ -96,7 +99,7 @@ impl Candidate {
         }
     }
 
-    /// Follows, and leads when it is elected. Returns why it does neither any more.
+    /// Follows the leader, and leads if elected. Returns the error that ended the session.
     async fn take_part(&self, session: &Session, rebuilds: bool) -> anyhow::Error {
         let follow = async {
             loop {
@@ -141,7 +144,7 @@ impl Candidate {
         self.keep_members(&leadership).await
     }
 
-    /// Keeps telling clients which other schedulers there are.
+    /// Keeps the member list that clients see up to date, until the leadership ends.
     async fn keep_members(&self, leadership: &Arc<Leadership>) -> Result<()> {
         let ended = leadership.ended();
         tokio::pin!(ended);
@@ -157,7 +160,7 @@ impl Candidate {
     }
 }
 
-/// A lease of etcd, and whoever renews it.
+/// An etcd lease, and the task that renews it.
 struct Session {
     etcd: Etcd,
     id: i64,
@@ -176,7 +179,7 @@ impl Session {
         Ok(session)
     }
 
-    /// Lets others lead at once; they do in any case when the lease runs out.
+    /// Revokes the lease, so that another scheduler can lead without waiting for it to expire.
     async fn end(self) {
         self.renewing.abort();
         self.lease.renew(Instant::now());
@@ -192,12 +195,13 @@ impl Drop for Session {
     }
 }
 
-/// When a lease ends by our clock, which must be before it ends by etcd's: that counts from a moment after `asked`.
+/// Returns the end of a lease by the local clock. It is 10 % early, so that it precedes the end by etcd's
+/// clock, which starts counting after `asked`.
 fn end(asked: Instant, lasts: Duration) -> Instant {
     asked + lasts * 9 / 10
 }
 
-/// Renews a lease until it has ended.
+/// Renews a lease periodically until it ends.
 async fn renew(etcd: Etcd, id: i64, lease: Lease) {
     while !lease.has_ended() {
         tokio::time::sleep(RENEW).await;
@@ -205,7 +209,7 @@ async fn renew(etcd: Etcd, id: i64, lease: Lease) {
         match etcd.renew(id).await {
             Ok(Duration::ZERO) => lease.renew(asked),
             Ok(lasts) if !lease.has_ended() => lease.renew(end(asked, lasts)),
-            // As long as it lasts, there is time to try again.
+            // The next iteration retries, as long as the lease lasts.
             Ok(_) | Err(_) => {}
         }
     }

@@ -1,15 +1,15 @@
-//! etcd, where several schedulers keep their state, and find out which of them leads.
+//! The etcd client, which stores the state of several schedulers and elects their leader.
 //!
-//! | key | value | goes |
+//! | key | value | deleted |
 //! |---|---|---|
-//! | `tinykv/leader` | address of the scheduler that leads | with its lease |
-//! | `tinykv/member/…` | address of a scheduler | with its lease |
-//! | `tinykv/writes` | nothing: its version counts the writes of the one that leads | when another one leads |
-//! | `tinykv/state/…` | what [`scheduler::change`] lists | never |
+//! | `tinykv/leader` | the leader's address | when its lease ends |
+//! | `tinykv/member/…` | a scheduler's address | when its lease ends |
+//! | `tinykv/writes` | empty; the key's version counts the leader's writes | when a new leader is elected |
+//! | `tinykv/state/…` | the keys that [`scheduler::change`] lists | only by the core's changes |
 //!
-//! Whoever creates the first key leads, until it is gone. Each write compares the revision at which it was created, and how many writes came
-//! before it: so the write of a scheduler that was deposed changes nothing, however late it comes, and neither does the first copy of one that was
-//! repeated.
+//! The scheduler that creates `tinykv/leader` leads until that key is deleted. Each write is conditional on
+//! the key's creation revision and on the number of earlier writes. A delayed write from a deposed leader
+//! therefore has no effect, and neither has a late duplicate of a retried write.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -38,28 +38,30 @@ const MEMBERS: &str = "tinykv/member/";
 const WRITES: &str = "tinykv/writes";
 const STATE: &str = "tinykv/state/";
 
-/// Longest wait for an answer, …
+/// The timeout for a response from etcd.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// … and for a connection.
+/// The timeout for connecting to etcd.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Wait before a write is tried again, …
+/// The pause before a write is retried.
 const AGAIN: Duration = Duration::from_millis(50);
-/// … and for how long it is.
+/// The time after which a write is no longer retried.
 const GIVE_UP: Duration = Duration::from_secs(10);
-/// Most pairs that are read at once, …
+/// The maximum number of pairs in one read.
 const PAIRS_MAX: i64 = 1000;
-/// … and longest answer, in bytes: so many regions with the longest keys.
+/// The maximum size of a response in bytes. It fits [`PAIRS_MAX`] regions with the longest keys.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
-/// Most changes in one transaction: etcd takes 128 by default, and one counts writes, …
+/// The maximum number of changes in one transaction. By default etcd allows 128 operations, and the write
+/// counter needs one.
 const CHANGES_MAX: usize = 127;
-/// … and most bytes.
+/// The maximum size of the changes in one transaction, in bytes.
 const CHANGES_BYTES_MAX: usize = 1 << 20;
 
-/// Connections to the members of one etcd, of which the next one is asked when one does not answer. Cheap to clone.
+/// A client for one etcd cluster. It switches to the next member when one does not respond. Cloning it is
+/// cheap.
 #[derive(Clone)]
 pub struct Etcd {
     nodes: Arc<[Node]>,
-    /// The one that is asked, counted on and on.
+    /// The index of the member in use, modulo the number of members.
     current: Arc<AtomicUsize>,
 }
 
@@ -69,31 +71,31 @@ struct Node {
     leases: LeaseClient<Channel>,
 }
 
-/// A scheduler, as the others see it.
+/// A scheduler that is registered in etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// No other one has it.
+    /// A unique id: the revision at which its key was created.
     pub id: u64,
-    /// Where it answers.
+    /// The address that the scheduler advertises.
     pub address: String,
 }
 
-/// Who is there.
+/// The schedulers that are registered in etcd.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// The one that leads.
+    /// The leader, if there is one.
     pub leader: Option<Member>,
-    /// All that live.
+    /// All schedulers whose lease has not expired.
     pub all: Vec<Member>,
-    /// The cluster that they serve, if there is one yet.
+    /// The id of the cluster that they serve, once it has been created.
     pub cluster_id: Option<u64>,
 }
 
 impl Etcd {
-    /// The etcd with members at these URLs. Connects when it is asked.
+    /// Creates a client for the etcd members at `urls`. It connects on first use.
     ///
     /// # Errors
-    /// A URL that is none.
+    /// Fails if `urls` is empty or contains an invalid URL.
     pub fn new(urls: &[String]) -> Result<Etcd> {
         let node = |url: &String| {
             let whole = if url.contains("://") { url.clone() } else { format!("http://{url}") };
@@ -108,10 +110,10 @@ impl Etcd {
         Ok(Etcd { nodes, current: Arc::default() })
     }
 
-    /// A lease of `seconds`. Returns its id.
+    /// Creates a lease that lasts `seconds`, and returns its id.
     ///
     /// # Errors
-    /// etcd does not answer; so for all others.
+    /// Fails if no etcd member responds.
     pub async fn grant(&self, seconds: i64) -> Result<i64> {
         let request = LeaseGrantRequest { ttl: seconds, id: 0 };
         let grant = |mut node: Node| async move { node.leases.lease_grant(request).await };
@@ -120,7 +122,7 @@ impl Etcd {
         Ok(answer.id)
     }
 
-    /// Renews a lease. Returns how long it lasts from now on: no time at all if it has ended.
+    /// Renews a lease. Returns its remaining duration, which is zero if it has already expired.
     ///
     /// # Errors
     /// See [`Etcd::grant`].
@@ -133,7 +135,7 @@ impl Etcd {
         Ok(Duration::from_secs(u64::try_from(self.ask(renew).await?.ttl).unwrap_or(0)))
     }
 
-    /// Ends a lease, and with it the keys that depend on it.
+    /// Revokes a lease, which deletes the keys attached to it.
     ///
     /// # Errors
     /// See [`Etcd::grant`].
@@ -142,7 +144,7 @@ impl Etcd {
         self.ask(|mut node: Node| async move { node.leases.lease_revoke(request).await }).await.map(drop)
     }
 
-    /// Tells the others that a scheduler lives at `address`, as long as `lease` lasts.
+    /// Registers a scheduler at `address` as a member for the duration of `lease`.
     ///
     /// # Errors
     /// See [`Etcd::grant`].
@@ -150,15 +152,17 @@ impl Etcd {
         self.txn(Vec::new(), vec![put(format!("{MEMBERS}{address}"), address, lease)]).await.map(drop)
     }
 
-    /// Has the scheduler at `address` lead, as long as `lease` lasts, if nobody leads. Returns the revision of that.
+    /// Makes the scheduler at `address` the leader for the duration of `lease`, if there is no leader.
+    /// Returns the revision of the election, or `None` if another scheduler leads.
     ///
     /// # Errors
     /// See [`Etcd::grant`].
     pub async fn campaign(&self, address: &str, lease: i64) -> Result<Option<i64>> {
-        // Its writes are counted from 0.
+        // The new leader's writes are counted from 0.
         let success = vec![put(LEADER, address, lease), delete(WRITES)];
         let request = TxnRequest { compare: vec![created_at(0)], success };
-        // Once: if it was elected, and the answer got lost, it would be told that somebody leads, and wait for itself.
+        // Do not retry. If the first attempt won and its response was lost, a retry would see a leader and
+        // wait for itself.
         let campaign = |mut node: Node| {
             let request = request.clone();
             async move { node.kv.txn(request).await }
@@ -168,7 +172,7 @@ impl Etcd {
         Ok(answer.succeeded.then_some(revision))
     }
 
-    /// Who is there.
+    /// Reads the leader, the members and the cluster's id.
     ///
     /// # Errors
     /// See [`Etcd::grant`].
@@ -205,7 +209,7 @@ impl Etcd {
         self.ask(txn).await
     }
 
-    /// Asks one member after the other until one answers: so the question has to be one that may be asked twice.
+    /// Sends a request to one member after another until one responds. The request must be idempotent.
     async fn ask<T, A>(&self, question: impl Fn(Node) -> A) -> Result<T>
     where
         A: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
@@ -224,30 +228,30 @@ impl Etcd {
     {
         let current = self.current.load(Ordering::Relaxed);
         let answer = question(self.nodes[current % self.nodes.len()].clone());
-        // A connection that is being made knows no timeout.
+        // The channel's request timeout does not cover the time spent connecting.
         let why = match tokio::time::timeout(TIMEOUT, answer).await {
             Ok(Ok(answer)) => return Ok(answer.into_inner()),
             Ok(Err(status)) => status.message().to_owned(),
             Err(_) => "it takes too long".to_owned(),
         };
-        // Another one may have turned to the next member already.
+        // Another task may already have switched to the next member.
         let (done, next) = (Ordering::Relaxed, current.wrapping_add(1));
         let _ = self.current.compare_exchange(current, next, done, done);
         bail!("etcd does not answer: {why}")
     }
 }
 
-/// The state of a cluster, in the hands of the scheduler that leads.
+/// The cluster's state in etcd, as the current leader reads and writes it.
 pub struct LeaderStorage {
-    /// Where it is.
+    /// The etcd cluster that holds the state.
     pub etcd: Etcd,
-    /// The revision at which its leadership began.
+    /// The revision at which this scheduler was elected.
     pub revision: i64,
-    /// Writes since then.
+    /// The number of writes since the election.
     pub writes: i64,
-    /// After that, nothing can be written.
+    /// The leader's lease. Failed writes are not retried after it ends.
     pub lease: Lease,
-    /// Drives the connection; not on the thread that waits here.
+    /// The runtime that drives the connection. It must not run on the thread that blocks on a read or write.
     pub runtime: Handle,
 }
 
@@ -261,7 +265,7 @@ impl Durable for LeaderStorage {
                 async move { node.kv.range(request).await }
             };
             let answer = self.runtime.block_on(self.etcd.ask(range))?;
-            // The first key behind this one.
+            // The smallest key after the last one read.
             from = answer.kvs.last().map(|last| [&last.key[..], &[0]].concat()).unwrap_or_default();
             let own = |pair: KeyValue| (pair.key[STATE.len()..].to_vec(), pair.value);
             pairs.extend(answer.kvs.into_iter().map(own));
@@ -288,7 +292,8 @@ impl Durable for LeaderStorage {
 }
 
 impl LeaderStorage {
-    /// Tries again as long as this scheduler leads, and not for ever: an etcd that has no room renews leases all the same.
+    /// Writes `changes` in one transaction. Retries while the lease lasts, but for at most [`GIVE_UP`],
+    /// because a full etcd still renews leases.
     fn write_at_once(&mut self, mut changes: Vec<RequestOp>) -> Result<()> {
         let (began, before) = (Instant::now(), self.writes);
         changes.push(put(WRITES, "", 0));
@@ -298,7 +303,7 @@ impl LeaderStorage {
                 if self.etcd.txn(compare, changes.clone()).await?.succeeded {
                     return Ok(true);
                 }
-                // It may have been taken without an answer.
+                // An earlier attempt may have succeeded although its response was lost.
                 let compare = vec![created_at(self.revision), writes_are(before + 1)];
                 Ok(self.etcd.txn(compare, Vec::new()).await?.succeeded)
             };
@@ -316,12 +321,13 @@ impl LeaderStorage {
     }
 }
 
-/// So many writes have come since the leader began.
+/// Returns the condition that the leader has made exactly `count` writes.
 fn writes_are(count: i64) -> Compare {
     equal(WRITES, CompareTarget::Version, TargetUnion::Version(count))
 }
 
-/// The leader's key is the one that was created at this revision; 0: there is none.
+/// Returns the condition that the leader's key was created at `revision`. Revision 0 means that the key does
+/// not exist.
 fn created_at(revision: i64) -> Compare {
     equal(LEADER, CompareTarget::Create, TargetUnion::CreateRevision(revision))
 }
@@ -357,7 +363,7 @@ fn all_of(prefix: &str) -> RequestOp {
     range(prefix.into(), end_of(prefix))
 }
 
-/// The first key behind all that begin with `prefix`, which ends with a slash.
+/// Returns the exclusive end of the range of keys that start with `prefix`, which must end with a slash.
 fn end_of(prefix: &str) -> Vec<u8> {
     let end = prefix.trim_end_matches('/');
     [end.as_bytes(), &[b'/' + 1]].concat()

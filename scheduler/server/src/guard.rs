@@ -1,8 +1,8 @@
 //! Keeps web pages away from the scheduler.
 //!
-//! The scheduler serves gRPC and its status pages on one port, so it accepts HTTP/1.1. Any web page can make a
-//! browser send an HTTP/1.1 POST there. Browsers speak no HTTP/2 without TLS, and cannot send gRPC's content type
-//! to another origin, so gRPC requires both.
+//! The scheduler serves gRPC and its status pages on one port, so it accepts HTTP/1.1. Any web page can make
+//! a browser send an HTTP/1.1 POST there. Browsers speak no HTTP/2 without TLS, and cannot send gRPC's
+//! content type to another origin, so gRPC requires both.
 
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, Version, header};

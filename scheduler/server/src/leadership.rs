@@ -1,19 +1,21 @@
-//! The core, for as long as this process leads: questions take turns, and no answer leaves before what it rests on is safe.
+//! The scheduler's core during one term of leadership. Requests access the core one at a time, and no
+//! response is sent before the state that it depends on is durable.
 //!
 //! ```text
-//!   question ──▶ core, under a lock ──▶ answer waits ──▶ leaves
-//!                      │ changes            ▲ all is safe up to here
-//!                      └───▶ writer: one write for all that has gathered meanwhile
+//!   request ──▶ core, under a lock ──▶ response waits ──▶ sent
+//!                      │ changes            ▲ durable up to this batch
+//!                      └───▶ writer thread: one write for all queued batches (group commit)
 //! ```
 //!
-//! | an answer | waits until this is safe |
+//! | response | waits until this is durable |
 //! |---|---|
-//! | timestamps | the time that is claimed for them |
-//! | everything else | all that was decided: ids, stores, the first region, options |
+//! | timestamps | the time reserved for them |
+//! | all others | all decisions: ids, stores and options |
 //!
-//! Nobody waits for what leaders have told of their regions: a scheduler that has lost it hears it again.
+//! No response waits for the data of region heartbeats, because leaders send that again if it is lost.
 //!
-//! A leadership ends for good when a write fails, when its lease runs out, or when somebody ends it. Nothing leaves after that.
+//! A leadership ends permanently when a write fails, when its lease expires, or when [`Leadership::end`] is
+//! called. No response is sent after that.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
@@ -25,54 +27,56 @@ use tokio::sync::watch;
 
 use crate::durable::Durable;
 
-/// Until when this process may answer. Cheap to clone: all clones are one.
+/// The deadline until which this process may respond as the leader. All clones share one deadline.
 #[derive(Clone, Debug)]
 pub struct Lease(Arc<watch::Sender<Option<Instant>>>);
 
 impl Lease {
-    /// One that ends then; `None`: never.
+    /// Creates a lease that ends at `end`, or never if `end` is `None`.
     pub fn until(end: Option<Instant>) -> Lease {
         Lease(Arc::new(watch::Sender::new(end)))
     }
 
-    /// It ends then, and not when it would have.
+    /// Moves the end of the lease to `end`.
     pub fn renew(&self, end: Instant) {
         self.0.send_replace(Some(end));
     }
 
-    /// Whether it has ended.
+    /// Returns whether the lease has ended.
     pub fn has_ended(&self) -> bool {
         self.0.borrow().is_some_and(|end| Instant::now() >= end)
     }
 
-    /// Returns when it has ended.
+    /// Waits until the lease has ended.
     pub async fn ended(&self) {
         let mut renewed = self.0.subscribe();
         while !self.has_ended() {
             let left = self.0.borrow().map(|end| end.saturating_duration_since(Instant::now()));
-            // An error of the clock means that time is up, one of `changed` cannot be: we hold the sender.
+            // A timeout means that the lease may have ended. `changed` cannot fail, because `self` holds the
+            // sender.
             drop(tokio::time::timeout(left.unwrap_or(Duration::MAX), renewed.changed()).await);
         }
     }
 }
 
-/// What an answer rests on, and so waits for.
+/// The kind of state that must be durable before a response is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestsOn {
-    /// The time that is claimed for timestamps.
+    /// The time reserved for timestamps.
     Time,
-    /// Everything else that was decided.
+    /// All other decisions.
     Decisions,
 }
 
-/// So many batches may wait to be written; then all answers wait, too.
+/// The maximum number of batches that wait to be written. Beyond it, every response waits, which applies
+/// backpressure.
 const BACKLOG_MAX: u64 = 10_000;
 
-/// A core that may be asked.
+/// The scheduler's core and its writer thread, for one term of leadership.
 pub struct Leadership {
     core: Mutex<Core>,
     lease: Lease,
-    /// When it began: the clock of liveness.
+    /// The start of the leadership, which is time 0 of the clock for store liveness.
     began: Instant,
     shared: Arc<Shared>,
     writer: Mutex<Option<thread::JoinHandle<()>>>,
@@ -80,28 +84,28 @@ pub struct Leadership {
 
 struct Core {
     cluster: Cluster,
-    /// To the writer; gone once it is to end.
+    /// The queue to the writer thread. It is dropped to stop the thread.
     queue: Option<mpsc::Sender<Batch>>,
-    /// Number of the last batch of changes, …
+    /// The number of the latest batch of changes.
     last: u64,
-    /// … of the last one with a claim of time, …
+    /// The number of the latest batch that reserves time for timestamps.
     last_of_time: u64,
-    /// … and of the last one with a decision.
+    /// The number of the latest batch that contains a decision.
     last_decision: u64,
 }
 
-/// Changes of one question, and their number.
+/// The changes that one request caused, with their batch number.
 type Batch = (u64, Vec<Change>);
 
-/// What the writer tells.
+/// The state that the writer thread shares with requests.
 struct Shared {
-    /// Batches up to this number are safe.
+    /// The number of the latest durable batch.
     safe: watch::Sender<u64>,
-    /// Why nothing is answered any more.
+    /// The reason why the leadership ended, if it has.
     ended: watch::Sender<Option<String>>,
 }
 
-/// An answer that may not be safe yet.
+/// A response that must not be sent until the state that it depends on is durable.
 #[must_use]
 pub struct Decided<T> {
     answer: T,
@@ -110,7 +114,8 @@ pub struct Decided<T> {
 }
 
 impl Leadership {
-    /// Begins with `cluster`, whose changes go to `storage`, and lasts as long as `lease` at most.
+    /// Starts a leadership over `cluster`, whose changes are written to `storage`. It lasts at most as long
+    /// as `lease`.
     pub fn new(cluster: Cluster, storage: Box<dyn Durable>, lease: Lease) -> Arc<Leadership> {
         let (queue, batches) = mpsc::channel();
         let shared = Arc::new(Shared { safe: watch::Sender::new(0), ended: watch::Sender::new(None) });
@@ -131,10 +136,10 @@ impl Leadership {
         })
     }
 
-    /// Asks the core. Takes microseconds: nobody waits for a disk here.
+    /// Runs `question` on the core and queues its changes. It does not wait for the disk.
     ///
     /// # Errors
-    /// Why it has ended.
+    /// Returns the reason if the leadership has ended.
     pub fn decide<T>(
         self: &Arc<Self>,
         rests_on: RestsOn,
@@ -153,13 +158,14 @@ impl Leadership {
                 core.last_decision = core.last;
             }
             let batch = (core.last, changes);
-            // A writer that has ended has said why, and no answer leaves after that.
+            // If the writer has stopped, it has recorded why, and no response is sent any more.
             core.queue.as_ref().map(|queue| queue.send(batch));
         }
         let last = if rests_on == RestsOn::Time { core.last_of_time } else { core.last_decision };
         let rests_on = last.max(core.last.saturating_sub(BACKLOG_MAX));
         drop(core);
-        // After the question: another one leads only when this lease has ended, and so has decided nothing before us.
+        // Check the lease after the decision. If it is still valid now, no other leader can have decided
+        // anything earlier.
         if self.lease.has_ended() {
             self.end("it leads no more: its lease has run out");
         }
@@ -167,17 +173,17 @@ impl Leadership {
         Ok(Decided { answer, rests_on, leadership: self.clone() })
     }
 
-    /// Milliseconds since it began, by a clock that never goes back.
+    /// Returns the milliseconds since the leadership began, by a monotonic clock.
     pub fn age_ms(&self) -> u64 {
         self.began.elapsed().as_millis() as u64
     }
 
-    /// Nothing leaves any more, and all streams end.
+    /// Ends the leadership. No more responses are sent, and all streams close.
     pub fn end(&self, why: &str) {
         self.shared.end(why.to_owned());
     }
 
-    /// Waits until it has ended. Returns why.
+    /// Waits until the leadership has ended, and returns the reason.
     pub async fn ended(&self) -> String {
         let mut ended = self.shared.ended.subscribe();
         let why = tokio::select! {
@@ -187,20 +193,21 @@ impl Leadership {
         why.unwrap_or_else(|| "its lease has run out".to_owned())
     }
 
-    /// Ends it, and returns when its storage is closed.
+    /// Ends the leadership, and waits until its storage is closed.
     pub async fn close(&self, why: &str) {
         self.end(why);
         drop(self.core().queue.take());
         let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(writer) = writer {
-            // A panic of that thread has told its reason.
+            // If the thread panicked, it has already printed the reason.
             drop(tokio::task::spawn_blocking(|| writer.join()).await);
         }
     }
 
     fn core(&self) -> MutexGuard<'_, Core> {
         self.core.lock().unwrap_or_else(|poisoned| {
-            // A panic amid a question left the core half changed: that is as bad as a failed write.
+            // A panic during a request may have left the core half updated, which is as bad as a failed
+            // write.
             self.end("a request made it panic");
             poisoned.into_inner()
         })
@@ -212,20 +219,21 @@ impl Leadership {
 }
 
 impl<T> Decided<T> {
-    /// The same answer in other words.
+    /// Converts the response, keeping the condition that it waits for.
     pub fn map<U>(self, tell: impl FnOnce(T) -> U) -> Decided<U> {
         let Decided { answer, rests_on, leadership } = self;
         Decided { answer: tell(answer), rests_on, leadership }
     }
 
-    /// The answer, as soon as all that it rests on is safe.
+    /// Waits until the state that the response depends on is durable, and returns the response.
     ///
     /// # Errors
-    /// Why it will never be.
+    /// Returns the reason if the leadership has ended.
     pub async fn settle(self) -> Result<T, String> {
         let shared = &self.leadership.shared;
         let mut safe = shared.safe.subscribe();
-        // The sender is ours, so there is no other error than the one that is checked then.
+        // This cannot fail, because `shared` holds the sender. The next line checks whether the leadership
+        // has ended.
         drop(safe.wait_for(|safe| *safe >= self.rests_on || shared.ended.borrow().is_some()).await);
         self.leadership.check()?;
         Ok(self.answer)
@@ -233,23 +241,23 @@ impl<T> Decided<T> {
 }
 
 impl Shared {
-    /// The first reason counts.
+    /// Ends the leadership. Only the first reason is kept.
     fn end(&self, why: String) {
         self.ended.send_if_modified(|ended| {
             let is_first = ended.is_none();
             ended.get_or_insert(why);
             is_first
         });
-        // Wakes those who wait for a write.
+        // Wake the requests that are waiting for a write.
         self.safe.send_modify(|_| ());
     }
 }
 
-/// Makes everything safe that comes, until a write fails, or nobody is left who could send something.
+/// Persists incoming batches until a write fails or the queue is closed.
 fn write_all(mut storage: Box<dyn Durable>, batches: &mpsc::Receiver<Batch>, shared: &Shared) {
     while let Ok(first) = batches.recv() {
         let mut last = 0;
-        // Storages take no key twice: the newest value counts.
+        // A write must not contain a key twice, so keep only the newest value.
         let mut gathered = BTreeMap::new();
         for (number, changes) in std::iter::once(first).chain(batches.try_iter()) {
             last = number;

@@ -1,21 +1,23 @@
-//! The scheduler as a process: gRPC around the pure core, and the files it keeps.
+//! The scheduler's process: the gRPC services around the core, and its persistent storage.
 //!
-//! | file | what it tells |
+//! | module | purpose |
 //! |---|---|
-//! | [`leadership`] | the core while it may be asked: answers wait until what they rest on is safe |
-//! | [`durable`], [`disk`] | the core's state, and a fjall database that keeps it |
-//! | [`etcd`], [`election`] | the same state in etcd, and several schedulers, of which one leads |
-//! | [`service`] | the services `pdpb.PD`, `controlpb.Placement` and `recoverypb.SchedulerRecovery`, one method for each request |
+//! | [`leadership`] | serializes requests to the core, and holds back responses until their state is durable |
+//! | [`durable`], [`disk`] | the storage interface, and its implementation on a fjall database |
+//! | [`etcd`], [`election`] | the same state in etcd, and leader election among several schedulers |
+//! | [`service`] | the services `pdpb.PD`, `controlpb.Placement` and `recoverypb.SchedulerRecovery` |
 //! | [`control`] | operators, instructions and stores as protocol messages |
 //! | [`rebuild`] | starting again after the state was lost |
-//! | [`status`] | a page for people, metrics and health, at the same address |
+//! | [`status`] | the status page, metrics and health check, on the gRPC port |
 //! | [`flags`] | the command line |
-//! | [`server`] | binding, serving, stopping; how many connections there may be |
+//! | [`server`] | start-up, connection limits and graceful shutdown |
 //!
-//! After a failed write nothing leaves any more: no answer, on no stream, until the state has been read again: so it is known what has
-//! been given away. Alone, a scheduler ends then; among others, it follows.
+//! After a failed write, the scheduler sends no response until it has loaded the state again, because only
+//! then does it know which ids and timestamps are reserved. A single scheduler exits in that case, and one of
+//! several becomes a standby.
 //!
-//! While no scheduler leads, stores and clients that know their regions go on; no store can join, and clients that look for a leader wait.
+//! While there is no leader, stores and clients keep working with the regions that they already know. No
+//! store can join, no transaction gets a timestamp, and clients that need to look up a region wait.
 
 mod clock;
 pub mod control;

@@ -9,7 +9,7 @@ use scheduler_server::flags::{Flags, NAME};
 use scheduler_server::rebuild;
 use scheduler_server::server::{self, Options};
 
-/// Exit status if it cannot be started as it was told to: trying again does not help.
+/// The exit status for invalid flags. Restarting with the same flags would fail again.
 const MISUSED: u8 = 2;
 
 fn main() -> ExitCode {
@@ -28,7 +28,7 @@ fn serve(flags: Flags) -> Result<()> {
     flags.warnings().iter().for_each(|warning| log::warn!("{warning}"));
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let ended = runtime.block_on(run(flags.options(), flags.rebuild));
-    // What still waits for a disk must not keep the process.
+    // A task that is blocked on the disk must not keep the process alive.
     runtime.shutdown_background();
     ended
 }

@@ -41,8 +41,9 @@ pub async fn cluster_id_of(source: &str) -> Result<u64> {
     })
 }
 
-/// Makes `storage` hold the cluster of `config`. State of that cluster stays, because reports update it. State of
-/// a cluster without stores is replaced: a scheduler creates it when it is restarted on an empty directory.
+/// Makes `storage` hold the cluster of `config`. State of that cluster stays, because reports update it.
+/// State of a cluster without stores is replaced: a scheduler creates it when it is restarted on an empty
+/// directory.
 ///
 /// # Errors
 /// Those of `storage`; state of another cluster that has stores.

@@ -1,4 +1,4 @@
-//! Binding, serving, stopping.
+//! Start-up and graceful shutdown of the scheduler's server.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::net::SocketAddr;
@@ -31,65 +31,65 @@ use crate::leadership::Leadership;
 use crate::service::{Service, take_seat};
 use crate::{rebuild, status};
 
-/// Open requests may finish for so long once the server has been told to stop.
+/// The time that requests in flight get to finish during a shutdown.
 const GRACE: Duration = Duration::from_secs(2);
-/// Longest request, in bytes: a region whose two keys are as long as they may be fits in easily.
+/// The maximum size of a request in bytes. It easily fits a region with two keys of the maximum length.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
-/// Most requests and streams under way on one connection.
+/// The maximum number of concurrent requests and streams on one connection.
 const STREAMS_PER_CONNECTION_MAX: u32 = 1024;
-/// Longest time for one request, that of reading it included. Streams only have to begin within it.
+/// The timeout for reading and handling one request. A stream only has to start within this time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// A silent connection is asked for a sign of life so often, …
+/// The interval between HTTP/2 keepalive pings on an idle connection.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// … and closed if there is none for so long.
+/// The time after which a connection that does not respond to a ping is closed.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Descriptors for what is no connection: the database, its journal, standard streams.
+/// The number of file descriptors reserved for the database, its journal and the standard streams.
 const OTHER_DESCRIPTORS: usize = 64;
-/// Most connections, however many descriptors there are; …
+/// The upper bound on connections, however many file descriptors are available.
 const CONNECTIONS_MAX: usize = 10_000;
-/// … and the least, however few.
+/// The lower bound on the connection limit, however few file descriptors are available.
 const CONNECTIONS_MIN: usize = 8;
 
-/// What an operator can set.
+/// The scheduler's settings.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Where to listen; port 0 lets the system choose.
+    /// The address to listen on. With port 0, the system picks a port.
     pub addr: String,
-    /// Address that stores and clients are told; the bound one if there is none.
+    /// The address that stores and clients should use. By default it is the bound address.
     pub advertise_addr: Option<String>,
-    /// Where its state is kept.
+    /// The location of the persistent state.
     pub state: State,
-    /// Peers of the first region.
+    /// The number of replicas per region in a new cluster.
     pub replicas: usize,
-    /// A store that was silent for so long is dead: it may come back at another address. Several times as long as the time
-    /// between two heartbeats of a store.
+    /// The time without a heartbeat after which a store counts as dead and may register at another address.
+    /// It should be several heartbeat intervals.
     pub store_dead_after: Duration,
-    /// How eagerly regions are moved.
+    /// The default placement options.
     pub placement: placement::Options,
 }
 
-/// Where a scheduler keeps its state.
+/// The location of a scheduler's persistent state.
 #[derive(Clone, Debug)]
 pub enum State {
-    /// In a directory: there is no other scheduler.
+    /// A local directory, for a cluster with a single scheduler.
     Directory(PathBuf),
-    /// In the etcd with these URLs, which elects one of all that use it.
+    /// The etcd cluster at these URLs, which also elects a leader among the schedulers that use it.
     Etcd(Vec<String>),
 }
 
-/// A scheduler that answers requests. Stops when it is told to, or when its disk fails.
+/// A running scheduler. It stops on request, or when its disk fails.
 pub struct Running {
-    /// Where it listens.
+    /// The address that the scheduler listens on.
     pub addr: SocketAddr,
     stop: watch::Sender<bool>,
     ended: tokio::task::JoinHandle<Result<()>>,
 }
 
-/// Binds the address and serves: at once if the state is in a directory, and otherwise whenever it is elected.
+/// Starts a scheduler. With a state directory it serves immediately, and with etcd whenever it is the leader.
 ///
 /// # Errors
-/// A directory or an address that cannot be used.
+/// Fails if the directory or the address cannot be used.
 pub async fn start(options: Options) -> Result<Running> {
     start_with(options, None).await
 }
@@ -106,7 +106,7 @@ pub async fn start_rebuilt(options: Options, cluster_id: u64) -> Result<Running>
 async fn start_with(options: Options, rebuilt: Option<u64>) -> Result<Running> {
     let config =
         ClusterConfig { cluster_id: rebuilt.unwrap_or_else(new_cluster_id), replicas: options.replicas };
-    // First, as an address that cannot be used must leave no new directory behind.
+    // Bind first, so that an unusable address does not leave a new directory behind.
     let listener = TcpListener::bind(&options.addr)
         .await
         .with_context(|| format!("cannot listen on {}: choose another --addr", options.addr))?;
@@ -137,7 +137,7 @@ async fn start_with(options: Options, rebuilt: Option<u64>) -> Result<Running> {
     Ok(Running { addr, stop, ended })
 }
 
-/// Waits until the scheduler is told to stop, or has to.
+/// Waits until a single scheduler is asked to stop or its leadership fails, and then closes its storage.
 async fn work_alone(leadership: Arc<Leadership>, mut stopped: watch::Receiver<bool>) -> Result<()> {
     let outcome = tokio::select! {
         _ = stopped.wait_for(|stopped| *stopped) => Ok(()),
@@ -148,19 +148,19 @@ async fn work_alone(leadership: Arc<Leadership>, mut stopped: watch::Receiver<bo
 }
 
 impl Running {
-    /// Lets open requests finish, then closes the directory.
+    /// Lets requests in flight finish, and then closes the storage.
     ///
     /// # Errors
-    /// What made the scheduler stop before it was told to.
+    /// Returns the error that stopped the scheduler earlier, if any.
     pub async fn stop(self) -> Result<()> {
         self.stop.send_replace(true);
         self.ended.await?
     }
 
-    /// Waits until the scheduler stops by itself.
+    /// Waits until the scheduler stops because of a failure.
     ///
     /// # Errors
-    /// What made it stop.
+    /// Returns that failure.
     pub async fn failed(&mut self) -> Result<()> {
         (&mut self.ended).await?
     }
@@ -191,7 +191,7 @@ async fn serve(
         .timeout(REQUEST_TIMEOUT)
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        // Browsers, and whatever collects metrics.
+        // Browsers and Prometheus use HTTP/1.
         .accept_http1(true)
         .add_routes(routes.into())
         .serve_with_incoming_shutdown(connections::incoming(listener, seats), async {
@@ -206,7 +206,7 @@ async fn serve(
     log::info!("stopping");
     health.set_not_serving::<PdServer<Service>>().await;
     drop(end);
-    // Streams of timestamps and heartbeats end with that.
+    // Ending the leadership also closes the timestamp and heartbeat streams.
     let outcome = match outcome {
         Some(outcome) => outcome,
         None => working.await?,
@@ -219,7 +219,7 @@ async fn serve(
     outcome
 }
 
-/// A number that no other cluster has; its top bit is clear, so that it fits everywhere.
+/// Returns a random cluster id. It is not 0, and its top bit is clear so that it fits a signed integer.
 fn new_cluster_id() -> u64 {
     let random = RandomState::new().build_hasher().finish();
     (random >> 1).max(1)

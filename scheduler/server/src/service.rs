@@ -1,4 +1,5 @@
-//! What requests go through: the core if this scheduler leads, and otherwise a word about who does.
+//! The state shared by all gRPC handlers. A request reaches the core if this scheduler is the leader, and is
+//! otherwise rejected with the leader's address.
 
 mod pd;
 mod placement;
@@ -36,9 +37,9 @@ pub struct Service {
 
 struct Inner {
     role: RwLock<Role>,
-    /// Address that clients are told to use.
+    /// The address that clients should use.
     address: String,
-    /// A store that was silent for so long is dead, in milliseconds.
+    /// The milliseconds without a heartbeat after which a store counts as dead.
     store_dead_after_ms: u64,
     /// Whether the log last said that the system clock is behind.
     is_clock_behind: AtomicBool,
@@ -49,13 +50,13 @@ struct Role {
     /// The core, while this scheduler leads.
     leadership: Option<Arc<Leadership>>,
     members: Members,
-    /// Why nobody leads, if nobody does.
+    /// The reason why there is no leader, if there is none.
     why: String,
 }
 
 impl Service {
-    /// One that follows nobody yet, and will be found at `address`. A store that was silent for `store_dead_after` may come back
-    /// elsewhere.
+    /// Creates a service that knows no leader yet and advertises `address`. A store may change its address
+    /// after `store_dead_after` without a heartbeat.
     pub fn new(address: String, store_dead_after: Duration) -> Service {
         let role = Role { why: "this scheduler has just been started".to_owned(), ..Role::default() };
         let store_dead_after_ms = store_dead_after.as_millis() as u64;
@@ -63,7 +64,8 @@ impl Service {
         Service { inner: Arc::new(Inner { role, address, store_dead_after_ms, is_clock_behind }) }
     }
 
-    /// Leads for ever, as there is no other scheduler: `cluster`, which `disk` holds.
+    /// Makes this scheduler the permanent leader of `cluster`, whose state is on `disk`. Use this when there
+    /// is only one scheduler.
     pub fn lead_alone(&self, cluster: Cluster, disk: Box<dyn Durable>) -> Arc<Leadership> {
         let own = etcd::Member { id: 1, address: self.inner.address.clone() };
         let cluster_id = Some(cluster.config().cluster_id);
@@ -72,14 +74,15 @@ impl Service {
         leadership
     }
 
-    /// Answers by this core from now on.
+    /// Serves requests from `leadership` from now on.
     pub fn lead(&self, leadership: Arc<Leadership>, members: Members) {
         self.set_role(Role { leadership: Some(leadership), members, why: String::new() });
     }
 
-    /// Sends everybody to the one of `members` that leads; if none does, says `why`. Returns when what it has led is closed.
+    /// Redirects clients to the leader in `members`, or reports `why` if there is none. Waits until this
+    /// scheduler's previous leadership, if any, is closed.
     pub async fn follow(&self, members: Members, why: &str) {
-        // The cluster's id is for ever.
+        // A cluster's id never changes, so keep the known one.
         let cluster_id = members.cluster_id.or(self.role().members.cluster_id);
         let members = Members { cluster_id, ..members };
         let before = self.set_role(Role { leadership: None, members, why: why.to_owned() });
@@ -88,7 +91,7 @@ impl Service {
         }
     }
 
-    /// There are other members, and the same one leads.
+    /// Updates the list of members without changing this scheduler's role.
     pub fn set_members(&self, members: Members) {
         self.inner.role.write().unwrap_or_else(PoisonError::into_inner).members = members;
     }
@@ -101,11 +104,11 @@ impl Service {
         self.inner.role.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The core, if this scheduler leads.
+    /// Returns the leadership, or a `not leader` status if this scheduler is not the leader.
     fn leadership(&self) -> Result<Arc<Leadership>, Status> {
         let role = self.role();
         role.leadership.clone().ok_or_else(|| {
-            // Clients know these two words: they look for the leader then.
+            // Clients match on the words "not leader", and then look for the leader.
             Status::unavailable(match &role.members.leader {
                 Some(leader) => format!("not leader: that is the scheduler at {}", leader.address),
                 None => format!("not leader, and there is none: {}", role.why),
@@ -113,12 +116,12 @@ impl Service {
         })
     }
 
-    /// Who is there, as far as this scheduler knows.
+    /// Returns the schedulers and the leader that this scheduler knows.
     pub(crate) fn members(&self) -> Members {
         self.role().members.clone()
     }
 
-    /// Asks the core, which is also told the time by the clock of [`Cluster::put_store`].
+    /// Runs `question` on the core, passing it the current time on the clock of [`Cluster::put_store`].
     fn decide<T>(
         &self,
         rests_on: RestsOn,
@@ -129,12 +132,13 @@ impl Service {
         leadership.decide(rests_on, |cluster| question(cluster, now_ms)).map_err(stops)
     }
 
-    /// Asks the core, and returns its answer when all that it rests on is safe. Once a write has failed, everything is refused.
+    /// Runs `question` on the core, and returns its result once all decisions so far are durable. Fails if
+    /// the leadership has ended.
     pub(crate) async fn ask<T>(&self, question: impl FnOnce(&mut Cluster) -> T) -> Result<T, Status> {
         self.ask_now(|cluster, _| question(cluster)).await
     }
 
-    /// The same for questions that need the time.
+    /// Works like [`Service::ask`], and also passes the current time to `question`.
     pub(crate) async fn ask_now<T>(
         &self,
         question: impl FnOnce(&mut Cluster, u64) -> T,
@@ -185,12 +189,12 @@ impl Service {
         time_ms
     }
 
-    /// Where clients find this scheduler.
+    /// Returns the address that this scheduler advertises.
     pub(crate) fn address(&self) -> &str {
         &self.inner.address
     }
 
-    /// A store that was silent for so long is dead, in milliseconds.
+    /// Returns the milliseconds without a heartbeat after which a store counts as dead.
     pub(crate) fn store_dead_after_ms(&self) -> u64 {
         self.inner.store_dead_after_ms
     }
@@ -215,7 +219,7 @@ impl Service {
     }
 }
 
-/// The answer to everything once a leadership has ended.
+/// Returns the status for requests that arrive after a leadership has ended.
 fn stops(why: String) -> Status {
     Status::unavailable(format!("the scheduler stops: {why}"))
 }

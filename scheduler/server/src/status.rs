@@ -1,12 +1,13 @@
-//! Looking at the scheduler from outside. It answers at the address that stores and clients use.
+//! The scheduler's HTTP endpoints. They share the port of the gRPC services.
 //!
-//! | path | what |
+//! | path | response |
 //! |---|---|
-//! | `/` | stores and what they bear, regions, what is being moved; renews itself |
+//! | `/` | a self-refreshing page with the stores, their loads, the regions and the operators |
 //! | `/metrics` | all metrics in Prometheus' text format |
-//! | `/healthz` | 200 while the scheduler answers, 503 while it waits for the stores' reports, and once it has to stop |
+//! | `/healthz` | 200 while the scheduler serves; 503 while it waits for the stores' reports, or after a failure |
 //!
-//! One that does not lead sends people to the page of the one that does, and is healthy as long as there is one.
+//! A standby scheduler redirects `/` to the leader's page, and reports itself healthy while there is a
+//! leader.
 
 mod overview;
 mod page;
@@ -29,10 +30,10 @@ use tonic::service::Routes;
 use crate::control;
 use crate::service::Service;
 
-/// Most regions that the page shows.
+/// The maximum number of regions on the status page.
 const REGIONS_SHOWN: usize = 100;
 
-/// The pages.
+/// Returns the HTTP routes.
 pub fn routes(service: Service) -> Routes {
     Router::new()
         .route("/", get(show_page))

@@ -1,4 +1,4 @@
-//! More connections than a scheduler may have.
+//! Tests a scheduler that receives more connections than its limit allows.
 
 #![allow(clippy::unwrap_used)]
 
@@ -12,14 +12,14 @@ use tokio::net::TcpStream;
 use tokio_stream::StreamExt;
 use tonic::transport::Channel;
 
-/// Nothing here takes longer than this, unless it never happens.
+/// The timeout of each step. A correct scheduler is far quicker.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn in_time<T>(what: &str, step: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, step).await.unwrap_or_else(|_| panic!("it never happens that {what}"))
 }
 
-/// A client that has asked one thing, and the cluster that it has found.
+/// Connects a client, and returns it with the request header for the cluster that it found.
 async fn client(addr: &str) -> (PdClient<Channel>, Option<RequestHeader>) {
     let mut pd = PdClient::connect(format!("http://{addr}")).await.unwrap();
     let members = pd.get_members(GetMembersRequest { header: None }).await.unwrap().into_inner();
@@ -30,7 +30,7 @@ async fn client(addr: &str) -> (PdClient<Channel>, Option<RequestHeader>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connections_lock_nobody_out_and_streams_go_on() {
     let dir = tempfile::tempdir().unwrap();
-    // Both limits, so that the scheduler cannot raise one.
+    // Set the soft and the hard limit, so that the scheduler cannot raise its limit.
     let mut command = Command::new("sh");
     command
         .args(["-c", "ulimit -n 128 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_tinyscheduler-server")])

@@ -1,4 +1,5 @@
-//! A disk that fails at the n-th write, for every n of a run: nothing leaves after it, and a restart goes on above all that left.
+//! Fails the n-th write of a run, for every n. The scheduler must send no response afterwards, and must
+//! repeat no id or timestamp after a restart.
 
 #![allow(clippy::unwrap_used)]
 
@@ -29,14 +30,15 @@ use tonic::transport::{Channel, Server};
 use tonic::{Request, Status};
 
 const CONFIG: ClusterConfig = ClusterConfig { cluster_id: 7, replicas: 1 };
-/// What a write that fails leaves behind.
+/// The state that a failed write leaves on disk.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Left {
     Nothing,
     Everything,
 }
 
-/// A disk whose `good`-th write and no other fails: one that would work again afterwards shows who still asks.
+/// A disk on which only the write after the first `good` ones fails. Later writes would succeed, which
+/// exposes a scheduler that keeps writing.
 struct Faulty {
     disk: Disk,
     good: u64,
@@ -66,7 +68,7 @@ impl Durable for Faulty {
     }
 }
 
-/// A service without the process around it: nobody ends its streams but itself.
+/// A service without its process, so that only the service itself can end its streams.
 struct Served {
     pd: PdClient<Channel>,
     service: Service,
@@ -97,7 +99,7 @@ async fn serve(path: &Path, good: u64, left: Left) -> Served {
 
 const HEADER: Option<RequestHeader> = Some(RequestHeader { cluster_id: CONFIG.cluster_id });
 
-/// What has left, over all restarts.
+/// The ids and timestamps that the scheduler has returned, over all restarts.
 #[derive(Debug, Default)]
 struct LeftBefore {
     id: u64,
@@ -118,7 +120,7 @@ impl Timestamps {
     }
 
     async fn ask(&mut self, count: u32, before: &mut LeftBefore) -> Result<(), Status> {
-        // A stream that has ended takes no request: the answer tells why.
+        // A stream that has ended accepts no request. The response reports the reason.
         let _ = self.requests.send(TsoRequest { header: HEADER, count }).await;
         check_timestamp(self.answers.message().await?, before)
     }
@@ -144,7 +146,7 @@ fn check_id(id: u64, before: &mut LeftBefore) {
     before.id = id;
 }
 
-/// A run that needs a write in nearly every step. Returns at the first refusal.
+/// Sends requests of which nearly every one needs a write. Returns at the first rejection.
 async fn run(served: &mut Served, round: u64, before: &mut LeftBefore) -> Result<(), Status> {
     let Served { pd, service, .. } = served;
     let store_id = id(pd, before).await?;
@@ -158,7 +160,7 @@ async fn run(served: &mut Served, round: u64, before: &mut LeftBefore) -> Result
     timestamps.ask(10, before).await?;
     let safe_point = 100 + round;
     pd.update_gc_safe_point(UpdateGcSafePointRequest { header: HEADER, safe_point }).await?;
-    // Another block of ids, and another stretch of time.
+    // Use up a block of ids and the reserved time.
     for _ in 0..1000 {
         let answer = service.alloc_id(Request::new(AllocIdRequest { header: HEADER })).await?;
         check_id(answer.into_inner().id, before);
@@ -171,7 +173,7 @@ async fn run(served: &mut Served, round: u64, before: &mut LeftBefore) -> Result
     Ok(())
 }
 
-/// The first peer leads the region, which has changed since the last heartbeat.
+/// Sends a heartbeat from the region's first peer, with a changed region.
 async fn heartbeat(pd: &mut PdClient<Channel>, mut region: Region) -> Result<(), Status> {
     if let Some(epoch) = &mut region.region_epoch {
         epoch.conf_ver += 1;
@@ -190,7 +192,7 @@ async fn heartbeat(pd: &mut PdClient<Channel>, mut region: Region) -> Result<(),
     Ok(())
 }
 
-/// Nothing of the kind is answered any more.
+/// Checks that the scheduler rejects every kind of request.
 async fn refuses_everything(pd: &mut PdClient<Channel>) {
     let header = HEADER;
     let stats = Some(StoreStats { store_id: 1, ..StoreStats::default() });
@@ -223,12 +225,13 @@ async fn refuses_everything(pd: &mut PdClient<Channel>) {
     assert!(asked.await.is_err(), "a timestamp after a failed write");
 }
 
-/// Runs with the `good`-th write failing, and then again with a good disk. Returns whether a write failed.
+/// Runs with a write that fails after `good` writes, and again with a working disk. Returns whether a write
+/// failed.
 async fn fail_at(good: u64, left: Left) -> bool {
     let dir = tempfile::tempdir().unwrap();
     let mut before = LeftBefore::default();
     let mut served = serve(dir.path(), good, left).await;
-    // Two that are open and ask for nothing.
+    // Open two streams that send no request.
     let mut idle = Timestamps::open(&mut served.pd).await.unwrap();
     let (heartbeats, receiver) = mpsc::channel(1);
     let told = served.pd.region_heartbeat(ReceiverStream::new(receiver)).await.unwrap();

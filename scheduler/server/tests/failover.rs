@@ -1,11 +1,11 @@
-//! Three schedulers on etcd. The one that leads is killed with SIGKILL again and again, while clients take ids and timestamps; then etcd is
-//! away for a while.
+//! Tests three schedulers on etcd. The leader is repeatedly killed with SIGKILL while clients request ids and
+//! timestamps. Another test stops etcd for a while.
 //!
-//! | variable | what |
+//! | variable | meaning |
 //! |---|---|
-//! | `KILLS` | kills of the scheduler that leads |
-//! | `ANSWER_MS` | the next one must answer within this |
-//! | `AWAY_MS` | etcd stays away so much longer than it takes until nobody leads |
+//! | `KILLS` | the number of times that the leader is killed |
+//! | `ANSWER_MS` | the time within which the next leader must respond |
+//! | `AWAY_MS` | the time that etcd stays down after the last leader has stepped down |
 
 #![allow(clippy::unwrap_used)]
 
@@ -28,14 +28,14 @@ use support::{Leader, PATIENCE, Schedulers, connect};
 use tokio::runtime::Handle;
 use tonic::{Code, Status};
 
-/// Clients at work at the same time.
+/// The number of concurrent clients.
 const CLIENTS: usize = 4;
-/// Answers between two kills, at least.
+/// The minimum number of responses between two kills.
 const PROGRESS: u64 = 200;
-/// Timestamps that are asked for at once.
+/// The number of timestamps in one request.
 const AT_ONCE: u32 = 7;
 
-/// What was given out, first and last, and between which moments.
+/// A range of ids or timestamps that a client received, with the times of the request and the response.
 #[derive(Clone, Copy, Debug)]
 struct Given {
     asked: Instant,
@@ -47,15 +47,15 @@ struct Given {
 #[derive(Default)]
 struct Shared {
     done: AtomicBool,
-    /// Kills so far.
+    /// The number of kills so far.
     round: AtomicU64,
-    /// The last round in which something was asked and answered.
+    /// The latest round in which a request was both sent and answered.
     answered: AtomicU64,
-    /// How much was answered.
+    /// The total number of responses.
     count: AtomicU64,
 }
 
-/// Takes ids and timestamps until it is told to stop. Returns all of both.
+/// Requests ids and timestamps until the test stops it, and returns all that it received.
 async fn take(addresses: Vec<String>, shared: Arc<Shared>) -> (Vec<Given>, Vec<Given>) {
     let (mut ids, mut timestamps) = (Vec::new(), Vec::new());
     while !shared.done.load(Ordering::SeqCst) {
@@ -92,13 +92,15 @@ async fn timestamp(leader: &mut Leader) -> Result<Given, Status> {
     Ok(Given { asked, got: Instant::now(), first: last + 1 - u64::from(AT_ONCE), last })
 }
 
-/// Whoever asked after somebody else had got something, got something greater; and nobody got the same.
+/// Checks that no value was returned twice, and that a request sent after another had completed got a greater
+/// value.
 fn check_order(mut given: Vec<Given>) {
     given.sort_by_key(|one| one.first);
     for pair in given.windows(2) {
         assert!(pair[0].last < pair[1].first, "given twice: {pair:?}");
     }
-    // From the greatest down: nobody had got a greater one before this one was asked for.
+    // Going from the greatest value down, no greater value may have been received before this one was
+    // requested.
     let mut earliest = None::<Given>;
     for one in given.iter().rev() {
         if let Some(greater) = earliest {
@@ -110,7 +112,7 @@ fn check_order(mut given: Vec<Given>) {
     }
 }
 
-/// Waits until something has come so far.
+/// Waits until `count` reaches `goal`.
 async fn until(count: &AtomicU64, goal: u64) {
     let began = Instant::now();
     while count.load(Ordering::SeqCst) < goal {
@@ -170,7 +172,7 @@ async fn moves(address: &str) -> u64 {
     settings.into_iter().find(|setting| setting.name == "moves-max").unwrap().value
 }
 
-/// Waits until the reason has this word in it.
+/// Repeats a request until it is rejected with a message that contains `word`.
 async fn until_refused(word: &str, ask: impl AsyncFn() -> Status) {
     let began = Instant::now();
     loop {
@@ -195,7 +197,7 @@ async fn without_etcd_everything_is_refused_and_then_all_goes_on() {
     let store = Store { id: id(&mut leader).await.unwrap().last, address: "a:1".into(), ..Store::default() };
     leader.pd.put_store(PutStoreRequest { header, store: Some(store.clone()) }).await.unwrap();
     set_moves(&leader.address, 9).await;
-    // Those that follow say who leads, and answer nothing else.
+    // Standby schedulers report the leader, and reject all other requests.
     for address in schedulers.addresses.iter().filter(|address| **address != leader.address) {
         until_refused(&leader.address, async || {
             let refused = connect(address).alloc_id(AllocIdRequest { header }).await.unwrap_err();
@@ -205,7 +207,7 @@ async fn without_etcd_everything_is_refused_and_then_all_goes_on() {
         .await;
     }
 
-    // A stream that is open hears of the end.
+    // An open stream must receive the error.
     let (ask, questions) = tokio::sync::mpsc::channel(1);
     let questions = tokio_stream::wrappers::ReceiverStream::new(questions);
     let mut open = connect(&leader.address).tso(questions).await.unwrap().into_inner();
@@ -231,7 +233,7 @@ async fn without_etcd_everything_is_refused_and_then_all_goes_on() {
     assert_eq!(moves(&leader.address).await, 9);
 }
 
-/// Writes as the scheduler that was elected at `revision`, and has written so often since.
+/// Writes `value` as a leader that was elected at `revision` and has made `writes` writes since.
 async fn write(etcd: &Etcd, (revision, writes): (i64, i64), value: &str) -> anyhow::Result<Vec<Pair>> {
     let (etcd, runtime, value) = (etcd.clone(), Handle::current(), value.as_bytes().to_vec());
     let written = tokio::task::spawn_blocking(move || {

@@ -1,4 +1,4 @@
-//! The scheduler over real gRPC on loopback: what clients and stores rely on.
+//! Tests the gRPC behaviour that clients and stores rely on, over loopback.
 
 #![allow(clippy::unwrap_used)]
 
@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::Code;
 use tonic::transport::Channel;
 
-/// Silence after which a store is dead: so long that no store is, while tests run.
+/// The time after which a store counts as dead. It is longer than any test.
 const DEAD_AFTER: Duration = Duration::from_secs(3600);
 
 struct Client {
@@ -259,7 +259,8 @@ async fn restarts_repeat_no_id_and_no_timestamp() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_first_start_that_was_cut_short_is_taken_again_and_no_later_one() {
     let dir = tempfile::tempdir().unwrap();
-    // What a database leaves whose making was killed: locks and a journal, and nothing that says what they are.
+    // Imitate a database whose creation was interrupted: it has lock files and a journal, but no version
+    // file.
     for half in ["making", "lock", "0.jnl"] {
         std::fs::write(dir.path().join(half), "").unwrap();
     }
@@ -270,7 +271,7 @@ async fn a_first_start_that_was_cut_short_is_taken_again_and_no_later_one() {
     running.stop().await.unwrap();
 }
 
-/// What a browser gets.
+/// Returns the HTTP response to a browser's request for `path`.
 async fn browse(addr: std::net::SocketAddr, path: &str) -> String {
     let mut stream = tokio::net::TcpStream::connect(addr).await.unwrap();
     let question = format!("GET {path} HTTP/1.1\r\nhost: scheduler\r\nconnection: close\r\n\r\n");

@@ -1,4 +1,4 @@
-//! A disk that takes its time: only those wait for it whose answers rest on what it writes.
+//! Tests a slow disk. Only the responses that depend on a write may wait for it.
 
 #![allow(clippy::unwrap_used)]
 
@@ -15,7 +15,7 @@ use scheduler::{Change, Cluster};
 use scheduler_server::durable::Durable;
 use scheduler_server::leadership::{Leadership, Lease, RestsOn};
 
-/// Writes when it is allowed to, and remembers how much at once.
+/// A disk that completes a write only when the test allows it, and records the size of each write.
 struct Slow {
     allowed: Receiver<()>,
     written: Arc<Mutex<Vec<usize>>>,
@@ -41,7 +41,7 @@ async fn ask<T>(
     leadership.decide(rests_on, question)?.settle().await
 }
 
-/// A cluster of one store, whose disk is idle.
+/// Starts a cluster of one store, with no write in progress.
 async fn start() -> (Arc<Leadership>, Region, Sender<()>, Arc<Mutex<Vec<usize>>>) {
     let cluster = Cluster::new(ClusterConfig { cluster_id: 7, replicas: 1 });
     let ((allow, allowed), written) = (channel(), Arc::new(Mutex::new(Vec::new())));
@@ -64,13 +64,13 @@ async fn only_those_wait_for_the_disk_who_have_to() {
     region.region_epoch.as_mut().unwrap().conf_ver += 1;
     let leader = region.peers.first().copied();
     let news = RegionInfo { region, leader, term: 6, ..RegionInfo::default() };
-    // This is to be written, and is not.
+    // This change is queued, but the disk does not write it yet.
     ask(&leadership, RestsOn::Decisions, |cluster| cluster.region_heartbeat(news)).await.unwrap().unwrap();
     ask(&leadership, RestsOn::Time, |cluster| cluster.timestamp(1, 5001)).await.unwrap().unwrap();
     ask(&leadership, RestsOn::Decisions, Cluster::alloc_id).await.unwrap();
     let known = ask(&leadership, RestsOn::Decisions, |cluster| cluster.region_at(b"").unwrap().leader);
     assert_eq!(known.await.unwrap(), leader);
-    // A decision waits, and so does whoever could have heard of it; but not the time.
+    // A decision waits, and so does any response that could reveal it. Timestamps do not wait.
     let moved = leadership.decide(RestsOn::Decisions, |cluster| cluster.update_gc_safe_point(50)).unwrap();
     let seen = leadership.decide(RestsOn::Decisions, |cluster| cluster.gc_safe_point()).unwrap();
     let answers = tokio::spawn(async { (moved.settle().await, seen.settle().await) });
@@ -86,7 +86,7 @@ async fn what_gathers_while_the_disk_is_busy_is_written_at_once() {
     let (leadership, _, allow, written) = start().await;
     let decide = |safe_point| leadership.decide(RestsOn::Decisions, |it| it.update_gc_safe_point(safe_point));
     let waiting: Vec<_> = (1..=100).map(|safe_point| decide(safe_point).unwrap()).collect();
-    // The first one may have gone alone.
+    // The first change may have been written on its own.
     (0..2).for_each(|_| allow.send(()).unwrap());
     for (answer, safe_point) in waiting.into_iter().zip(1..) {
         assert_eq!(answer.settle().await, Ok(safe_point));
@@ -107,7 +107,7 @@ async fn a_lease_that_has_run_out_ends_everything() {
     lease.renew(Instant::now());
     assert!(leadership.ended().await.contains("lease"));
     assert!(ask(&leadership, RestsOn::Time, |cluster| cluster.timestamp(1, 5000)).await.is_err());
-    // Once lost, it is lost: the next leader may have begun.
+    // Renewing an expired lease must not revive the leadership, because another leader may have started.
     lease.renew(Instant::now() + Duration::from_secs(3600));
     assert!(ask(&leadership, RestsOn::Time, |cluster| cluster.timestamp(1, 5000)).await.is_err());
     leadership.close("the test is over").await;

@@ -1,4 +1,4 @@
-//! Stores that leave for good: their regions move away, then they are buried.
+//! Decommissioning of stores. A store's replicas move to other stores, and then it becomes a tombstone.
 //!
 //! ```text
 //!          leave                    no region has a peer there
@@ -13,10 +13,11 @@ use super::{Cluster, is_tombstone};
 use crate::error::{Error, Result};
 
 impl Cluster {
-    /// A store is to leave: all that it has moves to others, whether it still runs or not.
+    /// Starts decommissioning a store. Its replicas move to other stores, whether or not it is running.
     ///
     /// # Errors
-    /// [`Error::StoreNotFound`], [`Error::StoreTombstone`]; [`Error::StoreNeeded`] if the others are too few.
+    /// [`Error::StoreNotFound`], [`Error::StoreTombstone`]; [`Error::StoreNeeded`] if too few stores would
+    /// remain for all replicas.
     pub fn leave(&mut self, store_id: u64) -> Result<()> {
         let is_other =
             |store: &&proto::metapb::Store| store.id != store_id && store.state() == StoreState::Up;
@@ -27,10 +28,10 @@ impl Cluster {
         self.set_state(store_id, StoreState::Offline)
     }
 
-    /// A store that was to leave stays, with what it has.
+    /// Cancels the decommissioning of a store. The store keeps the replicas that it still has.
     ///
     /// # Errors
-    /// [`Error::StoreNotFound`]; [`Error::StoreTombstone`]: it has left.
+    /// [`Error::StoreNotFound`]; [`Error::StoreTombstone`] if the decommissioning has finished.
     pub fn stay(&mut self, store_id: u64) -> Result<()> {
         self.set_state(store_id, StoreState::Up)
     }
@@ -46,7 +47,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Buries stores that were to leave, and have nothing any more.
+    /// Marks decommissioned stores that have no replica left as tombstones.
     pub(super) fn bury(&mut self) {
         let has_left = |id: u64| self.regions.loads().of(id).regions.is_empty();
         let leaving = self.stores.values().filter(|store| store.state() == StoreState::Offline);
@@ -55,15 +56,15 @@ impl Cluster {
             return;
         }
         for store_id in gone {
-            // It is there, and no tombstone: nothing is refused.
+            // The store exists and is not a tombstone, so this cannot fail.
             let buried = self.set_state(store_id, StoreState::Tombstone);
             debug_assert!(buried.is_ok(), "store {store_id}: {buried:?}");
             self.stats.remove(&store_id);
         }
     }
 
-    /// Returns whether every key is in a region whose leader has sent a heartbeat to this scheduler. Until then,
-    /// an outdated or rebuilt scheduler may not know that a store still holds replicas.
+    /// Returns whether every key is in a region whose leader has sent a heartbeat to this scheduler. Until
+    /// then, an outdated or rebuilt scheduler may not know that a store still holds replicas.
     fn is_routing_current(&self) -> bool {
         let (regions, led) = self.count_regions();
         let may_be_outdated = !self.reports.generations.is_empty() && self.is_bootstrapped();

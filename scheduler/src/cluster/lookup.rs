@@ -1,11 +1,11 @@
-//! Which region holds what.
+//! Lookup of regions by key, by range and by id.
 
 use super::Cluster;
 use crate::error::{Error, Result};
 use crate::regions::RegionInfo;
 
 impl Cluster {
-    /// The region that holds `key`.
+    /// Returns the region that contains `key`.
     ///
     /// # Errors
     /// [`Error::NotBootstrapped`], [`Error::RegionNotFound`].
@@ -14,7 +14,7 @@ impl Cluster {
         self.regions.at(key).ok_or_else(|| not_found("holds", key))
     }
 
-    /// The region before the one that holds `key`.
+    /// Returns the region before the one that contains `key`.
     ///
     /// # Errors
     /// [`Error::NotBootstrapped`], [`Error::RegionNotFound`].
@@ -23,7 +23,7 @@ impl Cluster {
         self.regions.before(key).ok_or_else(|| not_found("comes before", key))
     }
 
-    /// The region with this id.
+    /// Returns the region with this id.
     ///
     /// # Errors
     /// [`Error::NotBootstrapped`], [`Error::RegionNotFound`].
@@ -32,7 +32,8 @@ impl Cluster {
         self.regions.get(id).ok_or_else(|| Error::RegionNotFound(format!("none has the id {id}")))
     }
 
-    /// Regions with any key of `start..end`, in order, at most `limit`; up to the last if `end` is empty.
+    /// Returns at most `limit` regions that overlap `start..end`, in key order. An empty `end` means no upper
+    /// bound.
     ///
     /// # Errors
     /// [`Error::NotBootstrapped`].
@@ -41,11 +42,12 @@ impl Cluster {
         Ok(self.regions.scan(start, end, limit).collect())
     }
 
-    /// Regions with any key of `ranges`, which are in order and may have common regions: each region once, at most `limit`. An empty end is
-    /// behind all keys.
+    /// Returns at most `limit` regions that overlap any of the sorted `ranges`, each region once. An empty
+    /// end key means no upper bound.
     ///
     /// # Errors
-    /// [`Error::NotBootstrapped`]; [`Error::Gap`] if nobody has told of some of the keys, and that `must_be_whole`.
+    /// [`Error::NotBootstrapped`]; [`Error::Gap`] if `must_be_whole` is set and no known region contains some
+    /// of the keys.
     pub fn scan_ranges<'a>(
         &'a self,
         ranges: &[(&[u8], &[u8])],

@@ -8,7 +8,8 @@ use crate::error::{Error, Result};
 use crate::regions::Regions;
 
 impl Cluster {
-    /// Makes stores tombstones at once. They can never join again, and the other stores ignore their messages.
+    /// Makes stores tombstones at once. They can never join again, and the other stores ignore their
+    /// messages.
     ///
     /// # Errors
     /// [`Error::Invalid`] if no other store would be left. Nothing changes then.

@@ -11,8 +11,8 @@
 //! After a start, the scheduler allocates and decides nothing until enough stores have reported
 //! ([`Cluster::check_informed`]). Regions need no copy, because their leaders send heartbeats.
 //!
-//! The same exchange works in the other direction. The scheduler remembers each store's *generation*, a counter
-//! that rises while the store writes. A store that reports a lower one was restored from an old copy.
+//! The same exchange works in the other direction. The scheduler remembers each store's *generation*, a
+//! counter that rises while the store writes. A store that reports a lower one was restored from an old copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,8 @@ use crate::tso::{AHEAD_MS, LOGICAL_MAX};
 
 /// After a start, the scheduler waits this many milliseconds for all stores. Then a majority is enough.
 const WAIT_FOR_ALL_MS: u64 = 1000;
-/// After this many milliseconds one store is enough, so that a cluster that lost most stores can be recovered.
+/// After this many milliseconds one store is enough, so that a cluster that lost most stores can be
+/// recovered.
 const WAIT_FOR_MAJORITY_MS: u64 = 10_000;
 /// No counter reaches this value by counting, and it leaves room to count on.
 const COUNTER_MAX: u64 = 1 << 53;
@@ -75,8 +76,8 @@ impl Cluster {
         }
     }
 
-    /// Checks that enough stores have reported for the scheduler to allocate and decide. Once this has passed in
-    /// a bootstrapped cluster, it always does. `now_ms` is the time since the scheduler started.
+    /// Checks that enough stores have reported for the scheduler to allocate and decide. Once this has passed
+    /// in a bootstrapped cluster, it always does. `now_ms` is the time since the scheduler started.
     ///
     /// # Errors
     /// The stores that the scheduler still waits for.
@@ -114,8 +115,8 @@ impl Cluster {
         }
     }
 
-    /// Learns from a report, which is the first half of handling it. Returns `false`, and learns nothing, if the
-    /// store has newer decisions and must send them. `now_ms` is the clock of [`Cluster::put_store`].
+    /// Learns from a report, which is the first half of handling it. Returns `false`, and learns nothing, if
+    /// the store has newer decisions and must send them. `now_ms` is the clock of [`Cluster::put_store`].
     ///
     /// # Errors
     /// [`Error::Invalid`] for a report of another cluster, or with impossible contents.
@@ -131,7 +132,8 @@ impl Cluster {
             _ => {}
         }
         self.ids.skip_to(report.highest_id.max(store_id) + 1, &mut self.changes);
-        // The limits in later reports come from this scheduler, and following them would chase its own margin.
+        // The limits in later reports come from this scheduler, and following them would chase its own
+        // margin.
         if self.reports.heard.insert(store_id) {
             let limits = report.limits.unwrap_or_default();
             self.ids.skip_to(limits.id, &mut self.changes);
@@ -203,8 +205,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Responds to a report, once [`Cluster::learn_from`] has taken it and [`Cluster::check_informed`] passes.
-    /// `time_ms` comes from [`Cluster::time_ms`].
+    /// Responds to a report, once [`Cluster::learn_from`] has taken it and [`Cluster::check_informed`]
+    /// passes. `time_ms` comes from [`Cluster::time_ms`].
     pub fn respond_to(&mut self, report: &ReportRequest, time_ms: u64) -> ReportResponse {
         let store = report.store.clone().unwrap_or_default();
         // A rebuilt scheduler does not know the stores if none of them had a copy of the decisions.
@@ -297,8 +299,8 @@ impl Cluster {
     /// Takes note of ids and epoch counters that a store says are in use, so that no id is allocated again.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the highest is far beyond all allocated ids. An epoch grows no faster than ids are
-    /// used, and one that was accepted would make every true heartbeat of its region look stale.
+    /// [`Error::Invalid`] if the highest is far beyond all allocated ids. An epoch grows no faster than ids
+    /// are used, and one that was accepted would make every true heartbeat of its region look stale.
     pub fn check_in_use(&mut self, highest_id: u64, highest_epoch: u64) -> Result<()> {
         let (highest, most) = (highest_id.max(highest_epoch), self.ids.next() + 1000 * BLOCK);
         if highest > most {

@@ -44,8 +44,9 @@ impl Cluster {
     /// Allocates timestamps for a client. `time_ms` comes from [`Cluster::time_ms`].
     ///
     /// # Errors
-    /// [`Error::Invalid`] for an impossible count, and for large batches that have pushed the timestamps ahead
-    /// of the clock. Without that limit, a flood of them would move the GC safe point past every transaction.
+    /// [`Error::Invalid`] for an impossible count, and for large batches that have pushed the timestamps
+    /// ahead of the clock. Without that limit, a flood of them would move the GC safe point past every
+    /// transaction.
     pub fn client_timestamp(&mut self, count: u32, time_ms: u64) -> Result<Timestamp> {
         if count > SMALL_BATCH && self.tso.physical() > time_ms + LEAD_MS_MAX {
             return Err(Error::Invalid(format!(
@@ -61,8 +62,8 @@ impl Cluster {
         self.gc_safe_point
     }
 
-    /// Moves the safe point forward to `safe_point` without any check, and returns where it is now. Requests of
-    /// clients go through [`Cluster::advance_gc_safe_point`].
+    /// Moves the safe point forward to `safe_point` without any check, and returns where it is now. Requests
+    /// of clients go through [`Cluster::advance_gc_safe_point`].
     pub fn update_gc_safe_point(&mut self, safe_point: u64) -> u64 {
         if safe_point > self.gc_safe_point {
             self.gc_safe_point = safe_point;

@@ -1,30 +1,33 @@
-//! What operators decide while the cluster runs: options, and the number of replicas. Kept on disk, so that it outlives the scheduler.
+//! Options that an administrator changes while the cluster runs, including the number of replicas. They are
+//! persisted, so they survive a restart of the scheduler.
 
 use super::Cluster;
 use crate::change::{self, Change};
 use crate::error::{Error, Result};
 use crate::options::{Options, TUNABLES};
 
-/// Most replicas of a region. More cost each write, and save no data that seven would lose.
+/// The maximum number of replicas of a region. More replicas would slow every write for hardly any more
+/// safety.
 const REPLICAS_MAX: u64 = 7;
-/// What the number of replicas is called among the options.
+/// The option name of the number of replicas.
 const REPLICAS: &str = "replicas";
 
-/// An option, as operators see it.
+/// An option and its current value, as `tinykv-ctl config` lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// Its name.
+    /// The option's name.
     pub name: &'static str,
-    /// What it does.
+    /// A one-line description of the option.
     pub what: &'static str,
-    /// Its value; 0 and 1 are *off* and *on* if it is a switch.
+    /// The current value. For a switch, 0 is off and 1 is on.
     pub value: u64,
-    /// Whether somebody has set it, so that the scheduler's flags do not count.
+    /// Whether an administrator has set the value, which then overrides the scheduler's flags.
     pub is_set: bool,
 }
 
 impl Cluster {
-    /// How eagerly regions are moved, but for what operators have set. Volatile.
+    /// Sets the default placement options. They are not persisted, and options that an administrator has set
+    /// override them.
     pub fn set_options(&mut self, defaults: Options) {
         self.defaults = defaults;
         self.options = defaults;
@@ -35,10 +38,10 @@ impl Cluster {
         }
     }
 
-    /// Sets an option for good; `None`: back to what the scheduler was started with.
+    /// Sets and persists an option. `None` restores the value that the scheduler was started with.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a name that is none, or a value that makes no sense.
+    /// [`Error::Invalid`] for an unknown name or a value outside the option's range.
     pub fn tune(&mut self, name: &str, value: Option<u64>) -> Result<()> {
         if name == REPLICAS {
             let value = value.ok_or_else(|| Error::Invalid("replicas: there is no default".to_owned()))?;
@@ -69,7 +72,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// All that can be tuned, as it is now.
+    /// Returns all run-time options with their current values.
     pub fn settings(&self) -> Vec<Setting> {
         let replicas = Setting {
             name: REPLICAS,
@@ -86,10 +89,10 @@ impl Cluster {
         std::iter::once(replicas).chain(others).collect()
     }
 
-    /// Changes how many peers each region has. Regions that exist follow, one after the other.
+    /// Sets the number of replicas per region. The replica checker then adjusts the existing regions.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a number that makes no sense, or if there are fewer stores.
+    /// [`Error::Invalid`] if `replicas` is not between 1 and 7, or exceeds the number of stores.
     pub fn set_replicas(&mut self, replicas: u64) -> Result<()> {
         let stores = self.stores(false).count() as u64;
         if replicas == 0 || replicas > REPLICAS_MAX {

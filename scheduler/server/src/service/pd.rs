@@ -13,27 +13,27 @@ use super::{Service, log_change};
 use crate::leadership::{Decided, RestsOn};
 use crate::{control, etcd};
 
-/// Most regions in one answer.
+/// The maximum number of regions in one response.
 const SCAN_LIMIT: usize = 1024;
-/// An answer takes no more regions once they have so many bytes: most clients read 4 MiB at most.
+/// The size in bytes at which a response takes no more regions. Most clients accept at most 4 MiB.
 const SCAN_BYTES: usize = 2 << 20;
 /// Reported disk sizes are cut to this many bytes, so that arithmetic on them cannot overflow.
 const DISK_BYTES_MAX: u64 = 1 << 54;
 /// Reported sizes are cut to this many bytes, so that sums over all regions cannot overflow.
 const REGION_BYTES_MAX: u64 = 1 << 40;
 
-/// The first of `found`, up to the one with which they have `bytes` bytes or more.
+/// Returns the regions of `found` up to and including the one that brings their encoded size to `bytes`.
 fn up_to_bytes(found: Vec<&RegionInfo>, bytes: usize) -> impl Iterator<Item = &RegionInfo> {
     let mut taken = 0;
     found.into_iter().take_while(move |info| {
         let is_room = taken < bytes;
-        // An answer holds each region twice, once for old clients and once for new ones.
+        // A response contains each region twice: in the fields for old clients and in those for new ones.
         taken += 2 * info.region.encoded_len();
         is_room
     })
 }
 
-/// How many regions are wanted. As PD does: no limit, or a negative one, means as many as an answer may hold.
+/// Returns the effective limit of a scan. As in PD, zero or a negative number means the maximum.
 fn limit(asked: i32) -> usize {
     usize::try_from(asked).ok().filter(|limit| *limit > 0).unwrap_or(SCAN_LIMIT).min(SCAN_LIMIT)
 }
@@ -42,7 +42,7 @@ fn region(info: RegionInfo) -> Region {
     Region { region: Some(info.region), leader: info.leader }
 }
 
-/// A scheduler, in the words of `pdpb`.
+/// Converts a scheduler to a `pdpb` member.
 fn member(member: etcd::Member) -> Member {
     let url = vec![format!("http://{}", member.address)];
     Member {
@@ -55,7 +55,7 @@ fn member(member: etcd::Member) -> Member {
 }
 
 impl Service {
-    /// The header that tells what went wrong.
+    /// Returns a response header that reports `error`.
     fn refusal(&self, error: &Error) -> Option<ResponseHeader> {
         let kind = match error {
             Error::NotBootstrapped { .. } => ErrorType::NotBootstrapped,
@@ -141,14 +141,14 @@ impl Service {
 
 #[tonic::async_trait]
 impl Pd for Service {
-    // Clients learn the cluster id from this, so they cannot send it.
+    // Clients learn the cluster id from this call, so the request's header is not checked.
     async fn get_members(
         &self,
         _: Request<GetMembersRequest>,
     ) -> Result<Response<GetMembersResponse>, Status> {
         let known = self.members();
         if known.leader.as_ref().is_none_or(|leader| leader.address == self.address()) {
-            // Asked for nothing, and yet not answered unless this scheduler leads.
+            // This empty question fails unless this scheduler is really the leader.
             self.ask(|_| ()).await?;
         } else if known.cluster_id.is_none() {
             return Err(Status::unavailable("a new cluster begins: its leader is about to name it"));
@@ -250,7 +250,7 @@ impl Pd for Service {
         Ok(Response::new(ScanRegionsResponse {
             header,
             region_metas: found.iter().map(|info| info.region.clone()).collect(),
-            // One for each region, in the same order: an unknown leader is an empty peer.
+            // The list has one entry per region, in the same order. An unknown leader is an empty peer.
             leaders: found.iter().map(|info| info.leader.unwrap_or(Peer::default())).collect(),
             regions: found.into_iter().map(region).collect(),
         }))
@@ -345,7 +345,8 @@ impl Pd for Service {
         });
         let answer = answer.await?;
         match answer {
-            // pdpb has no word for it; this is the code of gRPC for *try it again as a whole*.
+            // `pdpb` has no error type for this case. `ABORTED` is gRPC's code for a call that should be
+            // retried.
             Err(error @ Error::MayBeAlive { .. }) => Err(Status::aborted(error.to_string())),
             answer => Ok(Response::new(PutStoreResponse { header: self.header_of(&answer) })),
         }
@@ -361,7 +362,7 @@ impl Pd for Service {
         for bytes in [&mut stats.capacity, &mut stats.available, &mut stats.used_size] {
             *bytes = DISK_BYTES_MAX.min(*bytes);
         }
-        // Stores tell of themselves all the time: so nobody else has to watch the clock.
+        // Store heartbeats arrive regularly, so they drive the balancer and no timer is needed.
         let answer = self
             .ask_now(|cluster, now| {
                 let store_id = stats.store_id;
@@ -432,7 +433,7 @@ impl Pd for Service {
         Ok(Response::new(AskBatchSplitResponse { header, ids: answer.unwrap_or_default() }))
     }
 
-    // The parts tell of themselves by their heartbeats, and those say who leads as well.
+    // The report is only logged. The new regions send their own heartbeats, which also name their leaders.
     async fn report_batch_split(
         &self,
         request: Request<ReportBatchSplitRequest>,

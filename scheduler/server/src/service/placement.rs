@@ -59,7 +59,7 @@ impl Placement for Service {
 }
 
 impl Service {
-    /// What is being done to a region, in the words of `pdpb`.
+    /// Returns a region's running or most recent operator as a `pdpb` response.
     pub(super) async fn operator_of(&self, region_id: u64) -> Result<GetOperatorResponse, Status> {
         let found = self.ask(|cluster| {
             let placement = cluster.placement();

@@ -1,4 +1,4 @@
-//! Streams of requests, each of which is answered in its turn.
+//! Bidirectional streams, whose requests are answered in order.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,16 +12,17 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{Service, stops};
 use crate::leadership::Decided;
 
-/// Answers to a stream that may wait for a slow client, or until they are safe.
+/// The maximum number of responses that wait for a slow client or for the disk.
 const STREAM_BUFFER: usize = 64;
-/// A client that takes no answer for so long loses its stream.
+/// The time after which a stream is closed if its client reads no response.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Service {
-    /// Answers each request of a stream in order, and asks for the next one meanwhile: one write makes many safe. The first refusal ends
-    /// it, and so does the end of the leadership at any moment: nothing leaves after that but the reason.
+    /// Responds to the requests of a stream in order. It reads further requests while earlier responses wait,
+    /// so that one write can make many of them durable. The stream ends with an error at the first rejected
+    /// request, or as soon as the leadership ends.
     pub(super) fn stream<Q, A>(
         &self,
         requests: Request<Streaming<Q>>,
@@ -48,7 +49,7 @@ impl Service {
                 }
             };
             tokio::select! {
-                // A client that has not taken the answers before learns from those.
+                // If the buffer is full, the responses in it report the same error.
                 why = leadership.ended() => drop(last.try_send(Err(stops(why)))),
                 () = reply => {}
             }
@@ -60,8 +61,8 @@ impl Service {
     }
 }
 
-/// Lets the connection of a request count as busy until that is answered; `Service::stream` sees to it that a stream is no
-/// answer before its end.
+/// Marks a request's connection as busy until the response is sent. `Service::stream` keeps it busy until the
+/// stream ends.
 pub fn take_seat(mut request: Request<()>) -> Result<Request<()>, Status> {
     let busy = request.extensions().get::<Arc<Seat>>().map(Seat::begin);
     if let Some(busy) = busy {

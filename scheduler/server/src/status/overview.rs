@@ -7,44 +7,44 @@ use scheduler::regions::RegionInfo;
 
 /// The cluster at one moment.
 pub struct Overview {
-    /// Tells this cluster from others.
+    /// The cluster's id.
     pub cluster_id: u64,
-    /// Where the scheduler is found.
+    /// The address that the scheduler advertises.
     pub address: String,
-    /// Milliseconds since it was started.
+    /// The milliseconds since this scheduler became the leader.
     pub up_ms: u64,
-    /// All stores but those that are buried.
+    /// All stores except tombstones.
     pub stores: Vec<StoreView>,
-    /// The first regions.
+    /// The first regions in key order.
     pub regions: Vec<RegionInfo>,
-    /// How many regions there are.
+    /// The total number of regions.
     pub region_count: usize,
-    /// Of how many the leader was heard.
+    /// The number of regions whose leader is known.
     pub led: usize,
-    /// What is being moved, and what was.
+    /// The running and the recently ended operators.
     pub operators: ListOperatorsResponse,
 }
 
 /// A store, as the scheduler sees it.
 pub struct StoreView {
-    /// Who it is.
+    /// The store's id, addresses and state.
     pub store: Store,
-    /// What it has told last.
+    /// The statistics from the store's last heartbeat.
     pub stats: Option<StoreStats>,
-    /// Milliseconds since.
+    /// The milliseconds since the store's last heartbeat.
     pub silent_ms: u64,
-    /// Whether that is too long.
+    /// Whether the store has been silent long enough to count as dead.
     pub is_silent: bool,
-    /// Peers there.
+    /// The number of peers on the store.
     pub regions: usize,
-    /// Regions that are led from there.
+    /// The number of leaders on the store.
     pub leaders: usize,
-    /// What placement counts, in bytes.
+    /// The store's data size as the balancer counts it, in bytes.
     pub weight: u64,
 }
 
 impl StoreView {
-    /// How it is, in a word.
+    /// Returns the store's state as one word: `up`, `silent` or `leaving`.
     pub fn state(&self) -> &'static str {
         match self.store.state() {
             StoreState::Offline => "leaving",

@@ -11,22 +11,22 @@ use tempfile::TempDir;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-/// Nothing here takes longer than this, unless it never happens.
+/// The timeout of each step. A correct scheduler is far quicker.
 pub const PATIENCE: Duration = Duration::from_secs(60);
-/// Wait between two attempts.
+/// The pause between two attempts.
 const AGAIN: Duration = Duration::from_millis(20);
 
 /// One etcd and three schedulers.
 pub struct Schedulers {
     pub etcd: Etcd,
-    /// Where each scheduler listens.
+    /// The address of each scheduler.
     pub addresses: Vec<String>,
     processes: Vec<Option<Process>>,
     dir: TempDir,
 }
 
 impl Schedulers {
-    /// All of them, as soon as one leads.
+    /// Starts etcd and the schedulers, and waits until one of them leads.
     pub async fn start() -> Schedulers {
         let dir = tempfile::tempdir().unwrap();
         let etcd = Etcd::start(dir.path()).unwrap();
@@ -55,7 +55,7 @@ impl Schedulers {
         self.dir.path().join(format!("scheduler{place}.log"))
     }
 
-    /// Place of the one that leads, and says so itself.
+    /// Returns the index of the scheduler that reports itself as the leader.
     pub async fn leader(&self) -> usize {
         let began = Instant::now();
         loop {
@@ -73,16 +73,16 @@ impl Schedulers {
 
 /// A connection to the scheduler that leads.
 pub struct Leader {
-    /// The way to it.
+    /// The gRPC client.
     pub pd: PdClient<Channel>,
-    /// For all requests.
+    /// The header for all requests.
     pub header: Option<RequestHeader>,
-    /// Where it is.
+    /// The leader's address.
     pub address: String,
 }
 
 impl Leader {
-    /// Asks the schedulers at these addresses who leads, and then that one.
+    /// Asks the schedulers at `addresses` for the leader, and connects to it.
     pub async fn find(addresses: &[String]) -> Result<Leader, Status> {
         let mut last = Status::unavailable("there are no schedulers");
         for address in addresses {
@@ -99,7 +99,7 @@ impl Leader {
         let urls = told.leader.ok_or_else(|| Status::unavailable("nobody leads"))?.client_urls;
         let address = urls[0].strip_prefix("http://").unwrap().to_owned();
         let mut pd = connect(&address);
-        // It knows best.
+        // Only the leader itself can confirm that it leads.
         let told = pd.get_members(GetMembersRequest { header: None }).await?.into_inner();
         if told.leader.is_none_or(|leader| leader.client_urls != urls) {
             return Err(Status::unavailable("it leads no more"));
@@ -109,7 +109,7 @@ impl Leader {
     }
 }
 
-/// A client of the scheduler there, whether it leads or not.
+/// Returns a client for the scheduler at `address`, whether or not it leads.
 pub fn connect(address: &str) -> PdClient<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
     PdClient::new(endpoint.timeout(Duration::from_secs(2)).connect_lazy())
