@@ -1,12 +1,12 @@
-//! Snapshot isolation, judged without a look at any timestamp: a second opinion on what [`super::isolation`] computes from them.
+//! A snapshot isolation checker that uses no timestamps, as an independent check on [`super::isolation`].
 //!
-//! Transactions append their names to lists. So each list that somebody reads tells in which order it was written, and what its reader has
-//! not seen yet. That makes a graph of who comes before whom:
+//! Transactions append their ids to lists. Each list that is read reveals the order of its writes, and which
+//! writes the reader has not yet seen. This gives a dependency graph:
 //!
 //! | edge | from | to |
 //! |---|---|---|
-//! | *depends* | who has written a version | who has read it, or has written the next one |
-//! | *overtakes* | who has read a version | who has written the next one |
+//! | `depends` (dependency) | the writer of a version | its readers, and the writer of the next version |
+//! | `overtakes` (anti-dependency) | a reader of a version | the writer of the next version |
 //!
 //! Snapshot isolation allows exactly the histories in which each cycle has two edges of the second kind in a row (Adya, *Weak Consistency*, 1999;
 //! Cerone and Gotsman, *Analysing Snapshot Isolation*, JACM 2018). Lists come from Elle (Kingsbury and Alvaro, VLDB 2020).
@@ -18,18 +18,18 @@ use bytes::Bytes;
 use super::rules::SNAPSHOT_READ;
 use super::{Verdict, Violation};
 
-/// What is known of a transaction.
+/// The observed behaviour of a transaction that appends to lists.
 #[derive(Clone, Debug, Default)]
 pub struct Appender {
-    /// Its name.
+    /// The id that the transaction appends.
     pub name: u64,
-    /// It was told that it has had no effect.
+    /// Whether the client was told that the transaction had no effect.
     pub has_failed: bool,
-    /// Lists that it has read before it wrote.
+    /// The lists that the transaction read before it wrote.
     pub reads: Vec<(Bytes, Vec<u64>)>,
 }
 
-/// Judges a history, in which nobody has written these keys in another way.
+/// Checks a history whose keys were written only by appending transactions.
 ///
 /// # Errors
 /// [`SNAPSHOT_READ`].
@@ -40,7 +40,7 @@ pub fn check(history: &[Appender]) -> Verdict {
         if let Some(name) = list.iter().find(|name| failed.contains(*name)) {
             let key = key.escape_ascii();
             return broken(format!(
-                "{key} has the name of {name}, whose client was told that it has had no effect"
+                "{key} contains the write of transaction {name}, whose client was told that it had no effect"
             ));
         }
     }
@@ -50,7 +50,8 @@ pub fn check(history: &[Appender]) -> Verdict {
         Some(cycle) => {
             let names: Vec<String> = cycle.iter().map(u64::to_string).collect();
             broken(format!(
-                "each of the transactions {} must have come before the next, and the last before the first",
+                "the transactions {} form a dependency cycle: each must precede the next, and the last \
+                 must precede the first",
                 names.join(", ")
             ))
         }
@@ -61,26 +62,26 @@ fn broken<T>(seen: String) -> Result<T, Violation> {
     Err(Violation { rule: &SNAPSHOT_READ, node: 0, seen })
 }
 
-/// The longest list that was read of each key. All others must be its beginnings.
+/// Returns the longest list read from each key, and checks that every other read is a prefix of it.
 fn lists(history: &[Appender]) -> Result<BTreeMap<&Bytes, &[u64]>, Violation> {
     let mut longest: BTreeMap<&Bytes, &[u64]> = BTreeMap::new();
     for (key, list) in history.iter().flat_map(|txn| &txn.reads) {
         let known = longest.entry(key).or_default();
         let (short, long) = if list.len() > known.len() { (*known, &list[..]) } else { (&list[..], *known) };
         if !long.starts_with(short) {
-            return broken(format!("{} was read as {short:?}, and as {long:?}", key.escape_ascii()));
+            return broken(format!("{} was read as both {short:?} and {long:?}, and neither is a prefix of the other", key.escape_ascii()));
         }
         *known = long;
     }
     for (key, list) in &longest {
         if list.iter().collect::<BTreeSet<_>>().len() < list.len() {
-            return broken(format!("{} has a name twice: {list:?}", key.escape_ascii()));
+            return broken(format!("{} contains the same transaction twice: {list:?}", key.escape_ascii()));
         }
     }
     Ok(longest)
 }
 
-/// Who comes before whom.
+/// The dependency graph of transactions.
 #[derive(Default)]
 struct Graph {
     depends: BTreeMap<u64, BTreeSet<u64>>,
@@ -112,7 +113,8 @@ impl Graph {
         graph
     }
 
-    /// Those who come next by a dependency, and then perhaps by being overtaken: a cycle of such steps has no two of the second kind in a row.
+    /// Returns the transactions reachable from `from` by one dependency, optionally followed by one
+    /// anti-dependency. A cycle of such steps has no two consecutive anti-dependencies.
     fn next(&self, from: u64) -> BTreeSet<u64> {
         let direct = self.depends.get(&from).into_iter().flatten().copied();
         let further =
@@ -120,11 +122,11 @@ impl Graph {
         direct.chain(further).collect()
     }
 
-    /// Some cycle of such steps, if there is one.
+    /// Returns a cycle that snapshot isolation forbids, if there is one.
     fn cycle(&self) -> Option<Vec<u64>> {
         let mut over = BTreeSet::new();
         for start in self.depends.keys() {
-            // The way from there to here, each with those that are still to be tried behind it.
+            // The depth-first search path, with the successors of each node that remain to be visited.
             let mut way = vec![(*start, self.next(*start))];
             while let Some((name, next)) = way.last_mut() {
                 let Some(to) = next.pop_first() else {
@@ -148,7 +150,8 @@ impl Graph {
 mod tests {
     use super::*;
 
-    /// A transaction: its name, and the lists that it reads. To which it appends, those tell who read later.
+    /// Returns a transaction with this id and these reads. Its appends are inferred from the reads of other
+    /// transactions.
     fn txn(name: u64, reads: &[(&'static str, &[u64])]) -> Appender {
         let reads = reads.iter().map(|(key, list)| (Bytes::from(*key), list.to_vec())).collect();
         Appender { name, has_failed: false, reads }
@@ -158,13 +161,13 @@ mod tests {
     fn what_snapshot_isolation_allows_passes() {
         for history in [
             vec![txn(1, &[("x", &[])]), txn(2, &[("x", &[1])]), txn(3, &[("x", &[1, 2])])],
-            // Write skew: each has overtaken the other one.
+            // Write skew: each transaction has an anti-dependency on the other.
             vec![
                 txn(1, &[("x", &[]), ("y", &[])]),
                 txn(2, &[("x", &[]), ("y", &[])]),
                 txn(3, &[("x", &[1]), ("y", &[2])]),
             ],
-            // A reader in the past.
+            // A transaction that reads an old snapshot.
             vec![
                 txn(1, &[("x", &[])]),
                 txn(2, &[("x", &[]), ("y", &[])]),

@@ -3,10 +3,10 @@
 use harness::rule::{Rule, Violation};
 use kv::raftstore::StoreId;
 
-/// Whether all is well; if not, which rule is broken.
+/// The result of a check: `Ok`, or the rule violation that it found.
 pub(crate) type Verdict = Result<(), Violation>;
 
-/// Accuses `store` of breaking `rule`, unless `holds`.
+/// Returns a violation of `rule` by `store` unless `holds` is true. `seen` describes what was observed.
 pub(crate) fn ensure(
     holds: bool,
     rule: &'static Rule,

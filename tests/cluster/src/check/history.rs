@@ -1,4 +1,4 @@
-//! What clients asked for and what they were told: the record that linearizability is judged by.
+//! The history of client requests and their outcomes: the input of the linearizability checker.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,60 +9,60 @@ use kv::engine::Cf;
 
 use super::observe::Micros;
 
-/// A key of a column family. Keys of different families never meet.
+/// A key in a column family. Equal keys in different families are unrelated.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DataKey {
     /// Column family.
     pub cf: Cf,
-    /// Key in it.
+    /// The key within the column family.
     pub key: Bytes,
 }
 
 impl DataKey {
-    /// A key of the default family.
+    /// Returns `key` in the default column family.
     pub fn new(key: impl Into<Bytes>) -> DataKey {
         DataKey { cf: Cf::Default, key: key.into() }
     }
 }
 
-/// What a client asks for.
+/// A client request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call {
-    /// The value of a key.
+    /// Reads the value of a key.
     Get {
-        /// Which.
+        /// The key to read.
         key: DataKey,
     },
     /// Sets a key.
     Put {
-        /// Which.
+        /// The key to set.
         key: DataKey,
-        /// To what. Histories are judged far faster if no value is written twice.
+        /// The new value. Histories are checked much faster if no value is written twice.
         value: Bytes,
     },
     /// Removes a key.
     Delete {
-        /// Which.
+        /// The key to remove.
         key: DataKey,
     },
     /// Sets a key if it has the expected value.
     Cas {
-        /// Which.
+        /// The key to compare and set.
         key: DataKey,
-        /// What it must be; `None`: absent.
+        /// The expected value; `None` means that the key must be absent.
         expected: Option<Bytes>,
-        /// What it becomes then.
+        /// The value to write if the comparison succeeds.
         value: Bytes,
     },
-    /// Pairs of a range, at one moment.
+    /// Reads the pairs of a range atomically.
     Scan(Range),
 }
 
 impl Call {
-    /// The key that it concerns; for a scan, the range.
+    /// Returns the key that the request accesses.
     ///
     /// # Errors
-    /// The range.
+    /// Returns the range instead if the request is a scan.
     pub fn keys(&self) -> Result<&DataKey, &Range> {
         match self {
             Call::Get { key } | Call::Put { key, .. } | Call::Delete { key } | Call::Cas { key, .. } => {
@@ -78,13 +78,13 @@ impl Call {
 pub struct Range {
     /// Column family.
     pub cf: Cf,
-    /// First key.
+    /// The start key (inclusive).
     pub start: Bytes,
-    /// Key behind the last; empty: to the end.
+    /// The end key (exclusive); empty means no upper bound.
     pub end: Bytes,
-    /// At most so many pairs.
+    /// The maximum number of pairs.
     pub limit: usize,
-    /// From the highest key downwards.
+    /// Whether the scan runs from the highest key downwards.
     pub reverse: bool,
 }
 
@@ -94,7 +94,7 @@ impl Range {
         self.cf == key.cf && key.key >= self.start && (self.end.is_empty() || key.key < self.end)
     }
 
-    /// What such a scan finds in `data`.
+    /// Returns the pairs that this scan finds in `data`.
     pub fn of(&self, data: &BTreeMap<DataKey, Bytes>) -> Vec<(Bytes, Bytes)> {
         let first = DataKey { cf: self.cf, key: self.start.clone() };
         let within = data.range(first..).take_while(|(key, _)| self.contains(key));
@@ -108,73 +108,75 @@ impl Range {
     }
 }
 
-/// What a client was told.
+/// The result of a successful request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// To a get: the value, if there is one.
+    /// The result of a get: the value, if the key exists.
     Value(Option<Bytes>),
-    /// To a put or delete: done.
+    /// The result of a put or delete.
     Done,
-    /// To a compare-and-swap.
+    /// The result of a compare-and-swap.
     Swapped {
         /// Whether the key had the expected value, and was set.
         done: bool,
-        /// The value before.
+        /// The key's value before the operation.
         previous: Option<Bytes>,
     },
-    /// To a scan: pairs, in the order asked for.
+    /// The result of a scan: the pairs, in the requested order.
     Pairs(Vec<(Bytes, Bytes)>),
 }
 
-/// How an operation ended.
+/// The outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// With an answer.
+    /// The operation succeeded with this result.
     Ok(Answer),
-    /// With an error that promises that nothing has happened, and nothing will.
+    /// The operation failed with an error that guarantees that it has no effect, now or later.
     Failed,
-    /// Without an answer, or with one that leaves open whether it takes effect, now or later.
+    /// There was no response, or the error leaves open whether the operation takes effect.
     Unknown,
 }
 
 /// One operation of one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// Who asked.
+    /// The id of the client.
     pub client: u64,
-    /// What for.
+    /// The request.
     pub call: Call,
-    /// When it was asked for.
+    /// The time at which the client sent the request.
     pub invoked: Micros,
-    /// When the outcome was known.
+    /// The time at which the client learned the outcome.
     pub returned: Micros,
-    /// Which.
+    /// The outcome of the request.
     pub outcome: Outcome,
 }
 
 /// Operations of all clients of a run.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// In the order in which they ended.
+    /// The operations, in the order in which they ended.
     pub operations: Vec<Operation>,
-    /// What the keys held before the first of them.
+    /// The data before the first operation.
     pub initial: Arc<BTreeMap<DataKey, Bytes>>,
 }
 
 impl History {
-    /// A history on an empty store.
+    /// Returns a history of `operations` on an initially empty store.
     pub fn new(operations: Vec<Operation>) -> History {
         History { operations, initial: Arc::default() }
     }
 
-    /// Records an operation that has ended. What is still under way when the run ends is to be recorded as unknown.
+    /// Records a finished operation. Record operations that are still in flight at the end of the run as
+    /// unknown.
     pub fn push(&mut self, operation: Operation) {
         assert!(operation.invoked <= operation.returned);
         self.operations.push(operation);
     }
 }
 
-/// `k3` for a key that can be printed, hexadecimal otherwise; so many bytes at most.
+/// Formats `bytes` as text (`k3`) if they are printable, and as hexadecimal otherwise. Shows at most 24
+/// bytes.
 pub(super) fn text(bytes: &[u8]) -> String {
     const SHOWN: usize = 24;
     let shown = &bytes[..bytes.len().min(SHOWN)];
@@ -187,7 +189,7 @@ pub(super) fn text(bytes: &[u8]) -> String {
     }
 }
 
-/// A value, or that there is none.
+/// Formats a value, or `nothing` for an absent one.
 pub(super) fn value_text(value: Option<&[u8]>) -> String {
     value.map_or("nothing".to_owned(), text)
 }
@@ -255,7 +257,7 @@ impl fmt::Display for Operation {
     }
 }
 
-/// A moment, as `12.345 ms`.
+/// Formats a simulated time, as in `12.345 ms`.
 pub(super) fn milliseconds(at: Micros) -> String {
     format!("{}.{:03} ms", at / 1000, at % 1000)
 }

@@ -1,13 +1,14 @@
-//! Snapshot isolation, computed: since each transaction has its timestamps, what it had to see is no matter of search.
+//! A snapshot isolation checker that uses timestamps. They determine what each transaction must see, so no
+//! search is needed.
 //!
-//! | what is asked | rule |
+//! | check | rule |
 //! |---|---|
-//! | does each read show the newest version that was committed up to the start of its transaction? | [`SNAPSHOT_READ`] |
-//! | has nobody written a key between the start and the commit of another transaction that has written it? | [`FIRST_WINS`] |
-//! | is each transaction that is committed at one key committed at all of them, at the same timestamp? | [`ALL_OR_NOTHING`] |
+//! | each read returns the newest version committed by its transaction's start | [`SNAPSHOT_READ`] |
+//! | no two committed transactions that write the same key overlap in time | [`FIRST_WINS`] |
+//! | a transaction commits all its keys at one timestamp, or none | [`ALL_OR_NOTHING`] |
 //!
-//! Two transactions that read what the other one writes, and write different keys, may both be committed (*write skew*): snapshot isolation
-//! does not forbid it, and neither does this.
+//! Two transactions may both commit if each reads what the other writes and they write different keys (*write
+//! skew*). Snapshot isolation allows this, and so does the checker.
 
 use std::collections::BTreeMap;
 
@@ -19,23 +20,23 @@ use super::{Verdict, Violation};
 /// A transaction, as its client saw it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Seen {
-    /// When it began.
+    /// The start timestamp.
     pub start_ts: u64,
-    /// When it was committed; 0 if it was not.
+    /// The commit timestamp, or 0 if the transaction did not commit.
     pub commit_ts: u64,
-    /// What it has read of others, and found there.
+    /// The keys that the transaction read, with the values found. Reads of its own writes are omitted.
     pub reads: Vec<(Bytes, Option<Bytes>)>,
-    /// What it has written; nothing: it has removed the key.
+    /// The transaction's writes. `None` is a deletion.
     pub writes: BTreeMap<Bytes, Option<Bytes>>,
 }
 
-/// A version of a key: when it was committed, by the transaction that began when, and what the key is since.
+/// A version of a key: commit timestamp, start timestamp, and value.
 type Version<'a> = (u64, u64, Option<&'a Bytes>);
 
-/// Judges transactions whose outcome is known.
+/// Checks a history of transactions whose outcomes are known.
 ///
 /// # Errors
-/// The first rule that is broken.
+/// The first violated rule.
 pub fn check(history: &[Seen]) -> Verdict {
     let versions = versions(history);
     for (key, versions) in &versions {
@@ -49,17 +50,17 @@ pub fn check(history: &[Seen]) -> Verdict {
     Ok(())
 }
 
-/// Judges what is left of the keys when all is over: `found` holds those that have a value.
+/// Checks the final data. `found` holds every key that has a value at the end of the run.
 ///
 /// # Errors
-/// [`ALL_OR_NOTHING`], if a key is not what the last transaction has made of it.
+/// [`ALL_OR_NOTHING`], if a key differs from its last committed version.
 pub fn check_end(history: &[Seen], found: &BTreeMap<Bytes, Bytes>) -> Verdict {
     for (key, versions) in versions(history) {
         let Some((commit_ts, start_ts, expected)) = versions.last() else { continue };
         let is = found.get(&key);
         if is != *expected {
             let seen = format!(
-                "in the end {} is {}, and the transaction of {start_ts}, committed at {commit_ts}, has made it {}",
+                "at the end {} is {}, but transaction {start_ts}, committed at {commit_ts}, set it to {}",
                 name(&key),
                 told(is),
                 told(*expected)
@@ -70,10 +71,11 @@ pub fn check_end(history: &[Seen], found: &BTreeMap<Bytes, Bytes>) -> Verdict {
     Ok(())
 }
 
-/// Judges transactions that only move money between so many `accounts`, which begin with nothing. It needs no timestamp.
+/// Checks transactions that only transfer money between `accounts` accounts, each starting at 0. The check
+/// needs no timestamps.
 ///
 /// # Errors
-/// [`ALL_OR_NOTHING`], if somebody has read all of them, and they do not add up to nothing.
+/// [`ALL_OR_NOTHING`], if a transaction read all accounts and their balances do not sum to 0.
 pub fn check_sums(history: &[Seen], accounts: usize) -> Verdict {
     for seen in history {
         let read: BTreeMap<_, _> =
@@ -81,7 +83,7 @@ pub fn check_sums(history: &[Seen], accounts: usize) -> Verdict {
         let sum: i64 = read.values().sum();
         if read.len() == accounts && sum != 0 {
             let seen = format!(
-                "for the transaction of {} all accounts add up to {sum}, and not to 0",
+                "transaction {} read all accounts, and their balances sum to {sum} instead of 0",
                 seen.start_ts
             );
             return Err(Violation { rule: &ALL_OR_NOTHING, node: 0, seen });
@@ -90,12 +92,12 @@ pub fn check_sums(history: &[Seen], accounts: usize) -> Verdict {
     Ok(())
 }
 
-/// What is on an account that has this value.
+/// Parses an account's balance. An absent or malformed value counts as 0.
 pub fn balance(value: Option<&Bytes>) -> i64 {
     value.and_then(|value| str::from_utf8(value).ok()?.trim_end().parse().ok()).unwrap_or(0)
 }
 
-/// All versions of all keys, the oldest first.
+/// Returns the committed versions of each key, oldest first.
 fn versions(history: &[Seen]) -> BTreeMap<Bytes, Vec<Version<'_>>> {
     let mut versions: BTreeMap<Bytes, Vec<Version<'_>>> = BTreeMap::new();
     for seen in history.iter().filter(|seen| seen.commit_ts > 0) {
@@ -112,7 +114,8 @@ fn check_first_wins(key: &Bytes, versions: &[Version<'_>]) -> Verdict {
         let [(earlier, one, _), (later, other, _)] = pair else { continue };
         if other <= earlier {
             let seen = format!(
-                "{} was written by the transactions {one}..{earlier} and {other}..{later}: neither has seen what the other one did",
+                "{} was written by the overlapping transactions {one}..{earlier} and {other}..{later}, so \
+                 neither saw the other's write",
                 name(key)
             );
             return Err(Violation { rule: &FIRST_WINS, node: 0, seen });
@@ -128,13 +131,13 @@ fn check_read(seen: &Seen, key: &Bytes, found: Option<&Bytes>, versions: &[Versi
         return Ok(());
     }
     let why = match visible {
-        None => "nothing was committed there before".to_owned(),
+        None => "no version was committed before it started".to_owned(),
         Some((commit_ts, start_ts, _)) => {
-            format!("the transaction of {start_ts} has made it {}, at {commit_ts}", told(expected))
+            format!("transaction {start_ts} set it to {} at {commit_ts}", told(expected))
         }
     };
     let (start_ts, found) = (seen.start_ts, told(found));
-    let seen = format!("the transaction of {start_ts} has read {} as {found}, but {why}", name(key));
+    let seen = format!("transaction {start_ts} read {} as {found}, but {why}", name(key));
     Err(Violation { rule: &SNAPSHOT_READ, node: 0, seen })
 }
 
@@ -170,7 +173,7 @@ mod tests {
         let put = txn((1, 2), &[], &[("x", "1"), ("y", "1")]);
         for history in [
             vec![put.clone(), txn((3, 4), &[("x", "1")], &[("x", "")]), txn((5, 0), &[("x", "")], &[])],
-            // Written since, removed since: it still sees what there was.
+            // A transaction does not see writes that commit after it starts.
             vec![put.clone(), txn((3, 9), &[("x", "1")], &[("z", "1")]), txn((4, 5), &[], &[("x", "2")])],
             // Write skew: each has read what the other one writes.
             vec![
@@ -178,9 +181,9 @@ mod tests {
                 txn((3, 6), &[("x", "1"), ("y", "1")], &[("x", "0")]),
                 txn((4, 5), &[("x", "1"), ("y", "1")], &[("y", "0")]),
             ],
-            // What was given up may overlap with anything.
+            // An aborted transaction may overlap any other.
             vec![put.clone(), txn((3, 5), &[], &[("x", "2")]), txn((4, 0), &[("x", "1")], &[("x", "3")])],
-            // One begins in the moment after the other was committed.
+            // A transaction starts right after another has committed.
             vec![put, txn((3, 0), &[("y", "1")], &[]), txn((3, 4), &[], &[("x", "2")])],
         ] {
             assert_eq!(broken(&history), None, "{history:?}");
@@ -197,7 +200,7 @@ mod tests {
                 vec![put.clone(), txn((3, 5), &[], &[("x", "2")]), txn((4, 6), &[], &[("x", "3")])],
                 FIRST_WINS.id,
             ),
-            // Dirty read: of a transaction that was given up, and of one that is committed later.
+            // Dirty reads: from an aborted transaction, and from one that commits later.
             (
                 vec![put.clone(), txn((3, 0), &[], &[("x", "2")]), reads((4, 0), &[("x", "2")])],
                 SNAPSHOT_READ.id,
@@ -206,7 +209,7 @@ mod tests {
                 vec![put.clone(), txn((3, 5), &[], &[("x", "2")]), reads((4, 0), &[("x", "2")])],
                 SNAPSHOT_READ.id,
             ),
-            // Read skew: x of before, y of after.
+            // Read skew: x is from before a commit, and y from after it.
             (
                 vec![
                     put.clone(),
@@ -215,13 +218,13 @@ mod tests {
                 ],
                 SNAPSHOT_READ.id,
             ),
-            // A deletion that is not seen, and a commit at the very start that is not.
+            // A missed deletion, and a missed commit at exactly the start timestamp.
             (
                 vec![put.clone(), txn((3, 4), &[], &[("x", "")]), reads((5, 0), &[("x", "1")])],
                 SNAPSHOT_READ.id,
             ),
             (vec![put.clone(), reads((2, 0), &[("x", "")])], SNAPSHOT_READ.id),
-            // Out of nowhere.
+            // A value that was never written.
             (vec![put, reads((3, 0), &[("z", "1")])], SNAPSHOT_READ.id),
         ] {
             assert_eq!(broken(&history), Some(rule), "{history:?}");

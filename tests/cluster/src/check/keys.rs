@@ -1,12 +1,12 @@
-//! What a key of the `raft` family means. Written from the table in *data on disk*, and not with the store's own functions, so
-//! that a store that mixes up its keys is noticed.
+//! Parses keys of the `raft` column family. The parser is written from the table in *data on disk* and does
+//! not use the store's functions, so it notices a store that mixes up its keys.
 
 use super::observe::Db;
 
 /// A key of the `raft` family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LocalKey {
-    /// Identity or format version: in both databases.
+    /// A store-wide record, such as the identity or format version. Allowed in both databases.
     Store,
     /// The region of an unfinished bootstrap.
     PrepareBootstrap,
@@ -18,14 +18,14 @@ pub enum LocalKey {
     ApplyState(u64),
     /// Raft state of the snapshot that a region is installing.
     SnapshotRaftState(u64),
-    /// How far the log of a region has been deleted.
+    /// The index up to which a region's log has been deleted.
     RaftGc(u64),
     /// Range, epoch, peers and state of a region.
     RegionState(u64),
 }
 
 impl LocalKey {
-    /// What `key` means; `None` if nothing.
+    /// Parses `key`. Returns `None` if it is not a valid key.
     pub fn parse(key: &[u8]) -> Option<LocalKey> {
         let number = |bytes: &[u8]| Some(u64::from_be_bytes(bytes.try_into().ok()?));
         match key {
@@ -49,7 +49,7 @@ impl LocalKey {
         }
     }
 
-    /// Whether it belongs into `db`.
+    /// Returns whether this key belongs in `db`.
     pub fn belongs_to(self, db: Db) -> bool {
         match self {
             LocalKey::Store => true,

@@ -1,4 +1,5 @@
-//! What a command makes of its region: written from the chapter, and not with the store's own functions.
+//! A model of how admin commands change a region. It is written from the chapter and does not use the store's
+//! functions.
 
 use proto::eraftpb::ConfChangeType;
 use proto::metapb::{Peer, PeerRole, Region};
@@ -7,19 +8,20 @@ use proto::raft_cmdpb::{AdminCmdType, ChangePeerRequest, RaftCmdRequest, SplitRe
 /// A region after a command, and the regions that were split off from it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Descent {
-    /// The region itself.
+    /// The region that the command was applied to.
     pub region: Region,
-    /// What is new.
+    /// The regions that the command split off.
     pub born: Vec<Region>,
 }
 
-/// Whether a command is there to change its region.
+/// Returns whether `request` is a membership change or a split.
 pub fn concerns_region(request: &RaftCmdRequest) -> bool {
     let kind = request.admin_request.as_ref().map(|admin| admin.cmd_type());
     matches!(kind, Some(AdminCmdType::ChangePeer | AdminCmdType::Split | AdminCmdType::BatchSplit))
 }
 
-/// What `request` makes of `region`; `None` if it changes nothing, or asks for what cannot be.
+/// Returns the result of applying `request` to `region`, or `None` if the request is invalid or does not
+/// change the region.
 pub fn descend(region: &Region, request: &RaftCmdRequest) -> Option<Descent> {
     let admin = request.admin_request.as_ref()?;
     match admin.cmd_type() {
@@ -38,7 +40,7 @@ pub fn descend(region: &Region, request: &RaftCmdRequest) -> Option<Descent> {
     }
 }
 
-/// One member comes, goes, or gets to vote, and `conf_ver` counts it.
+/// Adds, removes or promotes one peer, and increments `conf_ver`. Returns `None` if the change is invalid.
 fn change_peer(region: &Region, change: &ChangePeerRequest) -> Option<Region> {
     let peer = change.peer?;
     let mut after = region.clone();
@@ -65,7 +67,8 @@ fn change_peer(region: &Region, change: &ChangePeerRequest) -> Option<Region> {
     after.peers.iter().any(|peer| !peer.is_learner()).then_some(after)
 }
 
-/// The range is cut at each key; `version` counts what is new, in all parts.
+/// Splits the range at each key, and increases the `version` of all parts by the number of new regions.
+/// Returns `None` if the split is invalid.
 fn divide(region: &Region, cuts: &[SplitRequest], right_derive: bool) -> Option<Descent> {
     let mut edges = vec![region.start_key.clone()];
     edges.extend(cuts.iter().map(|cut| cut.split_key.clone()));

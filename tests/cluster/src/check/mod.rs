@@ -1,28 +1,28 @@
-//! The checks of whole stores: what is legal, judged inside each call that crosses a seam.
+//! Checkers for whole stores. Each side effect of a store is verified at the moment it happens.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | [`observe`] | the vocabulary of what the checks are told |
-//! | [`rules`] | every rule in words |
-//! | `invariant` | what must hold at each call, one file for each promise; remembers in `ghost` and `mirror` |
-//! | `ghost` | what the cluster has done so far, as no single store knows it |
-//! | `mirror` | what each store has on its disks, as written and as a power cut would leave it |
-//! | `model` | what the committed log makes of the data |
-//! | `lineage` | what it makes of the region |
-//! | [`history`] | what clients asked for and were told |
-//! | [`linear`] | whether some order of the operations explains all answers |
-//! | [`log_order`] | whether the order of the log does |
-//! | [`isolation`], [`cycles`] | whether transactions saw what they had to see: by timestamps, and without |
-//! | [`records`] | whether what they write fits together |
-//! | [`words`] | peers and messages as readers know them |
+//! | [`observe`] | the types of the events that the checker receives |
+//! | [`rules`] | every rule, with its explanation |
+//! | `invariant` | the invariants checked at each event, one file per topic |
+//! | `ghost` | the cluster-wide history, which no single store knows |
+//! | `mirror` | a copy of each store's databases, both as written and as durable |
+//! | `model` | the data that results from applying the committed log |
+//! | `lineage` | the region metadata that results from applying the committed log |
+//! | [`history`] | the requests of clients and their outcomes |
+//! | [`linear`] | the linearizability checker |
+//! | [`log_order`] | the check that the order of the log explains every response |
+//! | [`isolation`], [`cycles`] | snapshot isolation checkers, with and without timestamps |
+//! | [`records`] | the consistency check of locks, write records and values |
+//! | [`words`] | formatting of peers and messages for reports |
 //!
-//! A [`Checker`] watches one run of one cluster. The simulation tells it what crosses the seams of every store: writes and
-//! syncs of both databases, messages, commands and their answers, snapshot files, and what peers show of themselves. After
-//! every call [`Checker::violation`] is the first rule that was broken. A store that has been cut off (its crash fuse has burnt)
-//! must not be reported any more.
+//! A [`Checker`] observes one run of one cluster. The simulation reports every side effect of every store to
+//! it: writes and syncs of both databases, messages, commands and their responses, snapshot file events, and
+//! peer status updates. After each call, [`Checker::violation`] returns the first violated rule. Once an
+//! injected crash has hit a store, its further side effects must not be reported.
 //!
-//! What the checks compare with is not another replica but a model that they run themselves, over the log in the order in
-//! which it is applied: the first store to go wrong is named, and alone if need be.
+//! The checker does not compare replicas with each other. It applies the log to its own model and compares
+//! each store with that, so it can name the first store that goes wrong, even if there is only one.
 
 pub mod cycles;
 mod ensure;
@@ -58,7 +58,7 @@ use ensure::{Verdict, ensure};
 use observe::{CommandId, Db, FileEvent, Micros, SnapshotFile};
 use world::World;
 
-/// All checks of one run, with all that they remember.
+/// The invariant checker for one run, with all its state.
 #[derive(Default)]
 pub struct Checker {
     world: World,
@@ -66,45 +66,48 @@ pub struct Checker {
 }
 
 impl Checker {
-    /// Checks for a fresh cluster.
+    /// Returns a checker for a new cluster.
     pub fn new() -> Checker {
         Checker::default()
     }
 
-    /// The same for a cluster whose leaders read locally while their lease lasts. Such a leader may not have applied yet what
-    /// another store has; it only must not miss what a client can know of.
+    /// Returns a checker for a new cluster whose leaders serve reads locally under a lease. Such a leader may
+    /// lag behind what another store has applied, but must not miss anything that a client could have
+    /// observed.
     pub fn with_lease_reads() -> Checker {
         let mut checker = Checker::default();
         checker.world.lease_reads = true;
         checker
     }
 
-    /// The first rule that was broken; its `node` is the store at fault, 0 if none alone. Nothing is judged after it.
+    /// Returns the first violation. Its `node` is the store at fault, or 0 if no single store is. Nothing is
+    /// checked after the first violation.
     pub fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
     }
 
-    /// Highest index of a region that some store has applied.
+    /// Returns the highest index of a region that any store has applied.
     pub fn committed(&self, region_id: u64) -> Index {
         self.world.ghost.groups.get(&region_id).map_or(0, |group| group.commit())
     }
 
-    /// What was applied so far, in the order in which it was first applied by some store: for [`log_order::check`].
+    /// Returns the entries applied so far, in the order in which any store first applied them. This is the
+    /// input of [`log_order::check`].
     pub fn log(&self) -> Vec<log_order::Applied> {
         log_order::applied(self.world.ghost.groups.values())
     }
 
-    /// It is `now`.
+    /// Sets the current simulated time.
     pub fn on_time(&mut self, now: Micros) {
         self.world.now = now;
     }
 
-    /// `store` is about to start, for the first time or again, and this is what its databases hold.
+    /// Checks the databases of `store`, which is about to start or restart.
     pub fn on_open(&mut self, store: StoreId, raft: &dyn Read, kv: &dyn Read) {
         self.judge(|world| invariant::restart::on_open(world, store, raft, kv));
     }
 
-    /// `store` has stopped: crashed, killed or shut down. Commands that it has not answered are lost.
+    /// Records that `store` has crashed, been killed or shut down. Its pending commands are lost.
     pub fn on_stop(&mut self, store: StoreId) {
         self.judge(|world| {
             world.stop(store);
@@ -112,7 +115,7 @@ impl Checker {
         });
     }
 
-    /// `store` has written `batch`: it is visible, and not yet safe.
+    /// Checks a `batch` that `store` has written. The batch is visible but not yet durable.
     pub fn on_write(&mut self, store: StoreId, db: Db, batch: &WriteBatch) {
         self.judge(|world| {
             invariant::fail_stop::on_write(world, store, db)?;
@@ -123,7 +126,7 @@ impl Checker {
         });
     }
 
-    /// What `store` has written to `db` so far is safe now.
+    /// Records that everything `store` has written to `db` is now durable.
     pub fn on_sync(&mut self, store: StoreId, db: Db) {
         self.judge(|world| {
             world.store(store).sync(db);
@@ -131,7 +134,7 @@ impl Checker {
         });
     }
 
-    /// A write or sync of `store` has failed, and it has been told.
+    /// Records that a write or sync on `db` has returned an error to `store`.
     pub fn on_engine_failure(&mut self, store: StoreId, db: Db) {
         self.judge(|world| {
             world.store(store).failed = Some(db);
@@ -139,12 +142,12 @@ impl Checker {
         });
     }
 
-    /// `store` hands `message` to its transport.
+    /// Checks a `message` that `store` passes to its transport.
     pub fn on_send(&mut self, store: StoreId, message: &RaftMessage) {
         self.judge(|world| invariant::on_send(world, store, message));
     }
 
-    /// `store` is given a command, stamped with `id` (see [`observe::stamp`]).
+    /// Records that `store` has received a command tagged with `id` (see [`observe::stamp`]).
     pub fn on_command(&mut self, store: StoreId, id: CommandId, request: &RaftCmdRequest) {
         self.judge(|world| {
             invariant::answer::on_command(world, store, id, request);
@@ -152,28 +155,29 @@ impl Checker {
         });
     }
 
-    /// `store` answers the command `id`, or drops its callback.
+    /// Checks the response of `store` to the command `id`, or that it was allowed to drop the callback.
     pub fn on_answer(&mut self, store: StoreId, id: CommandId, result: Result<&CmdResult, Dropped>) {
         self.judge(|world| invariant::answer::on_answer(world, store, id, result));
     }
 
-    /// Something happens to a snapshot file of `store`.
+    /// Checks that `store` may open, close or delete a snapshot file.
     pub fn on_snapshot_file(&mut self, store: StoreId, file: SnapshotFile, event: FileEvent) {
         self.judge(|world| invariant::snapshot_file::on_event(world, store, file, event));
     }
 
-    /// `store` says that nobody has led a region for long, and gives up what was proposed there.
+    /// Records that `store` abandons a region's proposals because the region has had no leader for a long
+    /// time.
     pub fn on_deserted(&mut self, store: StoreId, region_id: u64) {
         let now = self.world.now;
         self.world.store(store).deserted.insert(region_id, now);
     }
 
-    /// A peer of `store` shows itself.
+    /// Checks the status that a peer of `store` reports.
     pub fn on_peer(&mut self, store: StoreId, status: &PeerStatus) {
         self.judge(|world| invariant::peer::on_peer(world, store, status));
     }
 
-    /// The run is over: the faults have ended long ago, and nothing is under way any more.
+    /// Runs the final checks. Call it when the faults have long ended and nothing is in flight.
     pub fn end_of_run(&mut self) {
         self.judge(|world| {
             invariant::answer::at_end(world)?;

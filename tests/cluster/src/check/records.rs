@@ -1,6 +1,7 @@
-//! Locks, write records and long values of transactions, entry by entry of the log: whether or not a client ever looks at what is wrong.
+//! Checks the locks, write records and long values of transactions after each log entry, whether or not a
+//! client ever reads them.
 //!
-//! At each of its keys a transaction goes this way, and each arrow is one entry:
+//! On each of its keys, a transaction goes through these states. Each arrow is one log entry:
 //!
 //! ```text
 //!   nothing ──► locked, with its value ──► committed, with its value
@@ -8,8 +9,8 @@
 //!      └────────────┴────────────────────► rolled back, without it
 //! ```
 //!
-//! All of its locks come to the same end. Two commands that no latch has kept apart show here, too: the second one has decided by what the
-//! first has changed since.
+//! All locks of a transaction must have the same outcome. The check also finds missing latches: the second of
+//! two concurrent commands acts on records that the first has since changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,23 +24,24 @@ use super::log_order::{Applied, Change};
 use super::rules::RECORDS;
 use super::{Verdict, Violation};
 
-/// What is kept of one key.
+/// The MVCC records of one key.
 #[derive(Clone, Default)]
 struct Records {
     lock: Option<Lock>,
-    /// By the timestamp at which each stands.
+    /// The write records, by the timestamp in their key.
     writes: BTreeMap<u64, Write>,
     /// Start timestamps of the long values.
     values: BTreeSet<u64>,
 }
 
-/// By the start of a transaction: where the record stands that has taken the place of its first lock.
+/// The timestamp of the write record that replaced each transaction's first resolved lock, by start
+/// timestamp.
 type Ends = BTreeMap<u64, u64>;
 
-/// Judges the entries that transactions have made, in their order.
+/// Checks the log entries of transactions, in order.
 ///
 /// # Errors
-/// [`RECORDS`], at the first entry that takes a step which there is not.
+/// [`RECORDS`], at the first entry that makes an illegal transition.
 pub fn check<'a>(log: impl IntoIterator<Item = &'a Applied>) -> Verdict {
     let (mut keys, mut ends) = (BTreeMap::<Vec<u8>, Records>::new(), Ends::new());
     for entry in log {
@@ -55,10 +57,10 @@ pub fn check<'a>(log: impl IntoIterator<Item = &'a Applied>) -> Verdict {
         for change in &entry.changes {
             let Change::Set(place, value) = change else { continue };
             let (key, ts) =
-                parse(place).ok_or_else(|| broken(&place.key, "this is no key of a transaction"))?;
+                parse(place).ok_or_else(|| broken(&place.key, "this is not a valid MVCC key"))?;
             let records = keys.entry(key.clone()).or_default();
             before.entry(key.clone()).or_insert_with(|| records.clone());
-            records.set(place.cf, ts, value.clone()).ok_or_else(|| broken(&key, "this is no record"))?;
+            records.set(place.cf, ts, value.clone()).ok_or_else(|| broken(&key, "the record cannot be decoded"))?;
         }
         for (key, before) in before {
             keys[&key].check_step_from(&before, &mut ends).map_err(|what| broken(&key, &what))?;
@@ -67,7 +69,7 @@ pub fn check<'a>(log: impl IntoIterator<Item = &'a Applied>) -> Verdict {
     Ok(())
 }
 
-/// The client's key, and the timestamp behind it; 0 for a lock.
+/// Returns the user key and its timestamp suffix. The timestamp is 0 for a lock.
 fn parse(place: &DataKey) -> Option<(Vec<u8>, u64)> {
     let (key, ts) = if place.cf == Cf::Lock { (&place.key[..], 0) } else { split_version(&place.key)? };
     Some((decode_key(key)?, ts))
@@ -88,18 +90,18 @@ impl Records {
     fn check_step_from(&self, before: &Records, ends: &mut Ends) -> Result<(), String> {
         let (held, holds) = (before.holder(), self.holder());
         if let Some(start_ts) = holds.filter(|start_ts| self.end_of(*start_ts).is_some()) {
-            return Err(format!("the transaction of {start_ts} has a lock, and has ended there"));
+            return Err(format!("transaction {start_ts} holds a lock although it has already ended on this key"));
         }
         if let Some(start_ts) = held.filter(|_| holds != held) {
             let Some(end) = self.end_of(start_ts) else {
-                return Err(format!("the lock of {start_ts} is gone, and no record says how it has ended"));
+                return Err(format!("the lock of transaction {start_ts} was removed without a commit or rollback record"));
             };
             let first = *ends.entry(start_ts).or_insert(end);
             if first != end {
                 let told =
                     |ts| if ts == start_ts { "rolled back".into() } else { format!("committed at {ts}") };
                 return Err(format!(
-                    "the transaction of {start_ts} is {}, and elsewhere {}",
+                    "transaction {start_ts} is {} on this key, but {} on another key",
                     told(end),
                     told(first)
                 ));
@@ -108,11 +110,12 @@ impl Records {
         for (ts, write) in self.writes.iter().filter(|(ts, write)| before.writes.get(ts) != Some(write)) {
             let Write { start_ts, kind, .. } = *write;
             if before.writes.contains_key(ts) || before.end_of(start_ts).is_some() {
-                return Err(format!("a record of {start_ts} comes at {ts}, where that was decided already"));
+                return Err(format!("a write record of transaction {start_ts} is added at {ts}, but that timestamp or \
+                     transaction already has one"));
             }
             if kind != Kind::Rollback && (held != Some(start_ts) || *ts <= start_ts) {
                 return Err(format!(
-                    "the transaction of {start_ts} is committed at {ts} without a lock from before"
+                    "transaction {start_ts} is committed at {ts} without an earlier lock"
                 ));
             }
         }
@@ -126,9 +129,9 @@ impl Records {
         let named: BTreeSet<u64> = long.map(|(start_ts, ..)| start_ts).collect();
         match named.symmetric_difference(&self.values).next() {
             Some(start_ts) if named.contains(start_ts) => {
-                Err(format!("the long value of {start_ts} is missing"))
+                Err(format!("the long value of transaction {start_ts} is missing"))
             }
-            Some(start_ts) => Err(format!("the long value of {start_ts} belongs to nothing")),
+            Some(start_ts) => Err(format!("no lock or write record refers to the long value of transaction {start_ts}")),
             None => Ok(()),
         }
     }
@@ -137,7 +140,7 @@ impl Records {
         self.lock.as_ref().map(|lock| lock.ts)
     }
 
-    /// Where the record of a transaction stands.
+    /// Returns the timestamp of the commit or rollback record of the transaction `start_ts`, if there is one.
     fn end_of(&self, start_ts: u64) -> Option<u64> {
         self.writes.range(start_ts..).find(|(_, write)| write.start_ts == start_ts).map(|(ts, _)| *ts)
     }
@@ -149,7 +152,7 @@ mod tests {
 
     use super::*;
 
-    /// A change in words, such as `lock a 5` or `commit a 5 7`. All values are long.
+    /// Parses a change such as `lock a 5` or `commit a 5 7`. All values are long.
     fn change(words: &str) -> Change {
         let words: Vec<&str> = words.split_whitespace().collect();
         let (key, start_ts) = (words[1].as_bytes(), words[2].parse().unwrap());
@@ -169,7 +172,8 @@ mod tests {
         Change::Set(DataKey { cf, key: key.into() }, value)
     }
 
-    /// What is said of these entries, after the transaction of 5 has locked `a` and `b`, and was committed at `a`, at 7.
+    /// Returns the violation that `entries` cause, if any, after transaction 5 has locked `a` and `b` and
+    /// committed `a` at timestamp 7.
     fn said(entries: &str) -> Option<String> {
         let all = format!("lock a 5, value a 5, lock b 5, value b 5; commit a 5 7, unlock a 5; {entries}");
         let entry = |words: &str| Applied {
@@ -185,17 +189,17 @@ mod tests {
     fn each_wrong_step_is_told_and_the_right_one_beside_it_is_not() {
         let committed = "commit b 5 7, unlock b 5";
         for (wrong, told, right) in [
-            ("commit b 5 7", "has a lock, and has ended", committed),
-            ("unlock b 5; commit b 5 7", "no record says", "unlock b 5, commit b 5 7"),
-            ("commit b 5 8, unlock b 5", "elsewhere committed at 7", committed),
-            ("rollback b 5, unlock b 5, unvalue b 5", "is rolled back, and elsewhere", "rollback b 6"),
-            ("lock b 6, value b 6", "the lock of 5 is gone", "lock b 5, value b 5"),
-            ("rollback c 8; lock c 8, value c 8", "has ended there", "rollback c 8; lock c 9, value c 9"),
-            ("commit c 5 7, value c 5", "without a lock", "commit a 5 7"),
-            ("rollback a 5", "decided already", "rollback a 6; rollback a 6"),
-            ("rollback a 7", "decided already", "rollback a 8"),
+            ("commit b 5 7", "has already ended", committed),
+            ("unlock b 5; commit b 5 7", "without a commit or rollback", "unlock b 5, commit b 5 7"),
+            ("commit b 5 8, unlock b 5", "but committed at 7", committed),
+            ("rollback b 5, unlock b 5, unvalue b 5", "is rolled back on this key", "rollback b 6"),
+            ("lock b 6, value b 6", "transaction 5 was removed", "lock b 5, value b 5"),
+            ("rollback c 8; lock c 8, value c 8", "has already ended", "rollback c 8; lock c 9, value c 9"),
+            ("commit c 5 7, value c 5", "without an earlier lock", "commit a 5 7"),
+            ("rollback a 5", "already has one", "rollback a 6; rollback a 6"),
+            ("rollback a 7", "already has one", "rollback a 8"),
             ("lock c 8; value c 8", "is missing", "lock c 8, value c 8"),
-            ("collect a 7", "belongs to nothing", "collect a 7, unvalue a 5"),
+            ("collect a 7", "no lock or write record refers", "collect a 7, unvalue a 5"),
         ] {
             assert!(said(wrong).is_some_and(|said| said.contains(told)), "{wrong}: {:?}", said(wrong));
             assert_eq!(said(right), None, "{right}");

@@ -1,117 +1,139 @@
-//! Every rule of the store, in words that a student can learn from.
+//! The rules that a store must follow, with the explanations that failure reports show.
 //!
-//! `S` rules judge what crosses the seams of a store (what holds only once a cluster is at rest stands among the laws, as `SL`);
-//! `H` rules judge what clients saw; progress is judged by the laws of the simulation. The promises of Raft itself (`R1`
-//! to `R14`) are those of the Raft parts, in `raft_tests::check::rules`: a store can break them all with a correct Raft core, by
-//! writing, syncing and sending in the wrong order.
+//! `S` rules check a store's side effects: writes, syncs, messages and responses. `H` rules check the history
+//! that clients observed. Liveness, and conditions that hold only once the cluster has converged, are the
+//! `SL` rules among the simulation's laws. Raft's own guarantees (`R1` to `R14`) are defined in
+//! `raft_tests::check::rules`. A store can violate them even with a correct Raft core, by writing, syncing
+//! and sending in the wrong order.
 
 use harness::rules;
 
 rules! {
     APPLY_ATOMIC "S1" Safety "invariant" "2b-store.md#apply" "data and applied index change together"
-        promised "the changes that committed entries make, and the applied index that counts these entries, reach kvdb in one write \
-                  batch"
-        why "a crash between two batches leaves data that the applied index denies, so that the entries are applied again, or an \
-             index without its data, so that they are lost"
+        promised "the changes made by committed entries and the applied index that covers those entries \
+            are written to kvdb in one batch"
+        why "a crash between two batches leaves either data that is ahead of the applied index, so entries \
+            are applied twice, or an applied index without its data, so writes are lost"
     SAME_DATA "S2" Safety "invariant" "§5.4.3, 2b-store.md#apply" "same applied index, same data"
-        promised "a region's data at an applied index is exactly what the committed log up to it says, on every store, also after a \
-                  restart"
-        why "replicas that differ give different answers, and which one a client gets depends on who leads"
-    RESTARTABLE "S3" Safety "invariant" "2b-store.md#restart" "the two databases fit together after any loss"
-        promised "whatever unsynced tail each of the two databases loses, what is left is a state to start from: the Raft log reaches \
-                  at least to the applied index, has no holes behind the truncated index, and an unfinished snapshot can be resumed"
-        why "raftdb and kvdb lose their tails independently; a store that has applied what its log no longer holds can neither \
-             start nor be told apart from one that has lost committed entries"
+        promised "on every store, and after every restart, a region's data is exactly the result of \
+            applying the committed log up to its applied index"
+        why "replicas that differ return different results, depending on which one is the leader"
+    RESTARTABLE "S3" Safety "invariant" "2b-store.md#restart" "raftdb and kvdb stay consistent after a power loss"
+        promised "whichever unsynced writes each database loses, the store can restart: the Raft log \
+            reaches at least the applied index and has no gaps after the truncated index, and an \
+            unfinished snapshot installation can be resumed"
+        why "raftdb and kvdb lose unsynced writes independently; a store that has applied entries missing \
+            from its log cannot start, and looks the same as one that has lost committed entries"
     DISJOINT "S4" Safety "invariant" "2b-store.md#three-terms" "regions of a store do not overlap"
         promised "the key ranges of the regions that a store holds have no key in common"
         why "two Raft groups write the same key, and neither knows of the other"
-    EPOCH "S6" Safety "invariant" "GLOSSARY.md#nouns" "an epoch names one range and one membership"
-        promised "a region with the same epoch has the same key range and the same peers, on every store and for ever"
-        why "epochs are how stores and clients notice that a region has changed; equal epochs that hide different regions let \
-             commands through to the wrong keys"
+    EPOCH "S6" Safety "invariant" "GLOSSARY.md#nouns" "an epoch identifies one range and one membership"
+        promised "a region with a given epoch always has the same key range and the same peers, on every \
+            store"
+        why "stores and clients detect changes to a region by its epoch; if two different regions share an \
+            epoch, commands reach the wrong keys"
     CHECKED_AT_APPLY "S7" Safety "invariant" "2b-store.md#write" "epoch and keys are checked when a command is applied"
-        promised "a command whose epoch is no longer the region's, or whose keys lie outside its range, has no effect when its turn comes"
-        why "the region may have changed between proposing and applying: unchecked, a command writes keys that belong to another \
-             region by now"
+        promised "a command has no effect if, when it is applied, its epoch no longer matches the region's \
+            or its keys are outside the region's range"
+        why "the region may change between proposing and applying; without the check, a command writes \
+            keys that now belong to another region"
     TOMBSTONE "S8" Safety "invariant" "data-on-disk.md#when-they-are-written" "a removed peer never comes back"
-        promised "once a store has marked a region as tombstone, that peer neither writes nor speaks again, but to refuse a vote; only a peer with a higher \
-                  id may take its place"
-        why "a removed peer that lives on votes and acknowledges with a log that nobody keeps up any more"
+        promised "once a store has marked a region as a tombstone, that peer writes nothing and sends \
+            nothing except vote rejections; only a peer with a higher id may replace it"
+        why "a removed peer that keeps running votes and acknowledges entries with a log that is no longer \
+            maintained"
     DESTROYED "S9" Contract "invariant" "data-on-disk.md#when-they-are-written" "a removed peer leaves nothing behind"
-        promised "of a removed peer neither log entries nor data stay on the store"
-        why "left-over data shows up as data of whichever region gets that range next"
-    SNAPSHOT "S10" Safety "invariant" "§7, 2c-store.md#install" "a snapshot replaces everything at once"
-        promised "installing a snapshot takes the region from its old state to exactly the state at the snapshot's index: region state \
-                  *Applying*, apply state and the snapshot's Raft state in one batch first; then the data, with what was there before \
-                  cleared away; then *Normal*; and no entry is applied in between"
-        why "a crash in the middle must end in the old or the new state; anything else is data that no index describes"
+        promised "a removed peer's log entries and data are deleted from the store"
+        why "leftover data shows up in the next region that covers the range"
+    SNAPSHOT "S10" Safety "invariant" "§7, 2c-store.md#install" "a snapshot is installed atomically"
+        promised "installing a snapshot takes the region from its old state to exactly the state at the \
+            snapshot's index: first one batch writes the region state *Applying*, the apply state and the \
+            snapshot's Raft state; then the old data is replaced; then the region state becomes *Normal*; \
+            no entry is applied in between"
+        why "a crash during the installation must recover to the old or the new state; any other data \
+            matches no log index"
     SNAPSHOT_FILE "S11" Contract "invariant" "2c-store.md#install" "a snapshot file stays as long as it is needed"
-        promised "a snapshot file is not deleted while it is being read, nor, if it was received, before its installation is safe on disk"
-        why "after a crash the store has to install it again; without the file it can never start"
-    ANSWERED_ONCE "S12" Contract "invariant" "2b-store.md#propose" "every command is answered exactly once"
-        promised "every command that a running store takes is answered: with its result, or with an error that says what the client \
-                  can do; only if a snapshot has taken the place of its entry the outcome may be left open"
-        why "a client whose command is forgotten waits for ever, and cannot know whether it took effect"
-    ANSWER_TRUE "S13" Safety "invariant" "2b-store.md#apply" "an answer tells the truth about its own command"
-        promised "success is answered only when the very command, found by index *and* term, has been committed and applied on this \
-                  store; an error that promises that nothing happened is answered only if nothing ever happens; and a command takes \
-                  effect at most once"
-        why "a callback that is found by its index alone gets the result of another leader's command: a write that was lost is \
-             reported as done, or one that was done is reported as lost, and the client does it again"
+        promised "a snapshot file is not deleted while it is being read, and a received file is not \
+            deleted before its installation is durable"
+        why "after a crash the store must install the snapshot again, and cannot start without the file"
+    ANSWERED_ONCE "S12" Contract "invariant" "2b-store.md#propose" "every command gets exactly one response"
+        promised "a running store responds to every command that it accepts, with the result or with an \
+            error that the client can act on; the outcome may be left unknown only if a snapshot replaced \
+            the command's entry"
+        why "a client whose command is dropped waits forever, and cannot know whether the command took effect"
+    ANSWER_TRUE "S13" Safety "invariant" "2b-store.md#apply" "a response reports the true outcome of its command"
+        promised "a store reports success only after it has applied that exact command, identified by \
+            index *and* term; it returns an error that guarantees no effect only if the command never \
+            takes effect; and a command takes effect at most once"
+        why "a callback matched by index alone gets the result of another leader's command: a lost write \
+            is reported as successful, or a successful write is reported as lost and the client repeats it"
     READ_FRESH "S14" Safety "invariant" "§8, 2b-store.md#read" "reads are fresh"
-        promised "a read shows everything that was known to be committed when it was asked for; one that goes through the log, also \
-                  everything that stands before it there"
-        why "a leader that has been deposed, and does not know it yet, answers with data that another leader has long overwritten"
-    READ_STATE "S15" Safety "invariant" "2b-store.md#read" "a read shows one state"
-        promised "a snapshot for reading shows the region's data as of one applied index, with the region of that moment; if it went \
-                  through the log, it says that index, and the term of its entry"
-        why "data from before and after a write side by side is a state that never was"
+        promised "a read sees everything that was known to be committed when it was requested; a read \
+            through the log also sees every entry before it"
+        why "a leader that does not yet know that it was deposed returns data that a newer leader has \
+            overwritten"
+    READ_STATE "S15" Safety "invariant" "2b-store.md#read" "a read sees one consistent state"
+        promised "a snapshot for reading shows the region's data and metadata as of one applied index; if \
+            the read went through the log, the snapshot reports that index and the term of its entry"
+        why "mixing data from before and after a write shows a state that never existed"
     LOG_GC "S16" Safety "invariant" "§7, 2c-store.md#compact" "the log is the redo log of the data"
-        promised "log entries are deleted only up to the truncated index that is safe in kvdb, which is never beyond the applied index, \
-                  and whose term is remembered"
-        why "kvdb is not synced with every batch: after a power loss the entries are needed again, and whoever has deleted them has \
-             lost data that clients were promised"
-    LINEAGE "S17" Safety "invariant" "3b-regions.md#split" "a region is what its log has made of it"
-        promised "range, members and epoch of a region are, on every store, what its log says up to the applied index: a split cuts the \
-                  range and raises the version by the number of new regions, a membership change raises `conf_ver` by one, and what cannot \
-                  be changes nothing"
-        why "stores that disagree on who holds which keys, or on who votes, end up with two leaders, or with none"
-    OWN_KEYS "S20" Contract "invariant" "data-on-disk.md#keys" "everything is written where it belongs"
+        promised "log entries are deleted only up to the truncated index that is durable in kvdb; that \
+            index never exceeds the applied index, and its term is recorded"
+        why "kvdb is not synced after every batch, so the entries must be replayed after a power loss; \
+            deleting them early loses acknowledged writes"
+    LINEAGE "S17" Safety "invariant" "3b-regions.md#split" "a region's metadata follows from its log"
+        promised "on every store, a region's range, peers and epoch are the result of applying its log up \
+            to the applied index: a split divides the range and increases the version by the number of new \
+            regions, a membership change increases `conf_ver` by one, and an invalid command changes \
+            nothing"
+        why "stores that disagree about key ownership or about the set of voters end up with two leaders, \
+            or with none"
+    OWN_KEYS "S20" Contract "invariant" "data-on-disk.md#keys" "every record is written to the right database and key"
         promised "raftdb holds Raft logs and Raft states, kvdb holds data, apply states and region states, each under the keys of the \
                   table in *data on disk*; and data is written only inside the store's own regions"
-        why "what stands in the wrong place is not found at the next start, or is taken for something else"
-    FAIL_STOP "S22" Safety "invariant" "2b-store.md#ready" "after a failed write or sync the store is silent"
-        promised "after a failed write or sync a store sends no message, gives no good answer and writes nothing any more"
-        why "nobody knows what is on the disk: whatever the store promises from then on may already be lost"
-    NO_LEFTOVERS "S23" Contract "invariant" "2b-store.md#log" "nothing is left behind the end of the log"
-        promised "when new entries take the place of old ones, the old ones behind them are deleted in the same write"
-        why "they were never committed; whoever finds them on disk later, and takes them for part of the log, has a log that nobody \
-             else has"
-    LOG_EXPLAINS "H1" Safety "history" "§8, reading-a-failure.md#failures-of-the-store" "the log explains every answer"
-        promised "every answer that a client got is the one that the committed log gives, at a moment between question and answer"
-        why "that is what clients rely on: a replicated store behaves like one that is not replicated"
-    WRITTEN_ONCE "H2" Safety "history" "§8, reading-a-failure.md#failures-of-the-store" "a write happens once, or not at all"
-        promised "a write that was acknowledged is in the log exactly once, between question and answer; one that was refused is not in it; \
-                  and nothing is in it that nobody asked for"
-        why "a write that happens twice brings back a value that has been overwritten in between"
-    LINEARIZABLE "H3" Safety "history" "§8, reading-a-failure.md#failures-of-the-store" "clients see one order"
-        promised "there is one order of all operations, each between its question and its answer, that explains every answer"
-        why "without it, a client that has seen a value can see an older one afterwards, or two clients can disagree about what came \
-             first"
-    SNAPSHOT_READ "H4" Safety "history" "4b-commit.md#get" "a transaction sees the moment in which it began"
-        promised "each read of a transaction shows the newest version of the key that was committed when it began, or earlier"
-        why "a transaction that sees two moments at once decides on a state that never was"
-    FIRST_WINS "H5" Safety "history" "4b-commit.md#prewrite" "the first to commit wins"
-        promised "of two transactions that write the same key, one begins after the other was committed; otherwise only one is committed"
-        why "each would write what follows from the value of before, and what the first one did would be lost"
-    ALL_OR_NOTHING "H6" Safety "history" "4c-recovery.md#resolve" "a transaction takes effect as a whole"
-        promised "a transaction that is committed at its primary key is committed at all of its keys in the end, at the same timestamp; one that is \
-                  not has changed nothing"
+        why "a record in the wrong place is not found after a restart, or is mistaken for something else"
+    FAIL_STOP "S22" Safety "invariant" "2b-store.md#ready" "a store stops after a failed write or sync"
+        promised "after a failed write or sync, a store sends no messages, reports no success and writes \
+            nothing more"
+        why "the contents of the disk are unknown, so anything that the store acknowledges afterwards may \
+            already be lost"
+    NO_LEFTOVERS "S23" Contract "invariant" "2b-store.md#log" "no entries remain after the end of the log"
+        promised "when new entries overwrite old ones, the old entries after them are deleted in the same \
+            write"
+        why "those entries were never committed; a peer that later reads them as part of its log diverges \
+            from all other peers"
+    LOG_EXPLAINS "H1" Safety "history" "§8, reading-a-failure.md#failures-of-the-store" "the log explains every response"
+        promised "every response equals the result that the committed log gives at some moment between the \
+            request and the response"
+        why "clients rely on a replicated store behaving like a single copy"
+    WRITTEN_ONCE "H2" Safety "history" "§8, reading-a-failure.md#failures-of-the-store" "a write takes effect at most once"
+        promised "an acknowledged write is in the log exactly once, between its request and its response; \
+            a rejected write is not in the log; and the log holds no write that no client requested"
+        why "a write that is applied twice can restore a value that was overwritten in between"
+    LINEARIZABLE "H3" Safety "history" "§8, reading-a-failure.md#failures-of-the-store" "the history is linearizable"
+        promised "there is a single order of all operations that explains every response, with each \
+            operation placed between its request and its response"
+        why "otherwise a client can read an older value after a newer one, or two clients can disagree \
+            about the order of writes"
+    SNAPSHOT_READ "H4" Safety "history" "4b-commit.md#get" "a transaction reads the snapshot at its start timestamp"
+        promised "each read in a transaction returns the newest version of the key that was committed at \
+            or before the start timestamp"
+        why "a transaction that reads from two points in time acts on a state that never existed"
+    FIRST_WINS "H5" Safety "history" "4b-commit.md#prewrite" "the first committer wins"
+        promised "two transactions that write the same key both commit only if one starts after the other \
+            has committed"
+        why "both would compute their write from the old value, and the first update would be lost"
+    ALL_OR_NOTHING "H6" Safety "history" "4c-recovery.md#resolve" "a transaction is atomic"
+        promised "a transaction whose primary key is committed eventually commits all its keys at the same \
+            timestamp; any other transaction changes nothing"
         why "money leaves one account, and never reaches the other one"
-    RECORDS "H7" Safety "history" "4c-recovery.md#resolve" "locks, records and values fit together"
-        promised "a lock goes in the step in which its record comes, and all locks of a transaction come to the same end; nothing is committed \
-                  without a lock, or locked after its end; a long value is there as long as a lock or a record speaks of it, and no longer"
-        why "whoever comes by later goes by these rows alone, and may be the first to see what is wrong with them"
+    RECORDS "H7" Safety "history" "4c-recovery.md#resolve" "locks, write records and values are consistent"
+        promised "a lock is removed in the same step that adds its write record, and all locks of a \
+            transaction have the same outcome; a key is never committed without a lock, or locked after \
+            the transaction has ended; a long value exists exactly as long as a lock or write record \
+            refers to it"
+        why "later transactions rely on these records alone, and may be the first to be affected by an \
+            inconsistency"
 }
 
 #[cfg(test)]

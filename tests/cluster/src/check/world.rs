@@ -1,4 +1,4 @@
-//! All that the checks remember of a run.
+//! The state that the checker keeps about a run.
 
 use std::collections::BTreeMap;
 
@@ -10,26 +10,26 @@ use super::mirror::kv::{Mirror, States};
 use super::mirror::raft::{Change, Group};
 use super::observe::{Db, Micros, SnapshotFile};
 
-/// The cluster, and each of its stores.
+/// The checker's view of the cluster and of each store.
 #[derive(Debug, Default)]
 pub struct World {
-    /// The present moment.
+    /// The current simulated time.
     pub now: Micros,
-    /// What the cluster has done.
+    /// The cluster-wide history, which no single store knows.
     pub ghost: Ghost,
-    /// By id.
+    /// The view of each store, by store id.
     pub stores: BTreeMap<StoreId, Store>,
-    /// See `Checker::with_lease_reads`.
+    /// Whether leaders may serve reads under a lease. See `Checker::with_lease_reads`.
     pub lease_reads: bool,
 }
 
 impl World {
-    /// A store, also one that was never heard of.
+    /// Returns the view of store `id`, and creates an empty one if the store is new.
     pub fn store(&mut self, id: StoreId) -> &mut Store {
         self.stores.entry(id).or_default()
     }
 
-    /// `id` runs no more. What was asked of it stays open.
+    /// Marks store `id` as stopped, and the outcome of its pending commands as unknown.
     pub fn stop(&mut self, id: StoreId) {
         self.store(id).is_running = false;
         self.ghost.dropped.retain(|_, (store, _)| *store != id);
@@ -40,34 +40,34 @@ impl World {
     }
 }
 
-/// One store.
+/// The checker's view of one store.
 #[derive(Debug, Default)]
 pub struct Store {
-    /// Whether it is up.
+    /// Whether the store is running.
     pub is_running: bool,
-    /// Which database has failed since it started.
+    /// The database on which a write or sync has failed since the store started, if any.
     pub failed: Option<Db>,
-    /// Its raftdb, by region.
+    /// The contents of raftdb, by region id.
     pub raft: BTreeMap<u64, Group>,
-    /// The same after a power cut.
+    /// The contents of raftdb that would survive a power loss, by region id.
     pub durable_raft: BTreeMap<u64, Group>,
     unsynced: Vec<BTreeMap<u64, Change>>,
-    /// Its kvdb.
+    /// The contents of kvdb.
     pub kv: Mirror,
-    /// What a power cut would leave of the states in it.
+    /// The states in kvdb that would survive a power loss, by region id.
     pub durable_kv: BTreeMap<u64, States>,
-    /// Snapshot files that are being read, and how often.
+    /// The number of open readers of each snapshot file.
     pub open_files: BTreeMap<SnapshotFile, u32>,
-    /// When each region last began to install a snapshot.
+    /// The time at which each region last began to install a snapshot.
     pub installed: BTreeMap<u64, Micros>,
-    /// When it last gave up what was proposed to each region.
+    /// The time at which the store last abandoned each region's proposals because the region had no leader.
     pub deserted: BTreeMap<u64, Micros>,
-    /// What each peer showed last since the start.
+    /// The last status that each peer reported since the store started, by region id.
     pub peers: BTreeMap<u64, ::raft::Status>,
 }
 
 impl Store {
-    /// A store that has just started with these databases.
+    /// Returns the view of a store that has just started with these databases.
     pub fn started(raft: BTreeMap<u64, Group>, kv: Mirror) -> Store {
         Store {
             is_running: true,
@@ -79,12 +79,12 @@ impl Store {
         }
     }
 
-    /// What was written to raftdb, and is not safe yet.
+    /// Records changes that were written to raftdb but not yet synced.
     pub fn note_unsynced(&mut self, changes: BTreeMap<u64, Change>) {
         self.unsynced.push(changes);
     }
 
-    /// Everything in `db` is safe.
+    /// Marks everything written to `db` as durable.
     pub fn sync(&mut self, db: Db) {
         match db {
             Db::Kv => self.durable_kv.clone_from(&self.kv.states),
@@ -98,12 +98,13 @@ impl Store {
         }
     }
 
-    /// What kvdb says about a region.
+    /// Returns the states that kvdb holds for a region.
     pub fn states(&self, region_id: u64) -> States {
         self.kv.states.get(&region_id).cloned().unwrap_or_default()
     }
 
-    /// Whether a power cut would leave the entry at `index`, or a snapshot that stands for it. `None` as term: any entry.
+    /// Returns whether the entry at `index`, or a snapshot that covers it, would survive a power loss. A
+    /// `term` of `None` matches any term.
     pub fn holds_durably(&self, region_id: u64, index: Index, term: Option<Term>) -> bool {
         let truncated = self.durable_kv.get(&region_id).map_or(0, |states| states.truncated().index);
         let stored = self.durable_raft.get(&region_id).and_then(|group| group.term(index));

@@ -1,72 +1,73 @@
-//! Seeds that have shown bugs of the store, with what was wrong.
+//! Regression tests: seeds that exposed bugs in the store or the checkers, each with a description of the
+//! bug.
 
 use harness::proof;
 
 use super::SUITES;
 
 const FOUND: &[(&str, u64, &str)] = &[
-    ("soak::regions", 168, "a learner started while its region slept, and never learnt who leads"),
-    ("soak::regions", 471, "of two voters one went, and the other did not know that this was committed"),
+    ("soak::regions", 168, "a learner started while its region was hibernating, and never learned who the leader was"),
+    ("soak::regions", 471, "one of two voters was removed, and the other did not learn that the removal was committed"),
     (
         "soak::regions",
         1710,
-        "the same, where the one that went had been elected with its own removal in its log",
+        "as seed 471, but the removed voter had been elected with its own removal in its log",
     ),
-    ("soak::placement", 1911, "the same, where the tombstone had forgotten it over a power loss"),
-    ("soak::regions", 4929, "a peer was removed in its sleep, while it was cut off, and slept on for ever"),
+    ("soak::placement", 1911, "as seed 471, but the tombstone had lost the commit index in a power loss"),
+    ("soak::regions", 4929, "a peer was removed while hibernating and partitioned, and never woke up"),
     (
         "soak::regions",
         6250,
-        "a peer that ended deleted the snapshot that a restart would have had to install",
+        "a destroyed peer deleted the snapshot that a restart would have had to install",
     ),
     (
         "soak::regions",
         7523,
-        "a peer that had ended cleared its range again with every late message, when others had it",
+        "a destroyed peer cleared its range again on every late message, after other regions had taken it over",
     ),
     (
         "soak::regions",
         9057,
-        "a store that had lost a half-installed region never took another snapshot of it",
+        "a store that had lost a half-installed region never accepted another snapshot of it",
     ),
     (
         "soak::transactions",
         1736,
-        "a false accusation: a store with long ticks was still waiting to send a snapshot again",
+        "false positive: a store with long ticks was still waiting to resend a snapshot",
     ),
     (
         "soak::transactions",
         3979,
-        "a peer took a snapshot just before it heard that a split had given it its data",
+        "a peer accepted a snapshot just before it learned that a split had initialized it",
     ),
     (
         "soak::transactions",
         4921,
-        "many regions were turned away by a store that sends one snapshot at a time, and all came back at the same moment, again and again",
+        "many regions were rejected by a store that sends one snapshot at a time, and kept retrying in lockstep",
     ),
-    ("soak::transactions", 43845, "a false accusation: a snapshot was still on its way, in very many pieces"),
+    ("soak::transactions", 43845, "false positive: a snapshot with very many chunks was still in flight"),
     (
         "soak::transactions",
         7295,
-        "a commit was repeated when its record had gone, and its client was told of a rollback",
+        "a commit was retried after its record had been garbage collected, and the client was told of a rollback",
     ),
     (
         "soak::transactions",
         204316,
-        "a peer that lacked less than is usually kept lost its place in the log, and was sent snapshots for ever",
+        "a peer that lagged by less than the retained log had its entries compacted, and was sent snapshots forever",
     ),
     (
         "soak::transactions",
         420584,
-        "a region was larger than all snapshot files may be, and was never repaired",
+        "a region exceeded the total size limit of snapshot files, and was never repaired",
     ),
-    ("soak::regions", 11777, "a log was kept for a snapshot that nobody waited for any more"),
+    ("soak::regions", 11777, "a log was retained for a snapshot that no peer was waiting for"),
     (
         "soak::lost_store",
         160,
-        "a region slept on when the store of its leader was lost, and never got its third replica back",
+        "a region kept hibernating when its leader's store was lost, and never regained its third replica",
     ),
-    ("soak::lost_store", 783, "a false accusation: the run ended in the middle of a move"),
+    ("soak::lost_store", 783, "false positive: the run ended while a region was being moved"),
 ];
 
 #[test]

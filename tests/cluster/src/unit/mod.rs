@@ -1,7 +1,8 @@
-//! Exact tests: one promise each, told as a short scene between one piece of the store and its surroundings.
+//! Unit tests. Each checks one requirement by driving one component of the store through a short scenario.
 //!
-//! They accept every legal implementation, and assert on values that this package or `proto` owns. What a scene does, it notes
-//! in [`story`], so that a failure can be told. It reaches the code under test by [`call`](crate::witness::call)s.
+//! The tests accept every legal implementation, and assert only on types that this package or `proto`
+//! defines. A test records its steps in the event log, [`story`], for the failure report. It reaches the code
+//! under test through [`call`](crate::witness::call).
 //!
 //! ```text
 //! const EMPTY: Promise = Promise::new("handout 1", "A missing key is not an error.", "Clients would retry for ever.");

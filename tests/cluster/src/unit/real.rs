@@ -1,4 +1,5 @@
-//! The real thing: what the parts build, put together as a server puts it together, and asked for data.
+//! End-to-end tests: the student's code runs on real threads and disks, assembled as in a server, and serves
+//! client requests.
 
 use std::collections::BTreeMap;
 
@@ -17,23 +18,23 @@ use crate::witness::{Tested, call};
 
 const TRUE: Promise = Promise::new(
     "2b-store.md#the-real-thing",
-    "what stores answer, as they are run, is what was written to them, whoever of them was away meanwhile",
-    "everything is green, and the server that the code is for loses data",
+    "stores on real threads and disks return the data that was written, whichever store was down in between",
+    "the other tests would pass, but a real server would lose data",
 );
 
 const SHORT: Promise = Promise::new(
     "2c-store.md#the-real-thing",
-    "stores keep their logs short as they are run, and who has missed more than that comes back by a snapshot",
-    "the disk fills, though every test is green",
+    "running stores compact their logs, and a store that missed compacted entries catches up from a snapshot",
+    "the other tests would pass, but a real server would fill its disk",
 );
 
-/// A client, and what it has been told.
+/// A client that remembers its acknowledged writes.
 struct Client {
     cluster: Tested<Cluster>,
     written: BTreeMap<String, String>,
 }
 
-/// The answer, if it has no error in it.
+/// Builds a callback that passes on the response, or `None` if it has an error.
 macro_rules! served {
     ($answer:expr, $served:expr) => {
         Box::new(move |result: StorageResult<_>| {
@@ -77,7 +78,7 @@ impl Client {
         Ok(())
     }
 
-    /// One key, which must be what was written last.
+    /// Reads `key`, and checks that it has the value written last.
     fn gets(&mut self, key: &str) -> Check {
         let key_of = Bytes::from(key.to_owned());
         let found = self.cluster.call_mut(|cluster| {
@@ -92,11 +93,11 @@ impl Client {
         })?;
         let found = found.map(|value| String::from_utf8_lossy(&value).into_owned());
         let expected = self.written.get(key);
-        ensure!(TRUE, found.as_ref() == expected, "{key} is {expected:?}; a get finds {found:?}");
+        ensure!(TRUE, found.as_ref() == expected, "{key} should be {expected:?}, but a get returns {found:?}");
         Ok(())
     }
 
-    /// All keys.
+    /// Scans all keys, and checks them against the acknowledged writes.
     fn scans(&mut self) -> Check {
         let found = self.cluster.call_mut(|cluster| {
             cluster.serves("scan everything", |service, context, answer| {
@@ -108,11 +109,11 @@ impl Client {
         let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
         let found: BTreeMap<String, String> =
             found.iter().map(|pair| (text(&pair.key), text(&pair.value))).collect();
-        ensure!(TRUE, found == self.written, "there is {:?}; a scan finds {found:?}", self.written);
+        ensure!(TRUE, found == self.written, "the data should be {:?}, but a scan returns {found:?}", self.written);
         Ok(())
     }
 
-    /// Some of everything.
+    /// Runs a mix of puts, gets, a delete and a scan.
     fn works(&mut self, round: u32) -> Check {
         for n in 0..4 {
             self.puts(&format!("k{n}"), &format!("{round}.{n}"))?;
@@ -124,13 +125,13 @@ impl Client {
     }
 }
 
-/// Each store is away once, the leader first; in the end all of them are, at once.
+/// Stops and restarts each store in turn, and finally all of them at once.
 pub fn stores_serve_as_they_are_run() -> Check {
     let mut client = Client::start(course_config())?;
     client.works(0)?;
     let first = client.cluster.call(|cluster| cluster.believed());
     for round in 1..=3 {
-        // Two of three serve: so whoever was away before must have come back for good.
+        // Two of three stores are needed, so the previously stopped store must have fully recovered.
         let away = (first + u64::from(round)) % 3 + 1;
         client.cluster.call_mut(|cluster| cluster.stops(away));
         client.works(round)?;
@@ -142,9 +143,9 @@ pub fn stores_serve_as_they_are_run() -> Check {
     client.works(4)
 }
 
-/// A store is away until the log does not reach back to it; then it is needed for a majority.
+/// Stops a store until the entries that it lacks are compacted, and then makes it necessary for a majority.
 pub fn store_comes_back_by_a_snapshot() -> Check {
-    // All else is as an operator finds it.
+    // All other options keep the course's defaults.
     let config = RaftStoreConfig {
         raft_log_gc_ticks: 2,
         raft_log_gc_threshold: 5,
@@ -159,7 +160,7 @@ pub fn store_comes_back_by_a_snapshot() -> Check {
     for n in 0..30 {
         client.puts(&format!("while-away-{n}"), "1")?;
     }
-    // Time for those who are there to shorten their logs.
+    // Give the running stores time to compact their logs.
     client.cluster.call_mut(|cluster| cluster.rests(20))?;
     client.cluster.call_mut(|cluster| cluster.starts(away))?;
     client.works(1)?;
@@ -168,7 +169,7 @@ pub fn store_comes_back_by_a_snapshot() -> Check {
     ensure!(
         SHORT,
         client.cluster.call(|cluster| cluster.has_installed(away)),
-        "store {away} missed 30 writes, logs keep about 10, and it came back without a snapshot"
+        "store {away} missed 30 writes while logs keep about 10 entries, but it installed no snapshot"
     );
     client.scans()
 }

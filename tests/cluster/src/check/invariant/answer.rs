@@ -1,4 +1,5 @@
-//! Commands and their answers: S12 exactly one, S13 a true one, S14 and S15 what reads show.
+//! Checks commands and their responses: exactly one response (S12), a truthful response (S13), and fresh,
+//! consistent reads (S14, S15).
 
 use ::kv::engine::{Cf, Read};
 use ::kv::raftstore::StoreId;
@@ -18,10 +19,10 @@ use super::super::world::World;
 use super::super::{Verdict, ensure};
 use super::fail_stop;
 
-/// The contents of a snapshot are compared only while a store holds at most so many pairs.
+/// The maximum number of pairs in a store for which the contents of a read snapshot are still compared.
 const PAIRS_MAX: usize = 512;
 
-/// `store` is given a command.
+/// Records that `store` has received a command.
 pub fn on_command(world: &mut World, store: StoreId, id: CommandId, request: &RaftCmdRequest) {
     let region_id = request.header.as_ref().map_or(0, |header| header.region_id);
     let group = world.ghost.groups.get(&region_id);
@@ -36,7 +37,7 @@ pub fn on_command(world: &mut World, store: StoreId, id: CommandId, request: &Ra
         .insert(id, Command { store, region_id, at: world.now, fresh, reads, request, end: None });
 }
 
-/// `store` answers the command `id`, or has dropped its callback.
+/// Checks the response of `store` to the command `id`, or that it was allowed to drop the callback.
 pub fn on_answer(
     world: &mut World,
     store: StoreId,
@@ -46,20 +47,20 @@ pub fn on_answer(
     let Some(command) = world.ghost.commands.get_mut(&id) else { return Ok(()) };
     let view = world.stores.entry(store).or_default();
     let is_up = view.is_running && view.failed.is_none();
-    // Nobody can tell any more what became of a command whose entry a snapshot stands for.
+    // The store cannot know the outcome of a command whose entry was replaced by a snapshot.
     let is_covered = view.installed.get(&command.region_id).is_some_and(|&at| at >= command.at);
-    // Nor can a store when nobody has led the region for long: others may commit it, or not.
+    // The outcome is also unknown if the region has long been leaderless: other peers may still commit it.
     let is_deserted = view.deserted.get(&command.region_id).is_some_and(|&at| at >= command.at);
     let told = tell(command);
     if command.end.is_some() {
         let is_lost = command.end == Some(End::Open);
         return ensure(is_lost, &ANSWERED_ONCE, store, || {
-            format!("Store {store} answers {told} a second time")
+            format!("Store {store} responds a second time to {told}")
         });
     }
     let Ok(result) = result else {
         command.end = Some(End::Open);
-        // A peer that goes does not know what becomes of its commands. Whether it does is seen in the end.
+        // A removed peer may drop its commands. `at_end` verifies that the peer really was removed.
         let group = world.ghost.groups.get(&command.region_id);
         let is_excused = !is_up || is_covered || is_deserted;
         if !is_excused && group.is_some_and(|group| group.region_with_other_members().is_some()) {
@@ -67,7 +68,7 @@ pub fn on_answer(
             return Ok(());
         }
         return ensure(is_excused, &ANSWERED_ONCE, store, || {
-            format!("Store {store} drops {told} without an answer, and goes on running")
+            format!("Store {store} drops {told} without a response, and keeps running")
         });
     };
     let error = result.response.header.as_ref().and_then(|header| header.error.as_ref());
@@ -87,44 +88,46 @@ pub fn on_answer(
     command.end = Some(kind.map_or(End::Open, |kind| End::Refused(kind.to_owned())));
     let reads = command.reads;
     ensure(kind.is_some() || !error.message.is_empty(), &ANSWERED_ONCE, store, || {
-        format!("Store {store} answers {told} with an error that says nothing")
+        format!("Store {store} responds to {told} with an error that has neither a kind nor a message")
     })?;
     let place = world.ghost.places.get(&id).filter(|_| kind.is_some() && !reads);
     ensure(place.is_none(), &ANSWER_TRUE, store, || {
         format!(
-            "Store {store} answers {told} with \"{}\", which promises that it has no effect; it has taken effect at index {}",
+            "Store {store} responds to {told} with \"{}\", which guarantees that it has no effect, but it \
+             took effect at index {}",
             kind.unwrap_or_default(),
             place.map_or(0, |&(_, index)| index)
         )
     })
 }
 
-/// There is one response for each request, of its kind.
+/// Checks that each request has one response, of the same type.
 fn kinds(store: StoreId, command: &Command, result: &CmdResult) -> Verdict {
     let asked = command.request.requests.iter().map(|request| request.cmd_type());
     let told = result.response.responses.iter().map(|response| response.cmd_type());
     ensure(asked.clone().eq(told.clone()), &ANSWER_TRUE, store, || {
         let (asked, told): (Vec<CmdType>, Vec<CmdType>) = (asked.collect(), told.collect());
         format!(
-            "Store {store} answers {} with responses to {told:?}, and was asked for {asked:?}",
+            "Store {store} responds to {} with the response types {told:?}, but the request types were \
+             {asked:?}",
             tell(command)
         )
     })
 }
 
-/// Every command has been answered.
+/// Checks that every running store has responded to all its commands.
 pub fn at_end(world: &mut World) -> Verdict {
     for (id, (store, region_id)) in &world.ghost.dropped {
         ensure(world.ghost.tombstones.contains_key(&(*store, *region_id)), &ANSWERED_ONCE, *store, || {
             let told = tell(&world.ghost.commands[id]);
-            format!("Store {store} has dropped {told} without an answer, and has gone on running")
+            format!("Store {store} dropped {told} without a response, and kept running")
         })?;
     }
     for command in world.ghost.commands.values().filter(|command| command.end.is_none()) {
         let store = command.store;
         let is_up = world.stores.get(&store).is_some_and(|view| view.is_running && view.failed.is_none());
         ensure(!is_up, &ANSWERED_ONCE, store, || {
-            format!("Store {store} has never answered {}", tell(command))
+            format!("Store {store} never responded to {}", tell(command))
         })?;
     }
     Ok(())
@@ -132,10 +135,10 @@ pub fn at_end(world: &mut World) -> Verdict {
 
 fn tell(command: &Command) -> String {
     let kind = if command.reads { "a read" } else { "a write" };
-    format!("{kind} of region {} that it was given at {}", command.region_id, milliseconds(command.at))
+    format!("{kind} of region {} that it received at {}", command.region_id, milliseconds(command.at))
 }
 
-/// The errors that promise that the command has no effect, now or later.
+/// Returns the name of `error` if it guarantees that the command has no effect, now or later.
 fn kind(error: &errorpb::Error) -> Option<&'static str> {
     let kinds = [
         ("NotLeader", error.not_leader.is_some()),
@@ -153,7 +156,7 @@ fn kind(error: &errorpb::Error) -> Option<&'static str> {
     kinds.into_iter().find(|&(_, is)| is).map(|(kind, _)| kind)
 }
 
-/// A write was answered with success.
+/// Checks a write that `store` reported as successful.
 fn written(world: &mut World, store: StoreId, id: CommandId, command: &Command) -> Verdict {
     let region_id = command.region_id;
     let applied = world.store(store).states(region_id).applied();
@@ -161,8 +164,8 @@ fn written(world: &mut World, store: StoreId, id: CommandId, command: &Command) 
     let Some(&(_, index)) = world.ghost.places.get(&id) else {
         return ensure(false, &ANSWER_TRUE, store, || {
             format!(
-                "Store {store} answers {told} with success, and no entry that any store has applied (up to index {applied} here) \
-                 gives it effect"
+                "Store {store} reports success for {told}, but no entry applied by any store (here up to \
+                 index {applied}) executes it"
             )
         });
     };
@@ -171,29 +174,30 @@ fn written(world: &mut World, store: StoreId, id: CommandId, command: &Command) 
     }
     ensure(index <= applied, &ANSWER_TRUE, store, || {
         format!(
-            "Store {store} answers {told} with success; it stands at index {index}, and here only {applied} is applied"
+            "Store {store} reports success for {told}, but its entry is at index {index} and the store has \
+             applied only up to {applied}"
         )
     })
 }
 
-/// A read was answered.
+/// Checks the result of a successful read.
 fn read(world: &mut World, store: StoreId, id: CommandId, command: &Command, result: &CmdResult) -> Verdict {
     let region_id = command.region_id;
     let view = world.stores.entry(store).or_default();
     let applied = view.states(region_id).applied();
     let Some(group) = world.ghost.groups.get_mut(&region_id) else { return Ok(()) };
-    // A read that went through the log sees all that stands before it there.
+    // A read that went through the log must see every entry before it.
     let place = world.ghost.places.get(&id).map_or(0, |&(_, index)| index);
     let (fresh, why) = match place > command.fresh {
-        true => (place, format!("it stands at index {place} of the log")),
+        true => (place, format!("the read is at index {place} of the log")),
         false => {
-            (command.fresh, format!("index {} was known to be committed when it was asked", command.fresh))
+            (command.fresh, format!("index {} was known to be committed when the read arrived", command.fresh))
         }
     };
     let is_leased = world.lease_reads;
     let window = Window { store, told: tell(command), fresh, is_leased, why, applied };
     ensure(applied >= fresh, &READ_FRESH, store, || {
-        format!("Store {store} answers {}, and has applied only index {applied}; {}", window.told, window.why)
+        format!("Store {store} responds to {}, but has applied only up to index {applied}; {}", window.told, window.why)
     })?;
     for (request, response) in command.request.requests.iter().zip(&result.response.responses) {
         let Some(key) = request.get.as_ref().and_then(|get| data_key(&get.cf, &get.key)) else { continue };
@@ -209,37 +213,40 @@ fn read(world: &mut World, store: StoreId, id: CommandId, command: &Command, res
             snap(group, &window, snapshot, is_small)
         }
         None => ensure(false, &READ_STATE, store, || {
-            format!("Store {store} answers {} without a snapshot", window.told)
+            format!("Store {store} responds to {} without a snapshot", window.told)
         }),
     }
 }
 
-/// A view that went through the log says where it stands there: before or behind its own entry, which changes nothing.
+/// Checks the index and term that a snapshot read through the log reports. The index may be that of the
+/// read's own entry or the one before it, because the entry changes no data.
 fn stands(group: &Group, window: &Window, view: &RegionSnapshot, place: Index) -> Verdict {
     let Some(entry) = group.committed(place) else { return Ok(()) };
     let counts = view.applied_index == place || view.applied_index + 1 == place;
     ensure(view.term == entry.term && counts, &READ_STATE, window.store, || {
         format!(
-            "Store {} answers {}, which is entry {place} of term {}, with a snapshot that says index {} and term {}",
+            "Store {} responds to {}, which is entry {place} of term {}, with a snapshot that reports \
+             index {} and term {}",
             window.store, window.told, entry.term, view.applied_index, view.term
         )
     })
 }
 
-/// What a read may show: the states from `fresh` to `applied`.
+/// The states that a read may return: those at the indexes from `fresh` to `applied`, inclusive.
 struct Window {
     store: StoreId,
     told: String,
     fresh: Index,
-    /// The store may have read under a lease.
+    /// Whether the store may have served the read under a lease.
     is_leased: bool,
-    /// Why not less.
+    /// The reason for the lower bound `fresh`, for the failure report.
     why: String,
     applied: Index,
 }
 
 impl Window {
-    /// The earliest state within the window that fits; otherwise the latest one before it.
+    /// Returns the lowest index in the window for which `fits` holds. Otherwise the error holds the highest
+    /// such index before the window, if any.
     fn find(&self, base: Index, fits: impl Fn(Index) -> bool) -> Result<Index, Option<Index>> {
         let within = (self.fresh.max(base)..=self.applied).find(|&index| fits(index));
         within.ok_or_else(|| (base..self.fresh).rev().find(|&index| fits(index)))
@@ -248,7 +255,7 @@ impl Window {
     fn stale(&self, what: &str, index: Index) -> Verdict {
         ensure(false, &READ_FRESH, self.store, || {
             format!(
-                "Store {} answers {} with {what}, as of index {index}; {}",
+                "Store {} responds to {} with {what}, as of index {index}; {}",
                 self.store, self.told, self.why
             )
         })
@@ -263,7 +270,7 @@ fn get(group: &mut Group, window: &Window, key: &DataKey, value: &Bytes) -> Verd
         Err(Some(index)) => return window.stale(&format!("{key} = {}", value_text(Some(value))), index),
         Err(None) => {
             let seen = format!(
-                "Store {} answers {} with {key} = {}, and the key never had that value",
+                "Store {} responds to {} with {key} = {}, but the key never had that value",
                 window.store,
                 window.told,
                 value_text(Some(value))
@@ -283,11 +290,12 @@ fn snap(group: &mut Group, window: &Window, snapshot: &RegionSnapshot, is_small:
     };
     let is_of_now = group.regions_within(window.fresh, window.applied).any(is_it);
     if window.is_leased && !is_of_now && group.regions_within(group.base, window.applied).any(is_it) {
-        // A lease of the region before its split: what was split off has no other leader yet. What clients make of it tells.
+        // The lease dates from before a split, and the new region has no other leader yet. The history checks
+        // decide whether clients saw anything wrong.
         return Ok(());
     }
     ensure(is_of_now, &READ_STATE, *store, || {
-        format!("Store {store} answers {told} with a snapshot of another range or epoch than the region's")
+        format!("Store {store} responds to {told} with a snapshot whose range or epoch differs from the region's")
     })?;
     if !is_small {
         return Ok(());
@@ -295,7 +303,7 @@ fn snap(group: &mut Group, window: &Window, snapshot: &RegionSnapshot, is_small:
     let digest = match contents(snapshot) {
         Ok(digest) => digest,
         Err(what) => {
-            return ensure(false, &READ_STATE, *store, || format!("Store {store} answers {told}: {what}"));
+            return ensure(false, &READ_STATE, *store, || format!("Store {store} responds to {told} with an unreadable snapshot: {what}"));
         }
     };
     match window.find(group.base, |index| group.digest_at(index) == Some(digest)) {
@@ -303,14 +311,14 @@ fn snap(group: &mut Group, window: &Window, snapshot: &RegionSnapshot, is_small:
         Err(Some(index)) => return window.stale("a snapshot", index),
         Err(None) => {
             return ensure(false, &READ_STATE, *store, || {
-                format!("Store {store} answers {told} with a snapshot that shows a state which never was")
+                format!("Store {store} responds to {told} with a snapshot of a state that never existed")
             });
         }
     }
     Ok(())
 }
 
-/// Digest of the pairs of the region in a snapshot.
+/// Returns the digest of the region's key-value pairs in `snapshot`.
 fn contents(snapshot: &RegionSnapshot) -> Result<Digest, String> {
     use std::ops::Bound::{Excluded, Included, Unbounded};
     let region = &snapshot.region;

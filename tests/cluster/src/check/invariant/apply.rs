@@ -1,5 +1,9 @@
-//! What applying committed entries writes to kvdb: S1 data and applied index together, S2 and S7 exactly what the log says, S3 only
-//! what raftdb holds safely, R5 what others have applied there too.
+//! Checks what a store writes to kvdb when it applies entries:
+//!
+//! - S1: data and applied index are written together.
+//! - S2, S7: the data is exactly the result of the log.
+//! - S3: only entries that are durable in raftdb are applied.
+//! - R5: all stores apply the same entry at each index.
 
 use std::collections::btree_map::Entry;
 
@@ -19,17 +23,17 @@ use super::super::world::World;
 use super::super::{Rule, Verdict, ensure};
 use super::{Case, lineage, quorum};
 
-/// A region that is whole, before and after, has been written.
+/// Checks a kvdb write to a region that is not installing a snapshot before or after the write.
 pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     let Case { store, region_id, old, new, writes_data } = *case;
-    // The last that a peer applies is its own removal.
+    // The last entry that a peer applies may be its own removal.
     let is_applied = new.is_normal() || (new.is_tombstone() && old.is_normal());
     if !is_applied || !(old.is_normal() || old.region.is_none()) || new.apply.is_none() {
         return Ok(());
     }
     let truncated = new.truncated();
     if let Entry::Vacant(place) = world.ghost.groups.entry(region_id) {
-        // The first store to have the region.
+        // This is the first store to have the region.
         place.insert(Group::new(new.applied(), truncated.term, new.held().cloned().unwrap_or_default()));
         return Ok(());
     }
@@ -43,19 +47,19 @@ pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     truncation(world, case, truncated)?;
     ensure(to > from || !writes_data, &APPLY_ATOMIC, store, || {
         format!(
-            "Store {store} changes data of region {region_id} in a batch that leaves the applied index at {from}: no entry \
-             accounts for it"
+            "Store {store} changes data of region {region_id} in a batch that leaves the applied index at \
+             {from}, so no entry accounts for the change"
         )
     })?;
     for index in from + 1..=to {
         applied(world, store, region_id, index)?;
     }
     lineage::on_write(world, case)?;
-    // What a peer leaves that is a member no more is for others to clear away.
+    // The data of a removed peer is deleted separately, so it is not compared.
     if to > from && new.is_normal() { data(world, case) } else { Ok(()) }
 }
 
-/// The log may be shortened only to where it is applied, and its new base must be known by its term.
+/// Checks that the truncated index advances, does not pass the applied index, and has the right term.
 fn truncation(world: &World, case: &Case<'_>, truncated: LogId) -> Verdict {
     let Case { store, region_id, old, new, .. } = *case;
     let before = old.truncated();
@@ -68,18 +72,18 @@ fn truncation(world: &World, case: &Case<'_>, truncated: LogId) -> Verdict {
             truncated.index, truncated.term, before.index
         )
     };
-    ensure(truncated.index > before.index, &LOG_GC, store, || told("which goes backwards"))?;
+    ensure(truncated.index > before.index, &LOG_GC, store, || told("which moves the truncated index backwards"))?;
     let applied = new.applied();
-    ensure(truncated.index <= applied, &LOG_GC, store, || told(&format!("and has applied only {applied}")))?;
+    ensure(truncated.index <= applied, &LOG_GC, store, || told(&format!("but has applied only up to {applied}")))?;
     let group = &world.ghost.groups[&region_id];
     let slot = world.stores[&store].raft.get(&region_id).and_then(|group| group.term(truncated.index));
     let term = group.term(truncated.index).or(slot);
     ensure(term.is_none_or(|term| term == truncated.term), &LOG_GC, store, || {
-        told(&format!("where the entry is of term {}", term.unwrap_or_default()))
+        told(&format!("but the entry at that index has term {}", term.unwrap_or_default()))
     })
 }
 
-/// `store` has applied the entry at `index`.
+/// Checks that `store` was allowed to apply the entry at `index`.
 fn applied(world: &mut World, store: StoreId, region_id: u64, index: Index) -> Verdict {
     let view = &world.stores[&store];
     let slot = view.raft.get(&region_id).and_then(|group| group.slot(index)).cloned();
@@ -88,15 +92,16 @@ fn applied(world: &mut World, store: StoreId, region_id: u64, index: Index) -> V
             rule: &RESTARTABLE,
             node: store,
             seen: format!(
-                "Store {store} applies entry {index} of region {region_id}, and its raftdb holds no such entry"
+                "Store {store} applies entry {index} of region {region_id}, but its raftdb holds no such \
+                 entry"
             ),
         });
     };
     let term = slot.entry.term;
     ensure(view.holds_durably(region_id, index, Some(term)), &RESTARTABLE, store, || {
         format!(
-            "Store {store} writes that entry {index} (term {term}) of region {region_id} is applied, before that entry is safe in \
-             raftdb: a power cut can leave the first and take the second"
+            "Store {store} records entry {index} (term {term}) of region {region_id} as applied before the \
+             entry is durable in raftdb: a power loss could keep the applied index and lose the entry"
         )
     })?;
     let Some(committed) = world.ghost.groups[&region_id].committed(index) else {
@@ -111,7 +116,7 @@ fn applied(world: &mut World, store: StoreId, region_id: u64, index: Index) -> V
             "Store {store} applies an entry of term {term} at index {index} of region {region_id}; another store has applied {} \
              there",
             if committed.term == term {
-                "another one".to_owned()
+                "a different entry".to_owned()
             } else {
                 format!("one of term {}", committed.term)
             }
@@ -119,7 +124,7 @@ fn applied(world: &mut World, store: StoreId, region_id: u64, index: Index) -> V
     })
 }
 
-/// `store` is the first to apply this entry.
+/// Checks an entry that `store` is the first to apply, and records it as committed.
 fn commit(world: &mut World, store: StoreId, region_id: u64, slot: Slot) -> Verdict {
     let LogId { index, term } = LogId { index: slot.entry.index, term: slot.entry.term };
     quorum::on_commit(world, store, region_id, &slot.entry)?;
@@ -156,14 +161,15 @@ fn command(entry: &proto::eraftpb::Entry) -> Option<RaftCmdRequest> {
     if data.is_empty() { None } else { RaftCmdRequest::decode(data).ok() }
 }
 
-/// The command `id` takes effect.
+/// Checks that the command `id`, which takes effect now, has not taken effect or been rejected before.
 fn once(world: &mut World, store: StoreId, id: u64, place: (u64, Index)) -> Verdict {
     let other = world.ghost.places.insert(id, place);
     let (region_id, index) = place;
     ensure(other.is_none(), &ANSWER_TRUE, store, || {
         let (_, before) = other.unwrap_or_default();
         format!(
-            "The same command takes effect at index {index} of region {region_id}, and has taken effect at index {before}"
+            "A command takes effect at index {index} of region {region_id}, but already took effect at \
+             index {before}"
         )
     })?;
     let Some(command) = world.ghost.commands.get(&id) else { return Ok(()) };
@@ -173,15 +179,15 @@ fn once(world: &mut World, store: StoreId, id: u64, place: (u64, Index)) -> Verd
             rule: &ANSWER_TRUE,
             node: asked,
             seen: format!(
-                "Store {asked} has answered a command with \"{error}\", which promises that it has no effect; now it takes effect, at \
-                 index {index} of region {region_id}"
+                "Store {asked} rejected a command with \"{error}\", which guarantees that it has no \
+                 effect, but it now takes effect at index {index} of region {region_id}"
             ),
         }),
         _ => Ok(()),
     }
 }
 
-/// The data is what the log says.
+/// Checks that the region's data equals the result of applying the log.
 fn data(world: &World, case: &Case<'_>) -> Verdict {
     let Case { store, region_id, old, new, writes_data } = *case;
     let group = &world.ghost.groups[&region_id];
@@ -199,16 +205,16 @@ fn data(world: &World, case: &Case<'_>) -> Verdict {
         group.committed(index).is_some_and(|entry| entry.request.is_some() && !entry.is_effective)
     });
     let (rule, seen): (&'static Rule, String) = if !writes_data {
-        (&APPLY_ATOMIC, format!("{head} without any of the changes that they make"))
+        (&APPLY_ATOMIC, format!("{head} without writing any of their changes"))
     } else if let Some(index) = (from..to).rev().find(|&index| is_at(index)) {
-        (&APPLY_ATOMIC, format!("{head}, and the data written with it is only that of index {index}"))
+        (&APPLY_ATOMIC, format!("{head}, but the data in the batch only reflects the log up to index {index}"))
     } else if let Some(index) = (to + 1..=group.commit()).find(|&index| is_at(index)) {
-        (&APPLY_ATOMIC, format!("{head}, and the data written with it is already that of index {index}"))
+        (&APPLY_ATOMIC, format!("{head}, but the data in the batch already reflects the log up to index {index}"))
     } else if let Some(index) = refused {
-        let why = format!("entry {index} must not take effect: its epoch or its keys are not the region's");
-        (&CHECKED_AT_APPLY, format!("{head}, and its data is not what the log says; {why}"))
+        let why = format!("entry {index} must not take effect, because its epoch or keys do not match the region");
+        (&CHECKED_AT_APPLY, format!("{head}, and its data does not match the log; {why}"))
     } else {
-        (&SAME_DATA, format!("{head}, and the region's data is not what the log says at index {to}"))
+        (&SAME_DATA, format!("{head}, and the region's data does not match the log at index {to}"))
     };
     ensure(false, rule, store, || seen)
 }

@@ -4,16 +4,16 @@ use kv::raftstore::StoreId;
 
 use super::super::mirror::kv::States;
 
-/// What a batch to kvdb means for one region.
+/// The effect of one kvdb batch on one region.
 pub struct Case<'a> {
-    /// Who has written it.
+    /// The store that wrote the batch.
     pub store: StoreId,
-    /// Region.
+    /// The id of the region.
     pub region_id: u64,
-    /// States before.
+    /// The region's states before the batch.
     pub old: &'a States,
-    /// States after.
+    /// The region's states after the batch.
     pub new: &'a States,
-    /// Whether it changes data of the region.
+    /// Whether the batch changes the region's data.
     pub writes_data: bool,
 }

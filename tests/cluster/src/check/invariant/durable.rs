@@ -1,7 +1,7 @@
-//! R9, R10, R11: a message goes out only when what it promises is on disk (paper, figure 2).
+//! R9, R10, R11: a message is sent only after the state that it depends on is durable (Raft paper, figure 2).
 //!
-//! A peer that has gone on to a higher term, durably, may still send messages of the earlier one: it can never act in that
-//! term again, so that what it said there stays true.
+//! A peer that has persisted a higher term may still send messages of an earlier term. It can never act in
+//! that term again, so those messages stay true.
 
 use ::kv::raftstore::StoreId;
 use proto::eraftpb::{Message, MessageType};
@@ -13,7 +13,7 @@ use super::super::world::{Store, World};
 use super::super::{Verdict, ensure};
 use super::life::is_refusal;
 
-/// `store` sends a message now.
+/// Checks that the term, vote and entries behind the message `sent` are durable on `store`.
 pub fn on_send(world: &mut World, store: StoreId, sent: &RaftMessage) -> Verdict {
     use MessageType::*;
     if is_refusal(sent) && world.ghost.buried.contains_key(&(store, sent.region_id)) {
@@ -28,7 +28,7 @@ pub fn on_send(world: &mut World, store: StoreId, sent: &RaftMessage) -> Verdict
     let disk = view.durable_raft.get(&region_id).map(|group| group.hard_state()).unwrap_or_default();
     ensure(disk.term >= message.term, &TERM_DURABLE, store, || {
         format!(
-            "Store {store} sends {}, and the term of region {region_id} that is safe in its raftdb is {}",
+            "Store {store} sends {}, but the durable term of region {region_id} in its raftdb is {}",
             words::message(sent),
             disk.term
         )
@@ -43,7 +43,8 @@ pub fn on_send(world: &mut World, store: StoreId, sent: &RaftMessage) -> Verdict
     };
     ensure(disk.vote == needed, &VOTE_DURABLE, store, || {
         format!(
-            "Store {store} sends {}, and the vote of region {region_id} that is safe in its raftdb is {} (0: none)",
+            "Store {store} sends {}, but the durable vote of region {region_id} in its raftdb is {} (0: \
+             none)",
             words::message(sent),
             view.states(region_id).store_of(disk.vote)
         )
@@ -56,14 +57,15 @@ pub fn on_send(world: &mut World, store: StoreId, sent: &RaftMessage) -> Verdict
 
 fn entries(view: &Store, store: StoreId, sent: &RaftMessage, message: &Message) -> Verdict {
     let region_id = sent.region_id;
-    // What is meant is the entry that the peer sees now: in one term a log never loses what was acknowledged.
+    // Compare with the entry that the peer holds now: within one term, a log never loses an acknowledged
+    // entry.
     let seen = view.raft.get(&region_id).and_then(|group| group.term(message.index));
     let holds = message.index == 0 || view.holds_durably(region_id, message.index, seen);
     ensure(holds, &ENTRIES_DURABLE, store, || {
         let last = view.durable_raft.get(&region_id).map_or(0, |group| group.last_index());
         format!(
-            "Store {store} sends {}, and the log of region {region_id} that is safe in its raftdb does not hold that entry: it \
-             ends at {last}",
+            "Store {store} sends {}, but that entry is not durable in its raftdb: the durable log of \
+             region {region_id} ends at {last}",
             words::message(sent)
         )
     })

@@ -1,6 +1,7 @@
-//! R14, R1 and R4: one vote in a term, one leader in a term, and it holds all that earlier terms have committed.
+//! R14, R1 and R4: one vote per term, one leader per term, and leader completeness.
 //!
-//! A leader of an *old* term may well lack what a later term has committed: it just has not heard of it yet.
+//! A leader of an *old* term may lack entries that a later term has committed, because it has not yet learned
+//! of that term.
 
 use ::kv::raftstore::StoreId;
 use ::raft::Term;
@@ -11,7 +12,8 @@ use raft_tests::check::rules::{LEADER_COMPLETENESS, ONE_LEADER, ONE_VOTE};
 use super::super::world::World;
 use super::super::{Verdict, ensure};
 
-/// `store` sends `message` now. A leader's messages tell that it leads, and that it voted for itself.
+/// Checks the vote that `message` implies. A leader's messages show that it leads and that it voted for
+/// itself.
 pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
     use MessageType::*;
     let region_id = message.region_id;
@@ -26,7 +28,8 @@ pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verd
     ensure(other.is_none(), &ONE_VOTE, store, || {
         let states = world.stores[&store].states(region_id);
         format!(
-            "Store {store} votes for store {} in region {region_id} and term {}, and has voted for store {} in that term",
+            "Store {store} votes for store {} in region {region_id} and term {}, but already voted for \
+             store {} in that term",
             states.store_of(candidate),
             message.term,
             states.store_of(other.unwrap_or_default())
@@ -35,7 +38,8 @@ pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verd
     if candidate == message.from { leads(world, store, region_id, message.term) } else { Ok(()) }
 }
 
-/// `store` leads the region in `term`.
+/// Checks that `store` is the region's only leader in `term`, and holds the entries committed in earlier
+/// terms.
 pub fn leads(world: &mut World, store: StoreId, region_id: u64, term: Term) -> Verdict {
     let Some(group) = world.ghost.groups.get_mut(&region_id) else { return Ok(()) };
     let is_new = !group.is_known_leader(term);

@@ -1,4 +1,4 @@
-//! S22: after a failed write or sync, nothing any more.
+//! S22: after a failed write or sync, a store has no further side effects.
 
 use ::kv::raftstore::StoreId;
 use proto::raft_serverpb::RaftMessage;
@@ -9,25 +9,25 @@ use super::super::words;
 use super::super::world::World;
 use super::super::{Verdict, ensure};
 
-/// `store` has written something.
+/// Checks that `store`, which has written to `db`, has had no disk failure.
 pub fn on_write(world: &mut World, store: StoreId, db: Db) -> Verdict {
     silent(world, store, || format!("writes to {}", db.name()))
 }
 
-/// `store` sends a message.
+/// Checks that `store`, which sends `message`, has had no disk failure.
 pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
     silent(world, store, || format!("sends {}", words::message(message)))
 }
 
-/// `store` reports success.
+/// Checks that `store`, which reports success to a client, has had no disk failure.
 pub fn on_success(world: &mut World, store: StoreId) -> Verdict {
-    silent(world, store, || "answers a command with success".to_owned())
+    silent(world, store, || "reports success for a command".to_owned())
 }
 
 fn silent(world: &mut World, store: StoreId, what: impl FnOnce() -> String) -> Verdict {
     let failed = world.store(store).failed;
     ensure(failed.is_none(), &FAIL_STOP, store, || {
         let db = failed.map_or("", Db::name);
-        format!("A write or sync of the {db} of store {store} has failed, and then it {}", what())
+        format!("After a failed write or sync on its {db}, store {store} still {}", what())
     })
 }

@@ -10,7 +10,7 @@ use super::super::world::World;
 use super::super::{Verdict, ensure};
 use super::Case;
 
-/// The states of a region may have changed.
+/// Records new tombstones, and checks that a write does not revive a removed peer.
 pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     let Case { store, region_id, old, new, writes_data } = *case;
     let peer_of = |states: &States| {
@@ -32,13 +32,14 @@ pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     let lives = new.held().is_some() && (writes_data || old != new);
     let is_newer = peer_of(new).is_some_and(|peer| peer > gone);
     ensure(!lives || is_newer, &TOMBSTONE, store, || {
-        format!("Store {store} writes for region {region_id} again, whose peer {gone} here is a tombstone")
+        format!("Store {store} writes to region {region_id} again, although its peer {gone} is a tombstone")
     })
 }
 
-/// `store` sends a message for one of its peers.
+/// Checks that `message` does not come from a destroyed peer.
 pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
-    // Until its states are deleted, a removed peer may say what it has to: the others learn by it that its removal is committed.
+    // A removed peer may send messages until its states are deleted: they tell the other peers that its
+    // removal is committed.
     let gone = world.ghost.buried.get(&(store, message.region_id)).copied();
     let peer = message.from_peer.as_ref().map_or(0, |peer| peer.id);
     ensure(is_refusal(message) || gone.is_none_or(|gone| peer > gone || gone == 0), &TOMBSTONE, store, || {
@@ -49,7 +50,8 @@ pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verd
     })
 }
 
-/// Whether a message refuses a vote. That much a tombstone may say, which tells by it what is committed.
+/// Returns whether `message` rejects a vote or pre-vote. A tombstone may send such a rejection, which carries
+/// the commit index.
 pub fn is_refusal(message: &RaftMessage) -> bool {
     use MessageType::{MsgRequestPreVoteResponse, MsgRequestVoteResponse};
     message.message.as_ref().is_some_and(|message| {
@@ -57,7 +59,7 @@ pub fn is_refusal(message: &RaftMessage) -> bool {
     })
 }
 
-/// Nothing is under way any more.
+/// Checks, at the end of a run, that removed peers have left no log entries or data.
 pub fn at_end(world: &mut World) -> Verdict {
     for (&store, view) in world.stores.iter().filter(|(_, view)| view.is_running) {
         let gone =
@@ -66,7 +68,7 @@ pub fn at_end(world: &mut World) -> Verdict {
         ensure(left.is_none(), &DESTROYED, store, || {
             let (region_id, group) = left.expect("only then");
             format!(
-                "Store {store} still holds {} log entries of region {region_id}, a tombstone",
+                "Store {store} still holds {} log entries of region {region_id}, which is a tombstone",
                 group.log.len()
             )
         })?;

@@ -1,4 +1,4 @@
-//! S17: a region is what its log has made of it, and so is one that was split off.
+//! S17: a region's metadata is the result of applying its log. The same holds for regions created by a split.
 
 use ::kv::raftstore::StoreId;
 use ::raft::Index;
@@ -10,28 +10,29 @@ use super::super::world::World;
 use super::super::{Verdict, ensure};
 use super::Case;
 
-/// The states of a region have changed.
+/// Checks the region metadata that a batch writes against the log.
 pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     let Case { region_id, old, new, .. } = *case;
     let Some(group) = world.ghost.groups.get_mut(&region_id) else { return Ok(()) };
     let Some(region) = new.region.as_ref().and_then(|state| state.region.as_ref()) else { return Ok(()) };
     let (from, to) = (old.applied(), new.applied());
     if to == from {
-        // No entry accounts for it: what the region is now was decided before anybody watched.
+        // No entry accounts for this change, so it is the region's initial state from before the checker
+        // started.
         if !new.has_region_of(old) && group.commit() == to && new.is_normal() {
             group.set_region(to, region.clone());
         }
         return Ok(());
     }
     check(group, case, region)?;
-    // The order of the members is the stores' own choice, and the next split gives out ids by it.
+    // Stores may order the peer list as they like, but the next split assigns peer ids in that order.
     if !new.is_tombstone() && region != group.region() && is_same(region, group.region()) {
         group.set_region(group.commit(), region.clone());
     }
     Ok(())
 }
 
-/// A store has begun to install a snapshot.
+/// Checks the region metadata of a snapshot that a store has begun to install.
 pub fn on_snapshot(world: &World, case: &Case<'_>) -> Verdict {
     let known = world.ghost.groups.get(&case.region_id).zip(case.new.held());
     known.map_or(Ok(()), |(group, region)| check(group, case, region))
@@ -43,17 +44,18 @@ fn check(group: &Group, case: &Case<'_>, region: &Region) -> Verdict {
     let expected = group.region_at(applied);
     let mut found = region.clone();
     if new.is_tombstone() {
-        // A tombstone names, besides the members, the peer that it stands for.
+        // A tombstone lists the removed peer in addition to the members.
         found.peers.retain(|peer| peer.store_id != store);
     }
     ensure(is_same(&found, expected), &LINEAGE, store, || {
         format!(
-            "Store {store} has applied up to entry {applied} of region {region_id}, and says {region:?}; its log says {expected:?}"
+            "Store {store} has applied up to entry {applied} of region {region_id} and records {region:?}, \
+             but the log results in {expected:?}"
         )
     })
 }
 
-/// A region has come to a store without a snapshot: by a split, or by a bootstrap.
+/// Checks the data of a region that a store got from a split or a bootstrap, rather than from a snapshot.
 pub fn on_birth(world: &World, case: &Case<'_>) -> Verdict {
     let Case { store, region_id, new, .. } = *case;
     let group = &world.ghost.groups[&region_id];
@@ -62,12 +64,14 @@ pub fn on_birth(world: &World, case: &Case<'_>) -> Verdict {
     let found = world.stores[&store].kv.digest(region_id);
     ensure(found == expected, &SAME_DATA, store, || {
         format!(
-            "Store {store} has region {region_id} since it was split off, and its data is not what the old region had there"
+            "Store {store} created region {region_id} by a split, but its data differs from the parent \
+             region's data in that range"
         )
     })
 }
 
-/// `store` is the first to apply a split, at this place.
+/// Records the regions created by the split at `index`, which `store` is the first to apply. Their ids must
+/// be new.
 pub fn on_split(
     world: &mut World,
     store: StoreId,
@@ -79,7 +83,8 @@ pub fn on_split(
         let other = world.ghost.groups.insert(id, group);
         ensure(other.is_none(), &LINEAGE, store, || {
             format!(
-                "Entry {index} of region {region_id} splits off region {id}, and there is one of that id already"
+                "Entry {index} of region {region_id} splits off region {id}, but a region with that id \
+                 already exists"
             )
         })?;
     }

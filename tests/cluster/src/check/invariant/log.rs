@@ -1,6 +1,11 @@
-//! What a store writes to raftdb: R3 Log Matching, R5 nothing applied is overwritten, R6 and R7 terms and commit indexes never go
-//! back, S3 the log has no holes and reaches to what it says, S16 nothing is deleted too early, S23 nothing is left
-//! behind the end.
+//! Checks what a store writes to raftdb:
+//!
+//! - R3: Log Matching.
+//! - R5: no applied entry is overwritten.
+//! - R6, R7: the term and the commit index never decrease.
+//! - S3: the log has no gaps and reaches its recorded last index.
+//! - S16: no entry is deleted too early.
+//! - S23: no entry remains after the last index.
 
 use ::kv::raftstore::StoreId;
 use ::raft::Index;
@@ -16,7 +21,7 @@ use super::super::rules::{LOG_GC, NO_LEFTOVERS, RESTARTABLE};
 use super::super::world::World;
 use super::super::{Verdict, ensure};
 
-/// `store` has written `change`. Fills in the digests of its entries.
+/// Checks a `change` that `store` has written to raftdb, and fills in the digests of its entries.
 pub fn on_write(world: &mut World, store: StoreId, region_id: u64, change: &mut Change) -> Verdict {
     let view = world.stores.entry(store).or_default();
     let states = view.kv.states.get(&region_id).cloned().unwrap_or_default();
@@ -55,46 +60,50 @@ fn hard_state(store: StoreId, region_id: u64, old: HardState, group: &Group, sta
     })
 }
 
-/// Entries are deleted because a snapshot stands for them, or because another leader's entries take their place.
+/// Checks that each deleted entry is either covered by the durable truncated index or beyond the new last
+/// index.
 fn deleted(store: StoreId, region_id: u64, change: &Change, group: &Group, durable: &States) -> Verdict {
     let truncated = durable.truncated().index;
     let is_kept = |&&index: &&Index| index > truncated && index <= group.last_index();
     let early = change.deleted.iter().find(is_kept);
     ensure(early.is_none() || durable.is_tombstone(), &LOG_GC, store, || {
         format!(
-            "Store {store} deletes entry {} of region {region_id}, and what is safe in its kvdb says that the log is truncated \
-             at {truncated}, and applied up to {}",
+            "Store {store} deletes entry {} of region {region_id}, but the durable state in its kvdb has \
+             truncated index {truncated} and applied index {}",
             early.copied().unwrap_or_default(),
             durable.applied()
         )
     })
 }
 
-/// The last entry is there, and so is everything that was applied.
+/// Checks that the entry at the last index exists, and that the log reaches the applied index.
 fn reaches(store: StoreId, region_id: u64, group: &Group, states: &States) -> Verdict {
     let (last, truncated) = (group.last_index(), states.truncated().index);
     ensure(last <= truncated || group.log.contains_key(&last), &RESTARTABLE, store, || {
         format!(
-            "Store {store} writes that the log of region {region_id} ends at {last}, and holds no such entry"
+            "Store {store} records that the log of region {region_id} ends at {last}, but holds no such entry"
         )
     })?;
     let applied = states.applied();
-    // A peer that a message has created votes, while the split that gives it its region is being applied.
+    // An uninitialized peer may persist a vote while the split that initializes it is being applied.
     let is_newborn = last == 0 && applied == truncated;
     let is_left = group.state.is_none() || !states.is_normal() || is_newborn;
     ensure(is_left || last >= applied, &RESTARTABLE, store, || {
-        format!("Store {store} cuts the log of region {region_id} to {last}, and has applied {applied}")
+        format!("Store {store} shortens the log of region {region_id} to index {last}, but has applied up to \
+             {applied}")
     })
 }
 
-/// Nothing is left behind the last entry, once the Raft state says which that is. Entries may be written before it.
+/// Checks that no entry remains after the last index once the Raft state is written. Entries may be written
+/// before the Raft state.
 fn ends(store: StoreId, region_id: u64, change: &Change, group: &Group) -> Verdict {
     let last = group.last_index();
     let left = group.log.range(last + 1..).next().filter(|_| matches!(change.state, Some(Some(_))));
     ensure(left.is_none(), &NO_LEFTOVERS, store, || {
         let (index, slot) = left.expect("only then");
         format!(
-            "Store {store} writes that the log of region {region_id} ends at {last}, and keeps an entry of term {} at index {index}",
+            "Store {store} records that the log of region {region_id} ends at {last}, but keeps an entry \
+             of term {} at index {index}",
             slot.entry.term
         )
     })
@@ -117,10 +126,10 @@ fn written(
     let hole = change.written.iter().map(|slot| slot.entry.index).find(|&index| !is_joined(index));
     ensure(hole.is_none(), &RESTARTABLE, store, || {
         let index = hole.unwrap_or_default();
-        format!("Store {store} writes entry {index} of region {region_id}, and holds no entry {}", index - 1)
+        format!("Store {store} writes entry {index} of region {region_id}, but holds no entry {}", index - 1)
     })?;
     let Some(ghost) = ghost else { return Ok(()) };
-    // Whatever follows the new entries changes its meaning with them.
+    // Digests are chained, so the entries after the new ones need new digests too.
     let mut before = match group.log.get(&(first - 1)) {
         Some(slot) => slot.chain,
         None => {

@@ -1,23 +1,23 @@
-//! What must hold at each call that crosses a seam. One file for each promise.
+//! The invariants that are checked at each side effect of a store, one file per topic.
 //!
 //! | file | rules |
 //! |---|---|
-//! | `durable` | R9, R10, R11: on disk before it is said |
-//! | `election` | R1, R4, R14: one leader, one vote, and a leader has all that was committed |
-//! | `log` | R3, R5, R6, R7, S3, S16, S23: what is written to raftdb |
-//! | `apply` | S1, S2, S3, S7, R5: what applying entries writes to kvdb |
-//! | `quorum` | R12: what is committed is safe on a majority |
-//! | `lineage` | S17: regions are what their logs say |
-//! | `snapshot` | S10, S16: snapshots sent, begun and finished |
-//! | `snapshot_file` | S11: files stay as long as they are needed |
+//! | `durable` | R9, R10, R11: state is durable before a message depends on it |
+//! | `election` | R1, R4, R14: one leader and one vote per term, and leader completeness |
+//! | `log` | R3, R5, R6, R7, S3, S16, S23: writes to raftdb |
+//! | `apply` | S1, S2, S3, S7, R5: writes to kvdb when entries are applied |
+//! | `quorum` | R12: committed entries are durable on a majority |
+//! | `lineage` | S17: region metadata follows from the log |
+//! | `snapshot` | S10, S16: sending and installing snapshots |
+//! | `snapshot_file` | S11: snapshot files are kept while they are needed |
 //! | `region` | S4, S6: ranges and epochs |
 //! | `life` | S8, S9: removed peers |
-//! | `restart` | S2, S3: what a store finds when it starts |
-//! | `answer` | S12 to S15: commands and their answers |
-//! | `peer` | R1, R6, R7: what peers show of themselves |
-//! | `fail_stop` | S22: silence after a failure |
+//! | `restart` | S2, S3: the databases at start-up |
+//! | `answer` | S12 to S15: commands and their responses |
+//! | `peer` | R1, R6, R7: the status that peers report |
+//! | `fail_stop` | S22: no side effects after a disk failure |
 //!
-//! S20 is judged here, where batches are taken apart.
+//! This file parses write batches, and checks S20 while doing so.
 
 pub mod answer;
 pub mod apply;
@@ -49,7 +49,7 @@ use super::world::World;
 use super::{Verdict, ensure};
 use case::Case;
 
-/// `store` has written a batch to raftdb.
+/// Checks a batch that `store` has written to raftdb.
 pub fn on_raft_write(world: &mut World, store: StoreId, batch: &WriteBatch) -> Verdict {
     let changes = read_batch(store, Db::Raft, batch)?;
     let mut changes = readable(store, raft::changes(&changes))?;
@@ -60,7 +60,7 @@ pub fn on_raft_write(world: &mut World, store: StoreId, batch: &WriteBatch) -> V
     Ok(())
 }
 
-/// `store` has written a batch to kvdb.
+/// Checks a batch that `store` has written to kvdb.
 pub fn on_kv_write(world: &mut World, store: StoreId, batch: &WriteBatch) -> Verdict {
     let batch = read_batch(store, Db::Kv, batch)?;
     let changes = readable(store, kv::changes(&batch))?;
@@ -93,17 +93,18 @@ pub fn on_kv_write(world: &mut World, store: StoreId, batch: &WriteBatch) -> Ver
         let case = Case { store, region_id, old: &old, new: &new, writes_data: touched.contains(&region_id) };
         life::on_write(world, &case)?;
         snapshot::on_write(world, &case)?;
-        // Before the region is compared with its log: an epoch that was not raised is the plainer complaint.
+        // Check this before comparing the region with its log: "the epoch was not increased" is the clearer
+        // report.
         region::on_write(world, &case)?;
         apply::on_write(world, &case)?;
     }
     Ok(())
 }
 
-/// `store` sends a message.
+/// Checks a message that `store` sends.
 pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
     fail_stop::on_send(world, store, message)?;
-    // That a peer is gone is the store's word, not the peer's.
+    // A tombstone message comes from the store, not from a peer, so the rules for peers do not apply.
     if message.is_tombstone {
         return Ok(());
     }
@@ -127,7 +128,7 @@ fn readable<T>(store: StoreId, read: Result<T, String>) -> Result<T, super::Viol
     read.map_err(|what| super::Violation {
         rule: &OWN_KEYS,
         node: store,
-        seen: format!("Store {store} writes what it cannot read again: {what}"),
+        seen: format!("Store {store} writes a record that cannot be decoded: {what}"),
     })
 }
 

@@ -1,4 +1,5 @@
-//! What peers show of themselves: R1 one leader in a term, R6 and R7 nothing goes back.
+//! Checks the status that peers report: one leader per term (R1), and terms and indexes never decrease (R6,
+//! R7).
 
 use ::kv::raftstore::StoreId;
 use ::kv::raftstore::context::PeerStatus;
@@ -10,36 +11,36 @@ use super::super::world::World;
 use super::super::{Verdict, ensure};
 use super::election;
 
-/// A peer of `store` shows itself.
+/// Checks the status that a peer of `store` reports.
 pub fn on_peer(world: &mut World, store: StoreId, shown: &PeerStatus) -> Verdict {
     let (region_id, status) = (shown.region.id, shown.raft);
     let view = world.store(store);
     let told = |what: &str| format!("Region {region_id}, {}; {what}", words::status(&shown.region, &status));
-    // Nobody gets so far, and the checks would stumble over it.
+    // No run reaches such values, and they would overflow in the other checks.
     let is_possible = status.last.index.max(status.commit).max(status.term) < u64::MAX / 2;
-    ensure(is_possible, &COMMIT_MONOTONIC, store, || told("that cannot be"))?;
+    ensure(is_possible, &COMMIT_MONOTONIC, store, || told("an index or term is impossibly large"))?;
     match view.peers.insert(region_id, status).filter(|last| last.id == status.id) {
         Some(last) => {
             ensure(status.term >= last.term, &TERM_MONOTONIC, store, || {
-                told(&format!("its term was {}", last.term))
+                told(&format!("its term was previously {}", last.term))
             })?;
             let grows = status.commit >= last.commit && status.applied >= last.applied;
             ensure(grows, &COMMIT_MONOTONIC, store, || {
-                told(&format!("it had committed {} and applied {}", last.commit, last.applied))
+                told(&format!("it had previously committed {} and applied {}", last.commit, last.applied))
             })?;
         }
         None => {
             let disk = view.raft.get(&region_id).map(|group| group.hard_state()).unwrap_or_default();
             let kept = status.term > disk.term || (status.term == disk.term && status.vote == disk.vote);
-            // A vote may be the first thing that it does after the start.
+            // Casting a vote may be the peer's first action after it starts.
             ensure(kept || disk.vote == 0 && status.term == disk.term, &RESTART, store, || {
                 let vote = words::store_of(&shown.region, disk.vote);
-                told(&format!("on its disk are term {} and vote {vote}", disk.term))
+                told(&format!("its disk holds term {} and vote {vote}", disk.term))
             })?;
         }
     }
     ensure(status.commit <= status.last.index, &COMMIT_MONOTONIC, store, || {
-        told("it has committed more than it has")
+        told("its commit index is beyond its last entry")
     })?;
     if status.role == Role::Leader { election::leads(world, store, region_id, status.term) } else { Ok(()) }
 }

@@ -1,4 +1,4 @@
-//! R12: what is committed is safe on a majority.
+//! R12: a committed entry is durable on a majority.
 
 use ::kv::raftstore::StoreId;
 use proto::eraftpb::{Entry, EntryType};
@@ -8,11 +8,11 @@ use raft_tests::check::rules::COMMITTED_DURABLE;
 use super::super::world::World;
 use super::super::{Verdict, ensure};
 
-/// `store` is the first to apply `entry`.
+/// Checks that `entry`, which `store` is the first to apply, is durable on a majority of voters.
 ///
-/// Who was a member when the entry was committed, is for its leader to say: it may not have applied the last change of its members yet.
-/// It proposes no other before it has. What a member held that is buried by now, nobody can see: it is taken to have held
-/// everything.
+/// The leader may not yet have applied the last membership change when it committed the entry, and proposes
+/// no further change until it has. So a majority of the current or the previous membership is accepted. The
+/// log of a destroyed peer cannot be inspected, so that peer is assumed to have held every entry.
 pub fn on_commit(world: &World, store: StoreId, region_id: u64, entry: &Entry) -> Verdict {
     let (index, term) = (entry.index, entry.term);
     let group = &world.ghost.groups[&region_id];
@@ -29,15 +29,15 @@ pub fn on_commit(world: &World, store: StoreId, region_id: u64, entry: &Entry) -
         holders(region).len() * 2 > voters
     };
     let region = group.region();
-    // A membership change that is just being applied may still be missing from the region as we know it.
+    // The checker's copy of the region may not yet include a membership change that is being applied.
     let is_committed = region.peers.is_empty()
         || is_majority(region)
         || entry.entry_type() == EntryType::EntryConfChange
         || group.region_with_other_members().is_some_and(is_majority);
     ensure(is_committed, &COMMITTED_DURABLE, store, || {
         format!(
-            "Store {store} applies entry {index} (term {term}) of region {region_id}; of its {} stores only {:?} have it safe on \
-             disk",
+            "Store {store} applies entry {index} (term {term}) of region {region_id}, but of the region's \
+             {} stores only {:?} hold it durably",
             region.peers.len(),
             holders(region)
         )

@@ -1,4 +1,4 @@
-//! S4 and S6: regions of a store do not overlap, and an epoch names one region.
+//! S4 and S6: the regions of a store do not overlap, and an epoch identifies one range and membership.
 
 use proto::metapb::Region;
 
@@ -8,12 +8,12 @@ use super::super::world::World;
 use super::super::{Verdict, ensure};
 use super::Case;
 
-/// The states of a region may have changed.
+/// Checks the range and epoch of a region whose metadata a batch has changed.
 pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     let Case { store, region_id, old, new, .. } = *case;
     let Some(region) = new.held().filter(|_| !new.has_region_of(old)) else { return Ok(()) };
     if region.peers.is_empty() {
-        // Not initialised yet: it has no range.
+        // An uninitialized region has no range.
         return Ok(());
     }
     let others = world.store(store).kv.states.iter().filter(|(other, _)| **other != region_id);

@@ -1,4 +1,4 @@
-//! S3 and S2: what a store finds when it starts, after whatever its two databases have lost.
+//! S3 and S2: checks a store's databases at start-up, after they may have lost unsynced writes.
 
 use ::kv::engine::Read;
 use ::kv::raftstore::StoreId;
@@ -10,7 +10,7 @@ use super::super::rules::{RESTARTABLE, SAME_DATA};
 use super::super::world::{Store, World};
 use super::super::{Verdict, Violation, ensure};
 
-/// `store` is about to start with these databases.
+/// Checks the databases with which `store` is about to start.
 pub fn on_open(world: &mut World, store: StoreId, raftdb: &dyn Read, kvdb: &dyn Read) -> Verdict {
     let broken = |what: String| Violation {
         rule: &RESTARTABLE,
@@ -19,14 +19,14 @@ pub fn on_open(world: &mut World, store: StoreId, raftdb: &dyn Read, kvdb: &dyn 
     };
     let mut groups = raft::load(raftdb).map_err(broken)?;
     let kv = Mirror::load(kvdb).map_err(broken)?;
-    // A tombstone that was not safe on disk has never been.
+    // Forget tombstones that were not durable.
     let is_there = |region_id: &u64| kv.states.get(region_id).is_some_and(States::is_tombstone);
     let stays = |&(on, region_id): &(StoreId, u64), _: &mut u64| on != store || is_there(&region_id);
     world.ghost.tombstones.retain(stays);
     world.ghost.buried.retain(stays);
     for (region_id, states) in &kv.states {
         if states.is_tombstone() {
-            // Whatever it still had to say, it will not.
+            // After a restart, a removed peer may no longer send its final messages.
             let gone = world.ghost.tombstones.get(&(store, *region_id)).copied();
             world.ghost.buried.extend(gone.map(|peer| ((store, *region_id), peer)));
             continue;
@@ -36,7 +36,7 @@ pub fn on_open(world: &mut World, store: StoreId, raftdb: &dyn Read, kvdb: &dyn 
         digests(world, *region_id, group, states);
     }
     for (&region_id, states) in &kv.states {
-        // The first store to have the region, bootstrapped before anybody watched.
+        // The first store to have the region may have been bootstrapped before the checker started.
         let (applied, truncated) = (states.applied(), states.truncated());
         let is_fresh = states.is_normal() && applied == truncated.index && kv.digest(region_id) == 0;
         if let Some(region) = states.held().filter(|_| is_fresh) {
@@ -62,13 +62,13 @@ fn fits(store: StoreId, region_id: u64, group: &Group, states: &States) -> Verdi
     }
     let (Some(_), true) = (&states.apply, states.is_normal()) else { return Ok(()) };
     let (applied, last, truncated) = (states.applied(), group.last_index(), states.truncated().index);
-    // A bootstrap or split that was cut short has written kvdb only.
+    // An interrupted bootstrap or split has written only kvdb.
     let is_fresh = last == 0 && applied == truncated;
     ensure(is_fresh || last >= applied, &|| {
-        format!("kvdb has applied up to {applied}, and the log in raftdb ends at {last}")
+        format!("kvdb has applied up to {applied}, but the log in raftdb ends at {last}")
     })?;
     ensure(truncated <= applied, &|| {
-        format!("the log is truncated at {truncated}, and applied up to {applied}")
+        format!("the log is truncated at {truncated}, but applied only up to {applied}")
     })?;
     let hole = (truncated + 1..=last).find(|&index| group.slot(index).is_none());
     ensure(hole.is_none(), &|| {
@@ -77,7 +77,7 @@ fn fits(store: StoreId, region_id: u64, group: &Group, states: &States) -> Verdi
     })?;
     let commit = group.hard_state().commit;
     ensure(is_fresh || commit <= last, &|| {
-        format!("the commit index is {commit}, and the log ends at {last}")
+        format!("the commit index is {commit}, but the log ends at {last}")
     })
 }
 
@@ -101,7 +101,8 @@ fn same_data(world: &World, store: StoreId, region_id: u64, kv: &Mirror, states:
     let expected = group.and_then(|group| group.digest_at(states.applied()));
     ensure(expected.is_none_or(|expected| expected == kv.digest(region_id)), &SAME_DATA, store, || {
         format!(
-            "On the disk of store {store}, the data of region {region_id} is not what the log says at its applied index {}",
+            "On the disk of store {store}, the data of region {region_id} does not match the log at its \
+             applied index {}",
             states.applied()
         )
     })

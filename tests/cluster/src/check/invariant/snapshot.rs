@@ -1,4 +1,4 @@
-//! S10: a snapshot stands for what was committed up to its index, and takes the region there as a whole.
+//! S10: a snapshot holds the committed state at its index, and is installed atomically.
 
 use ::kv::raftstore::StoreId;
 use proto::eraftpb::MessageType;
@@ -9,7 +9,7 @@ use super::super::world::World;
 use super::super::{Verdict, ensure};
 use super::{Case, lineage};
 
-/// `store` sends `message`: a snapshot must be of its own past.
+/// Checks that a snapshot in `message` is at an index that `store` has applied, and has that entry's term.
 pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
     let region_id = message.region_id;
     let Some(message) =
@@ -27,13 +27,13 @@ pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verd
             meta.index, meta.term
         )
     };
-    ensure(meta.index <= applied, &SNAPSHOT, store, || told(format!("and has applied only {applied}")))?;
+    ensure(meta.index <= applied, &SNAPSHOT, store, || told(format!("but has applied only up to {applied}")))?;
     ensure(term.is_none_or(|term| term == meta.term), &SNAPSHOT, store, || {
-        told(format!("where the committed entry is of term {}", term.unwrap_or_default()))
+        told(format!("but the committed entry at that index has term {}", term.unwrap_or_default()))
     })
 }
 
-/// The states of a region, or its data, have changed.
+/// Checks a kvdb write that begins, continues or finishes a snapshot installation.
 pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     let Case { old, new, .. } = *case;
     match (old.is_applying(), new.is_applying()) {
@@ -43,7 +43,8 @@ pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
         }
         (true, true) => ensure(new.apply == old.apply, &SNAPSHOT, case.store, || {
             format!(
-                "Store {} applies entries of region {} up to {} while its data is half that of a snapshot at index {}",
+                "Store {} applies entries of region {} up to {} while it is still installing a snapshot at \
+                 index {}",
                 case.store,
                 case.region_id,
                 new.applied(),
@@ -67,20 +68,21 @@ fn begun(world: &mut World, case: &Case<'_>) -> Verdict {
         )
     };
     ensure(applied > old.applied(), &SNAPSHOT, store, || {
-        told(&format!("and has applied {}", old.applied()))
+        told(&format!("but has already applied up to {}", old.applied()))
     })?;
     ensure(truncated.index == applied, &SNAPSHOT, store, || {
-        told(&format!("and says that the log begins behind {}", truncated.index))
+        told(&format!("but records the truncated index {}", truncated.index))
     })?;
     ensure(new.snapshot.is_some(), &SNAPSHOT, store, || {
         told(
-            "without its Raft state in the same batch: if raftdb loses what follows, the store can neither finish nor go back",
+            "without the snapshot's Raft state in the same batch: if raftdb loses its next write, the \
+             store can neither finish nor undo the installation",
         )
     })?;
     let group = world.ghost.groups.get(&region_id);
     let term = group.and_then(|group| group.term(applied));
     ensure(term.is_none_or(|term| term == truncated.term), &SNAPSHOT, store, || {
-        told(&format!("where the committed entry is of term {}", term.unwrap_or_default()))
+        told(&format!("but the committed entry at that index has term {}", term.unwrap_or_default()))
     })?;
     lineage::on_snapshot(world, case)
 }
@@ -92,8 +94,8 @@ fn finished(world: &mut World, case: &Case<'_>) -> Verdict {
     let found = world.store(store).kv.digest(region_id);
     ensure(expected.is_none_or(|expected| expected == found), &SNAPSHOT, store, || {
         format!(
-            "Store {store} has installed a snapshot of region {region_id} at index {index}, and the data is not what the log says \
-             there: something is missing, or is left over from before"
+            "Store {store} has installed a snapshot of region {region_id} at index {index}, but the data \
+             does not match the log at that index: keys are missing, or old keys remain"
         )
     })
 }

@@ -7,7 +7,7 @@ use super::super::rules::SNAPSHOT_FILE;
 use super::super::world::World;
 use super::super::{Verdict, ensure};
 
-/// Something happens to `file` on `store`.
+/// Counts the readers of `file` on `store`, and checks that it is not deleted while it is needed.
 pub fn on_event(world: &mut World, store: StoreId, file: SnapshotFile, event: FileEvent) -> Verdict {
     let view = world.store(store);
     match event {
@@ -36,6 +36,6 @@ fn deleted(world: &mut World, store: StoreId, file: SnapshotFile) -> Verdict {
     let waiting = view.durable_kv.get(&region_id).filter(|states| states.is_applying());
     let is_needed = received && waiting.is_some_and(|states| states.applied() == index);
     ensure(!is_needed, &SNAPSHOT_FILE, store, || {
-        told("and what is safe in its kvdb still says that it must be installed")
+        told("but the durable state in its kvdb says that it must still be installed")
     })
 }

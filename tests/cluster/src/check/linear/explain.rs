@@ -1,4 +1,5 @@
-//! A verdict in words: which operation cannot be explained, what most likely went wrong, and how far an order gets.
+//! Explains a linearizability violation: the operation that cannot be ordered, the likely cause, and the
+//! longest valid order.
 
 use bytes::Bytes;
 
@@ -6,10 +7,10 @@ use super::super::history::{Answer, Call, DataKey, History, Operation, Outcome, 
 use super::super::observe::Micros;
 use super::prepare::{covers, is_answered};
 
-/// So many operations of the longest order are told.
+/// The number of operations shown from the end of the longest valid order.
 const TOLD: usize = 4;
 
-/// Tells why no order of the operations on `keys` gets past the operation `stuck`.
+/// Explains why no order of the operations on `keys` can include the operation `stuck`.
 pub(super) fn tell(history: &History, keys: &[DataKey], prefix: &[usize], stuck: usize) -> String {
     let operation = &history.operations[stuck];
     let mut told = format!("No order of the operations explains this: {operation}.");
@@ -30,7 +31,7 @@ pub(super) fn tell(history: &History, keys: &[DataKey], prefix: &[usize], stuck:
     told
 }
 
-/// What is wrong with each value that the operation was told, as far as simple reasons go.
+/// Returns a simple explanation, where one exists, for each wrong value that `operation` returned.
 fn diagnoses(history: &History, keys: &[DataKey], operation: &Operation) -> Vec<String> {
     let seen = seen(keys, operation);
     let found: Vec<String> =
@@ -44,7 +45,7 @@ fn diagnoses(history: &History, keys: &[DataKey], operation: &Operation) -> Vec<
     found
 }
 
-/// Keys and values that the operation says were there.
+/// Returns the keys and values that `operation` observed.
 fn seen(keys: &[DataKey], operation: &Operation) -> Vec<(DataKey, Option<Bytes>)> {
     match (&operation.call, &operation.outcome) {
         (Call::Get { key }, Outcome::Ok(Answer::Value(value))) if keys.contains(key) => {
@@ -62,7 +63,7 @@ fn seen(keys: &[DataKey], operation: &Operation) -> Vec<(DataKey, Option<Bytes>)
     }
 }
 
-/// A write of a key: an operation that set it, or might have, and what to.
+/// An operation that wrote or may have written a key, and the value that it wrote.
 type Write<'a> = (&'a Operation, Option<&'a Bytes>);
 
 fn writes<'a>(history: &'a History, key: &DataKey) -> Vec<Write<'a>> {
@@ -89,15 +90,17 @@ fn diagnose(history: &History, reader: &Operation, key: &DataKey, value: Option<
                 format!("The only write of {told} to {key} was refused as without effect ({refused}).")
             }
             None if value.is_none() => format!("{key} was never absent."),
-            None => format!("Nobody ever wrote {told} to {key}."),
+            None => format!("No client ever wrote {told} to {key}."),
         });
     }
     if !is_initial
         && mine.iter().filter(|write| effective(write)).all(|write| write.0.invoked > reader.returned)
     {
-        return Some(format!("{key} = {told} was asked for only later: the answer comes from the future."));
+        return Some(format!("The write {key} = {told} was requested only after this response: the value comes from the \
+             future."));
     }
-    // The last moment at which the value may have been written, if all its writers have ended; none: it was there first.
+    // The latest time at which the value may have been written, if all its writes have ended. `None` means
+    // that it is the initial value.
     let written =
         match mine.iter().filter(|write| effective(write)).map(|write| ended(history, key, write)).max() {
             Some(at) => Some(at?),
@@ -115,7 +118,7 @@ fn diagnose(history: &History, reader: &Operation, key: &DataKey, value: Option<
         (Some(_), Some(_)) => "stale",
     };
     Some(format!(
-        "{key} = {told} is {what}: it was certain {} before this was asked for that another write had come after it ({by}).",
+        "{key} = {told} is {what}: {} before this request, another write had certainly replaced it ({by}).",
         milliseconds(reader.invoked - end)
     ))
 }
@@ -124,8 +127,8 @@ fn effective_ref<'a>(effective: &'a impl Fn(&&Write<'_>) -> bool) -> impl FnMut(
     move |write| effective(write)
 }
 
-/// When a write had taken effect for certain: it was answered, or its value was seen and is nobody else's. `None` if it may
-/// still take effect.
+/// Returns the time by which `write` had certainly taken effect: it was acknowledged, or a read saw its
+/// unique value. Returns `None` if it may still take effect.
 fn ended(history: &History, key: &DataKey, write: &Write<'_>) -> Option<Micros> {
     let answered = is_answered(write.0).then_some(write.0.returned);
     let same = writes(history, key).into_iter().filter(|other| other.1 == write.1).count();

@@ -1,21 +1,22 @@
-//! Is there one order of all operations, within their times, that explains every answer? (Herlihy and Wing's linearizability.)
+//! A linearizability checker (Herlihy and Wing): it searches for one order of all operations that respects
+//! their real-time order and explains every response.
 //!
-//! The checker looks at nothing but what clients saw: it knows no log, no leader, no store. It is the algorithm of Wing and
-//! Gong with Lowe's memory of what was tried, in three steps:
+//! The checker uses only what clients observed, and knows nothing of logs, leaders or stores. It implements
+//! the algorithm of Wing and Gong with Lowe's memoization:
 //!
-//! 1. **Key by key.** A history is linearizable only if it is for every key alone; and if no operation concerns two keys, that
-//!    is enough (Herlihy and Wing's locality). A scan counts as one get for each key of its range.
-//! 2. **Joined by scans.** Keys that some scan saw together are then judged together, as one object: that finds the torn scan,
-//!    every part of which is right at some moment, but not all at one.
-//! 3. Both with a **budget**: if it runs out the verdict is [`Verdict::Unknown`], which is neither good nor bad, and must be
-//!    counted and shown, never taken for good.
+//! 1. **Each key is checked alone.** This is necessary for linearizability, and sufficient if no operation
+//!    accesses two keys (Herlihy and Wing's locality). A scan counts as one get for each key in its range.
+//! 2. **Keys that a scan saw together are checked as one object.** This finds a torn scan, in which each pair
+//!    was current at some moment but never all at once.
+//! 3. **Both searches have a step budget.** If it runs out, the result is [`Verdict::Unknown`]. Callers must
+//!    count and report that result, and never treat it as a pass.
 //!
-//! | file | what it tells |
+//! | file | contents |
 //! |---|---|
-//! | `prepare.rs` | from operations to what the search needs; operations of unknown outcome |
-//! | `search.rs` | the search itself |
-//! | `explain.rs` | a verdict in words |
-//! | `breakage.rs` | planted bugs, with which the checker's tests are tested |
+//! | `prepare.rs` | converts operations, including those of unknown outcome, into the search's input |
+//! | `search.rs` | the search |
+//! | `explain.rs` | explains a violation |
+//! | `breakage.rs` | planted bugs that verify the checker's own tests |
 
 mod breakage;
 mod explain;
@@ -37,38 +38,38 @@ use breakage::{Breakage, broken};
 use prepare::Component;
 use search::Found;
 
-/// Steps of the search that are enough for every history within the limits that the simulation keeps (at most eight clients, a
-/// hundredth of the outcomes unknown).
+/// A step budget that suffices for every history within the simulation's limits: at most eight clients, and 1
+/// % of outcomes unknown.
 pub const BUDGET: u64 = 2_000_000;
 
-/// What the checker has found out.
+/// The result of the linearizability check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// There is such an order.
+    /// The history is linearizable.
     Ok,
-    /// There is none.
+    /// The history is not linearizable.
     Illegal(Box<Illegal>),
-    /// The budget ran out before either was certain. Not a verdict: count it, and show the count.
+    /// The step budget ran out before the search finished. Callers must count and report this result.
     Unknown {
-        /// Steps that were taken.
+        /// The number of search steps taken.
         steps: u64,
     },
 }
 
-/// Why there is no such order.
+/// The evidence that a history is not linearizable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Illegal {
-    /// Keys on which it fails: one, or those that scans have joined.
+    /// The keys involved: a single key, or the keys that scans connect.
     pub keys: Vec<DataKey>,
-    /// The longest order that was found, from the start: positions in [`History::operations`].
+    /// The longest valid order found, as positions in [`History::operations`].
     pub prefix: Vec<usize>,
-    /// The operation that no order gets past: position in [`History::operations`].
+    /// The operation that no valid order can include, as a position in [`History::operations`].
     pub stuck: usize,
-    /// All that in words.
+    /// A human-readable explanation.
     pub told: String,
 }
 
-/// Judges a history, with so many steps for each search.
+/// Checks whether `history` is linearizable, with at most `budget` steps per search.
 pub fn check(history: &History, budget: u64) -> Verdict {
     let mut undecided = 0;
     for component in prepare::components(history) {
@@ -84,7 +85,8 @@ pub fn check(history: &History, budget: u64) -> Verdict {
     }
 }
 
-/// Key by key first: that is cheap, names the key, and finds nearly everything.
+/// Checks one group of connected keys. Each key is checked alone first, because that is cheap, names the key,
+/// and finds nearly every violation.
 fn judge(history: &History, component: &Component, budget: u64) -> Verdict {
     let joined = component.keys.len() > 1;
     let mut undecided = 0;

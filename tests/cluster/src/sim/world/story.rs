@@ -1,6 +1,6 @@
-//! Tells a run: every event in words.
+//! Formats the events of a run for the event log and the trace viewer.
 //!
-//! Nothing is written down while a run is merely judged. A run that is to be told is run again, with a
+//! Nothing is recorded during a normal run. To produce an event log, the run is repeated with a
 //! [`Recorder`](harness::record::Recorder).
 
 use harness::links::{MOST_PEERS, Report};
@@ -22,15 +22,16 @@ use crate::check::observe::Db;
 use crate::check::words;
 use crate::sim::World;
 
-/// Entries of a log that the picture shows.
+/// The number of log entries that the trace viewer shows per store.
 const LOG_SHOWN: u64 = 8;
 
-/// Something that happened, before it is put into words.
+/// An event to be recorded, before it is formatted.
 #[derive(Clone, Copy, Debug)]
 pub enum What<'a> {
     /// A store started.
     Start,
-    /// A store died, and lost so many unsynced batches.
+    /// A store crashed. After a power loss, `raft` and `kv` count the unsynced batches that each database
+    /// lost.
     Crash { power: bool, raft: usize, kv: usize },
     /// A message was sent.
     Send { number: u64, message: &'a RaftMessage },
@@ -38,28 +39,28 @@ pub enum What<'a> {
     Receive { number: u64, message: &'a RaftMessage },
     /// A message was lost.
     Lose { number: u64, to: u64 },
-    /// The transport told of a message's fate.
+    /// The transport reported the outcome of sending a message.
     Report { peer: u64, what: Report },
     /// A database was synced.
     Sync(Db),
-    /// A store told of something.
+    /// A store reported an event.
     Event(&'a StoreEvent),
     /// A fault began.
     Fault(&'a Fault),
     /// A fault ended.
     Mended(&'a Fault),
-    /// A paused store goes on.
+    /// A paused store resumed.
     Resume,
     /// All faults end.
     Heal,
-    /// Leadership is asked to move.
+    /// A leader transfer was requested.
     Transfer { to: u64 },
-    /// A region is asked to change.
+    /// An admin command was sent to a region.
     Change { region: u64, admin: &'a AdminCommand },
 }
 
 impl What<'_> {
-    /// The region that it concerns; 0 if that is no single one.
+    /// Returns the id of the region that the event concerns, or 0 if it concerns no single region.
     fn region(self) -> u64 {
         match self {
             What::Send { message, .. } | What::Receive { message, .. } => message.region_id,
@@ -80,12 +81,14 @@ impl What<'_> {
 }
 
 impl World<'_> {
-    /// States of all peers of a store before some work, if the run is written down.
+    /// Returns the status of all peers of store `i`, for a later call to `told_work`. Empty if the run is not
+    /// recorded.
     pub fn before(&self, i: usize) -> Vec<PeerStatus> {
         if self.recorder.is_some() { self.peers(i) } else { Vec::new() }
     }
 
-    /// Writes an event down, if the run is written down. `usize::MAX` stands for the surroundings.
+    /// Records an event at store `i` if the run is recorded. Pass `usize::MAX` for an event that belongs to
+    /// no store.
     pub fn told(&mut self, i: usize, what: What<'_>) {
         if self.recorder.is_none() {
             return;
@@ -94,7 +97,7 @@ impl World<'_> {
         self.write_down((i, what.region()), kind, text, weighty);
     }
 
-    /// Writes down what a duty has changed.
+    /// Records how the peers of store `i` have changed since `before`, as a result of `duty`.
     pub fn told_work(&mut self, i: usize, duty: Duty, before: Vec<PeerStatus>) {
         if before.is_empty() {
             return;
@@ -118,22 +121,22 @@ impl World<'_> {
         }
     }
 
-    /// Writes down what a client asks for, or what it was told.
+    /// Records a client's request (if `asks` is true) or its outcome.
     pub fn tell_client(&mut self, at: usize, asks: bool, outcome: Option<&Outcome>) {
         if self.recorder.is_none() {
             return;
         }
         let Some((name, call, store)) = self.clients.asking(at) else { return };
         let text = match outcome {
-            _ if asks => format!("client {name} asks n{}: {call}", store + 1),
-            Some(Outcome::Ok(answer)) => format!("client {name} is told: {call} → {answer}"),
-            Some(Outcome::Unknown) => format!("client {name} does not know what became of: {call}"),
+            _ if asks => format!("client {name} sends to n{}: {call}", store + 1),
+            Some(Outcome::Ok(answer)) => format!("client {name} receives: {call} → {answer}"),
+            Some(Outcome::Unknown) => format!("client {name} does not learn the outcome of: {call}"),
             Some(Outcome::Failed) | None => format!("client {name} gives up: {call}"),
         };
         self.write_down((store, 0), EventKind::Client, text, true);
     }
 
-    /// The call that broke a promise, or panicked, matters, whatever it looked like.
+    /// Records the call that violated a rule or panicked, so that the event log always shows it.
     pub fn tell_last(&mut self) {
         let Some(i) = (self.doing.node as usize).checked_sub(1) else { return };
         let text = self.doing.call.clone();
@@ -142,7 +145,7 @@ impl World<'_> {
         }
     }
 
-    /// `place` is the position of a store, and one of its regions or 0.
+    /// Records an event. `place` holds the index of a store, and the id of one of its regions or 0.
     fn write_down(&mut self, place: (usize, u64), kind: EventKind, text: String, weighty: bool) {
         let Some(mut recorder) = self.recorder.take() else { return };
         recorder.push(self.event(place, kind, text), weighty);
@@ -184,13 +187,13 @@ impl World<'_> {
     }
 }
 
-/// Last entry of the log that a power loss would leave.
+/// Returns the last log index of `region` that would survive a power loss.
 fn durable_index(machine: &Machine, region: u64) -> u64 {
     let state = states::load_raft_state(&machine.raft.safe_image(), region).ok().flatten();
     state.map_or(0, |state| state.last_index)
 }
 
-/// Index and term of the last entries that a store has written.
+/// Returns the index and term of the last few entries that a store has written for `region`.
 fn last_entries(machine: &Machine, region: u64, status: &Status) -> Vec<(u64, u64)> {
     let image = machine.raft.image();
     let last = states::load_raft_state(&image, region).ok().flatten().map_or(0, |state| state.last_index);
@@ -202,10 +205,10 @@ fn last_entries(machine: &Machine, region: u64, status: &Status) -> Vec<(u64, u6
 fn in_words(what: What<'_>) -> (EventKind, String, bool) {
     match what {
         What::Start => (EventKind::Start, "starts".to_owned(), true),
-        What::Crash { power: false, .. } => (EventKind::Crash, "dies".to_owned(), true),
+        What::Crash { power: false, .. } => (EventKind::Crash, "crashes".to_owned(), true),
         What::Crash { raft, kv, .. } => {
             let text =
-                format!("loses its power: {raft} unsynced batches of raftdb and {kv} of kvdb are lost");
+                format!("loses power: {raft} unsynced raftdb batches and {kv} unsynced kvdb batches are lost");
             (EventKind::Crash, text, true)
         }
         What::Send { number, message } => {
@@ -216,7 +219,7 @@ fn in_words(what: What<'_>) -> (EventKind, String, bool) {
         What::Receive { number, message } => {
             let from = message.from_peer.as_ref().map_or(0, |peer| peer.store_id);
             let kind = EventKind::Receive { message: number, from, name: name(message) };
-            (kind, format!("gets from n{from} {}", described(message)), carries_weight(message))
+            (kind, format!("receives from n{from} {}", described(message)), carries_weight(message))
         }
         What::Lose { number, to } => {
             (EventKind::Lose { message: number, to }, format!("the message to n{to} is lost"), false)
@@ -224,17 +227,17 @@ fn in_words(what: What<'_>) -> (EventKind, String, bool) {
         What::Report { peer, what } => {
             let what = match what {
                 Report::Unreachable => "cannot be reached",
-                Report::SnapshotArrived => "got the snapshot",
-                Report::SnapshotLost => "did not get the snapshot",
+                Report::SnapshotArrived => "received the snapshot",
+                Report::SnapshotLost => "did not receive the snapshot",
             };
-            (EventKind::Tick, format!("hears that {} {what}", peer_name(peer)), what != "cannot be reached")
+            (EventKind::Tick, format!("learns that {} {what}", peer_name(peer)), what != "cannot be reached")
         }
         What::Sync(db) => (EventKind::Sync, format!("syncs {}", db.name()), false),
         What::Event(event) => (EventKind::Tick, told_event(event), true),
         What::Fault(fault) => (EventKind::Fault, fault_in_words(fault), true),
-        What::Mended(fault) => (EventKind::Fault, format!("over: {}", fault_in_words(fault)), true),
-        What::Resume => (EventKind::Fault, "goes on".to_owned(), true),
-        What::Transfer { to } => (EventKind::Client, format!("is asked to hand over to n{to}"), true),
+        What::Mended(fault) => (EventKind::Fault, format!("fault ends: {}", fault_in_words(fault)), true),
+        What::Resume => (EventKind::Fault, "resumes".to_owned(), true),
+        What::Transfer { to } => (EventKind::Client, format!("is asked to transfer leadership to n{to}"), true),
         What::Change { region, admin } => {
             (EventKind::Client, format!("is asked to change region {region}: {admin:?}"), true)
         }
@@ -247,30 +250,30 @@ fn told_event(event: &StoreEvent) -> String {
         StoreEvent::PeerStarted { region_id, .. } => format!("{}its peer starts", of_region(*region_id)),
         StoreEvent::RoleChanged { region_id, term, role, leader_id, .. } => {
             let (role, leader) = (role_name(*role), peer_name(*leader_id));
-            format!("{}is {role} in term {term}, led by {leader}", of_region(*region_id))
+            format!("{}is {role} in term {term} (leader: {leader})", of_region(*region_id))
         }
-        StoreEvent::PeerDestroyed { region_id, .. } => format!("{}has ended its peer", of_region(*region_id)),
+        StoreEvent::PeerDestroyed { region_id, .. } => format!("{}has destroyed its peer", of_region(*region_id)),
         StoreEvent::ReplicaDiffers { region_id, index, .. } => {
-            format!("{}differs from the majority at {index}", of_region(*region_id))
+            format!("{}differs from the majority at index {index}", of_region(*region_id))
         }
         StoreEvent::Deserted { region_id } => {
-            format!("{}gives up what was proposed, as nobody leads", of_region(*region_id))
+            format!("{}abandons its proposals because the region has no leader", of_region(*region_id))
         }
         StoreEvent::RegionSplit { region_id, parts } => {
             let parts: Vec<u64> = parts.iter().map(|part| part.id).collect();
             format!("{}is split into {parts:?}", of_region(*region_id))
         }
         StoreEvent::SnapshotGenerated { region_id, index } => {
-            format!("{}has made a snapshot at {index}", of_region(*region_id))
+            format!("{}has generated a snapshot at index {index}", of_region(*region_id))
         }
         StoreEvent::SnapshotInstalled { region_id, index } => {
-            format!("{}has installed a snapshot at {index}", of_region(*region_id))
+            format!("{}has installed a snapshot at index {index}", of_region(*region_id))
         }
         StoreEvent::LogCompacted { region_id, index } => {
             format!("{}has deleted its log up to {index}", of_region(*region_id))
         }
         StoreEvent::Fatal { reason } => format!("stops: {reason}"),
-        #[expect(unreachable_patterns, reason = "stores may come to tell more")]
+        #[expect(unreachable_patterns, reason = "StoreEvent may gain variants")]
         other => format!("{other:?}"),
     }
 }
@@ -279,7 +282,7 @@ fn described(message: &RaftMessage) -> String {
     format!("{}{}", of_region(message.region_id), words::message(message))
 }
 
-/// In front of what concerns a region, if there are several.
+/// Returns the prefix `region N: ` for a line of the event log, or an empty string for the initial region.
 pub fn of_region(region: u64) -> String {
     if region == REGION { String::new() } else { format!("region {region}: ") }
 }
@@ -289,7 +292,8 @@ fn name(message: &RaftMessage) -> String {
     kind.map_or("?", |kind| kind.as_str_name()).to_owned()
 }
 
-/// Heartbeats and answers to them fill a story without telling anything.
+/// Returns whether `message` is worth showing. Heartbeats and their responses would only clutter the event
+/// log.
 fn carries_weight(message: &RaftMessage) -> bool {
     let kind = message.message.as_ref().map(|message| message.msg_type());
     !matches!(kind, Some(MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse))
@@ -302,7 +306,7 @@ fn changes(before: &PeerStatus, after: &PeerStatus) -> String {
         changes.push(format!("term {}", new.term));
     }
     if old.role != new.role || old.leader_id != new.leader_id {
-        changes.push(format!("{}, led by {}", role_name(new.role), peer_name(new.leader_id)));
+        changes.push(format!("{} (leader: {})", role_name(new.role), peer_name(new.leader_id)));
     }
     if old.last != new.last {
         changes.push(format!("log ends at {}@{}", new.last.index, new.last.term));
@@ -317,7 +321,7 @@ fn changes(before: &PeerStatus, after: &PeerStatus) -> String {
     let truncated =
         |status: &PeerStatus| status.apply_state.truncated_state.as_ref().map_or(0, |state| state.index);
     if truncated(before) != truncated(after) {
-        changes.push(format!("log starts behind {}", truncated(after)));
+        changes.push(format!("log truncated at {}", truncated(after)));
     }
     if before.applying_snapshot != after.applying_snapshot {
         let what = if after.applying_snapshot { "begins to install" } else { "has installed" };
@@ -328,7 +332,7 @@ fn changes(before: &PeerStatus, after: &PeerStatus) -> String {
 
 fn peer_name(id: u64) -> String {
     match id.checked_sub(peer_of(0)) {
-        None => "nobody".to_owned(),
+        None => "none".to_owned(),
         Some(store) if store <= MOST_PEERS as u64 => format!("n{store}"),
         Some(_) => format!("peer {id}"),
     }
@@ -339,20 +343,20 @@ fn fault_in_words(fault: &Fault) -> String {
     match *fault {
         StoreFault::PowerLoss { node, down_ms } => format!("n{node} is without power for {down_ms} ms"),
         StoreFault::PowerLossAtWrite { node, calls, .. } => {
-            format!("n{node} will lose its power after {calls} more calls to its disks")
+            format!("n{node} will lose power after {calls} more disk operations")
         }
         StoreFault::PowerLossAt { node, point, passes, .. } => {
-            format!("n{node} will lose its power at {} when it has been there {passes} times", point.name())
+            format!("n{node} will lose power at {} after passing that point {passes} times", point.name())
         }
-        StoreFault::AllDown { power: true, down_ms } => format!("nobody has power for {down_ms} ms"),
+        StoreFault::AllDown { power: true, down_ms } => format!("all stores lose power for {down_ms} ms"),
         StoreFault::AllDown { power: false, down_ms } => format!("all stores stop for {down_ms} ms"),
         StoreFault::DiskFailure { node, calls, .. } => {
-            format!("a disk of n{node} will fail after {calls} more calls")
+            format!("a disk of n{node} will fail after {calls} more operations")
         }
-        StoreFault::DeafLeader { for_ms } => format!("nothing reaches the leader for {for_ms} ms"),
+        StoreFault::DeafLeader { for_ms } => format!("all messages to the leader are dropped for {for_ms} ms"),
         StoreFault::Clog { node, for_ms } => format!("messages of n{node} are held back for {for_ms} ms"),
         StoreFault::Rival { for_ms, .. } => {
-            format!("the leader and one other do not hear each other for {for_ms} ms")
+            format!("the link between the leader and one other store is cut for {for_ms} ms")
         }
         StoreFault::SlowDisk { node, write_ms, for_ms } => {
             format!("each write of n{node} takes {write_ms} ms, for {for_ms} ms")
@@ -361,13 +365,13 @@ fn fault_in_words(fault: &Fault) -> String {
             format!("n{node} waits {wait_ms} ms before it applies, for {for_ms} ms")
         }
         StoreFault::Strays { ppm, for_ms } => {
-            format!("messages of the past come again for {for_ms} ms, {ppm} for a million")
+            format!("old messages are replayed for {for_ms} ms, at a rate of {ppm} per million")
         }
         StoreFault::FullDisk { node, room_bytes, for_ms } => {
             format!("the disk of n{node} has {room_bytes} bytes left, for {for_ms} ms")
         }
-        StoreFault::Lost { node } => format!("n{node} is gone for good"),
-        StoreFault::SchedulerRestart => "the scheduler starts again".to_owned(),
+        StoreFault::Lost { node } => format!("n{node} is lost permanently"),
+        StoreFault::SchedulerRestart => "the scheduler restarts".to_owned(),
         StoreFault::Restore(fault) => describe_restore(fault),
     }
 }

@@ -1,4 +1,5 @@
-//! The three acts of the play (see [`harness::patience`]), as a cluster plays them.
+//! Drives a cluster through the three phases of a run (see [`harness::patience`]): faults, recovery, and a
+//! final leader crash.
 
 use std::collections::BTreeMap;
 
@@ -20,48 +21,52 @@ use crate::sim::world::stop::Stop;
 use crate::sim::world::store::Store;
 use crate::sim::world::story::What;
 
-/// Entries that a compacted log may have beyond its thresholds: what came since it was last looked at.
+/// The number of entries by which a compacted log may exceed its thresholds, to allow for entries appended
+/// since the last check.
 const SPARE_ENTRIES: u64 = 40;
 
-/// Somebody asks for everything so often until all agree. In between, what that has set going comes to rest.
+/// The interval between scans that wake hibernating regions until the cluster converges. It is long enough
+/// for the effects of one scan to settle.
 const WAKE_US: u64 = 50 * WATCH_US;
 
-/// Where in the play we are.
+/// The current stage of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// First act.
+    /// Phase 1: faults are injected.
     Chaos,
-    /// Second act: everything works again, and the cluster must agree.
+    /// Phase 2: the faults have ended, and the cluster must converge.
     Settle,
-    /// Clients look at everything, and each writes once.
+    /// Clients read every key, and each client writes once.
     Serve,
-    /// Third act: the leader is dying, and will be back.
+    /// Phase 3: the leader crashes and restarts.
     Fall { leader: usize, life: u64 },
-    /// Logs are compacted in peace.
+    /// The run waits for logs to be compacted.
     Tidy,
-    /// The curtain.
+    /// The run has ended.
     Over,
 }
 
-/// The director.
+/// The state of the driver that moves a run through its stages.
 pub struct Acts {
     stage: Stage,
-    /// The last act has been played.
+    /// Whether the final leader crash has been triggered.
     fell: bool,
-    /// The cluster is not called settled before.
+    /// The earliest time at which the cluster may count as converged.
     settles_at: u64,
-    /// When clients were last asked to serve as witnesses.
+    /// The time at which the current round of final requests was issued, or `u64::MAX` if there is none.
     pub serves_since: u64,
     patience: Patience<Progress>,
-    /// What kept a cluster of many regions from being settled when the director last looked, and how often that has changed.
+    /// With many regions: the obstacle to convergence at the last check, and the number of times that it has
+    /// changed.
     unrest: (String, u64),
-    /// Where the log of each peer begins, by its id; those that have left count as well, or a cluster would seem to go back.
+    /// The truncated index of each peer, by peer id. Removed peers stay in the map, so that the sum never
+    /// decreases.
     log_starts: BTreeMap<u64, u64>,
-    /// Cuts of the plan that are in force.
+    /// The plan's network partitions that are currently in effect.
     pub cuts: Vec<(usize, Vec<(u64, u64)>)>,
 }
 
-/// How far the cluster is; any growth counts.
+/// Counters that measure the cluster's progress. An increase in any of them counts as progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Progress {
     applied: u64,
@@ -92,9 +97,9 @@ impl patience::Progress for Progress {
 }
 
 impl Acts {
-    /// Before the curtain rises.
+    /// Returns the state at the start of a run.
     pub fn new(knobs: &Knobs) -> Acts {
-        // A store whose ticks are long waits as long for whatever it does again, such as sending a snapshot.
+        // Retries, such as resending a snapshot, take longer on a store with long ticks.
         let slowest = knobs.tick_percent.iter().copied().max().unwrap_or(100).max(100);
         let tick_us = TICK_US * slowest / 100;
         Acts {
@@ -109,24 +114,25 @@ impl Acts {
         }
     }
 
-    /// The run has nothing more to show.
+    /// Returns whether the run has ended.
     pub fn is_over(&self) -> bool {
         self.stage == Stage::Over
     }
 
-    /// Nothing new is to begin: the run could end in the middle of it.
+    /// Returns whether the run may end at any moment, so that no new operation should start.
     pub fn is_closing(&self) -> bool {
         self.stage == Stage::Tidy
     }
 
-    /// The faults are over.
+    /// Returns whether the faults have ended.
     pub fn healed(&self) -> bool {
         self.stage != Stage::Chaos
     }
 }
 
 impl World<'_> {
-    /// The director looks at the cluster.
+    /// Inspects the cluster, advances to the next stage if possible, and checks for progress. Runs
+    /// periodically.
     pub fn on_watch(&mut self) -> Result<(), Stop> {
         self.queue.push(self.now + WATCH_US, Event::Watch);
         match self.acts.stage {
@@ -158,7 +164,7 @@ impl World<'_> {
         self.check_progress()
     }
 
-    /// Ends all faults: everything runs, at the speed it should, and every message arrives.
+    /// Ends all faults: every store runs at normal speed, and every message arrives.
     fn heal(&mut self) -> Result<(), Stop> {
         self.told(usize::MAX, What::Heal);
         self.net.links.heal();
@@ -194,7 +200,8 @@ impl World<'_> {
         self.acts.patience.renew(self.now, progress);
     }
 
-    /// Regions that sleep do not notice that their leader is gone. Somebody who asks wakes them up.
+    /// Wakes hibernating regions with a periodic scan, because they do not notice on their own that their
+    /// leader is down.
     fn wake_everybody(&mut self) {
         let is_time = self.now.is_multiple_of(WAKE_US);
         if is_time && self.are_clients_idle() && !self.agrees() {
@@ -203,12 +210,12 @@ impl World<'_> {
         }
     }
 
-    /// Whether no client has anything under way.
+    /// Returns whether no client has a request in flight.
     fn are_clients_idle(&self) -> bool {
         self.clients.are_idle() && self.tellers.are_idle()
     }
 
-    /// The clients look at every key, and each writes one.
+    /// Makes the clients read every key, and makes each client write one.
     fn ask_everything(&mut self) {
         self.acts.serves_since = self.now;
         self.audit();
@@ -222,13 +229,14 @@ impl World<'_> {
         }
     }
 
-    /// Every request is answered, and everybody agrees on what came of it.
+    /// Advances to the next stage once every request has a response and the cluster has converged.
     fn serve(&mut self) -> Result<(), Stop> {
         if let Some(request) = self.clients.unanswered.first()
             && self.layers.liveness
         {
             let seen = format!(
-                "all stores run, every message arrives, and yet after {} ms there is no answer to {request}",
+                "no response after {} ms to {request}, although all stores are running and every message \
+                 arrives",
                 self.plan.knobs.store.timeout_ms
             );
             return Err(Violation { rule: &laws::ANSWERS, node: 0, seen }.into());
@@ -243,7 +251,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// The last requests are under way, clients go idle, and the leader dies in the middle of its work.
+    /// Issues a final write from each client, and arranges for the leader to lose power while it handles
+    /// them.
     fn begin_fall(&mut self, leader: usize) {
         self.acts.fell = true;
         self.acts.serves_since = u64::MAX;
@@ -256,7 +265,8 @@ impl World<'_> {
         self.enter(Stage::Fall { leader, life });
     }
 
-    /// A fuse that did not burn down by itself is helped along.
+    /// Crashes the leader directly if the planned power loss has not triggered, and then waits for it to
+    /// restart.
     fn fall(&mut self, leader: usize, life: u64) {
         if self.stores[leader].life == life && self.stores[leader].is_up() {
             if self.now > self.acts.patience.since + 100_000 || self.are_clients_idle() {
@@ -270,16 +280,16 @@ impl World<'_> {
         }
     }
 
-    /// Everybody follows one leader, has all of its log, and has applied it.
+    /// Returns whether every peer follows its region's leader and has applied the leader's whole log.
     fn agrees(&self) -> bool {
         self.unrest().is_none()
     }
 
-    /// Logs are as short as they should be.
+    /// Returns whether all logs are compacted and the data of removed regions is deleted.
     fn is_tidy(&self) -> bool {
         let knobs = &self.plan.knobs;
         let most = knobs.compact_entries.max(knobs.store.log_gc_count_limit) + SPARE_ENTRIES;
-        // Data of regions that are gone is deleted in the background.
+        // The data of removed regions is deleted in the background.
         let clears =
             |store: &Store| self.scheduler.is_some() && store.is_up() && store.due[Duty::Region as usize];
         if self.stores.iter().any(clears) {
@@ -292,7 +302,8 @@ impl World<'_> {
                     .all(|peer| self.may_rest(&peer) || peer.raft.last.index <= truncated(&peer) + most))
     }
 
-    /// Whether nothing shortens the log of this peer until more is written: its leader got its own by a snapshot, and it is short.
+    /// Returns whether this peer's log may stay uncompacted. With a scheduler, a follower's leader may have a
+    /// short log from a snapshot, and then proposes no compaction until more is written.
     fn may_rest(&self, peer: &PeerStatus) -> bool {
         self.scheduler.is_some() && peer.raft.role != Role::Leader
     }
@@ -300,7 +311,8 @@ impl World<'_> {
     fn progress(&mut self) -> Progress {
         let mut progress = Progress { done: self.clients.done() as u64, ..Progress::default() };
         if self.scheduler.is_some() {
-            // Logs of many regions grow by themselves, and go with their peers: what counts is that something else is in the way.
+            // With many regions, logs grow on their own and disappear with their peers. Count a change in the
+            // obstacle to convergence as progress instead.
             let log_starts: Vec<_> = self.statuses().map(|peer| (peer.peer.id, truncated(&peer))).collect();
             self.acts.log_starts.extend(log_starts);
             progress.truncated = self.acts.log_starts.values().sum();
@@ -316,7 +328,7 @@ impl World<'_> {
         progress
     }
 
-    /// Something must move, or the cluster is stuck.
+    /// Fails the run if the cluster has made no progress for too long.
     fn check_progress(&mut self) -> Result<(), Stop> {
         if self.scheduler.is_some() {
             let unrest = self.unrest().map_or(String::new(), |unrest| unrest.place());
@@ -336,11 +348,11 @@ impl World<'_> {
         Err(Violation { rule, node, seen }.into())
     }
 
-    /// Which promise a cluster breaks in which nothing moves any more.
+    /// Returns the liveness rule that a stuck cluster violates, the store at fault, and a description.
     fn why_stuck(&self) -> (&'static Rule, u64, String) {
         let ms = self.acts.patience.most_ms();
         let state = self.statuses().map(|peer| describe(&peer)).collect::<Vec<_>>().join("; ");
-        let quiet = format!("for {ms} virtual ms, though all stores run and every message arrives: {state}");
+        let quiet = format!("for {ms} virtual ms, although all stores are running and every message arrives: {state}");
         if let Some(unrest) = self.unrest() {
             let (rule, node, seen) = unrest.told();
             return (rule, node, format!("{seen} {quiet}"));
@@ -350,10 +362,10 @@ impl World<'_> {
             return (&laws::COMPACTS, leads, format!("the log is not compacted {quiet}"));
         }
         let waiting = self.clients.under_way().join("; ");
-        (&laws::ANSWERS, leads, format!("{waiting}: no answer {quiet}"))
+        (&laws::ANSWERS, leads, format!("{waiting}: no response {quiet}"))
     }
 
-    /// What must hold when everything has come to rest.
+    /// Runs the checks that apply at the end of a run.
     fn check_end(&mut self) -> Result<(), Stop> {
         self.close_history();
         {

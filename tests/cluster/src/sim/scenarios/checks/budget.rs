@@ -1,4 +1,5 @@
-//! What a run may use up. A livelock or a storm becomes a clear verdict instead of a run without end.
+//! Limits on events, messages and rounds. They turn a livelock or a message storm into a failure instead of
+//! an endless run.
 
 use harness::budget::over_events;
 use harness::rule::Violation;
@@ -9,11 +10,12 @@ use crate::sim::World;
 use crate::sim::world::laws;
 use crate::sim::world::stop::Stop;
 
-/// Rounds of a store's pollers without anything from outside and without an entry applied. A mailbox holds thousands of messages
-/// when a clog gives way, and may be emptied message by message.
+/// The maximum number of poller rounds in which a store gets no external input and applies no entry. It is
+/// high because a mailbox can hold thousands of messages after a clogged link is released, and may be drained
+/// one message per round.
 const ROUNDS: u32 = 20_000;
 impl World<'_> {
-    /// Ends a run that goes on for ever.
+    /// Fails a run that has exceeded its event budget.
     pub fn check_events(&self) -> Result<(), Stop> {
         match over_events(self.cost.events, self.now, self.layers.liveness) {
             None => Ok(()),
@@ -26,7 +28,7 @@ impl World<'_> {
         }
     }
 
-    /// A message is sent.
+    /// Counts a message sent by store `i`, and fails the run on a message storm.
     pub fn spend_message(&mut self, i: usize, message: &RaftMessage) -> Result<(), Stop> {
         if let Some(answer) = &message.message
             && answer.msg_type() == MessageType::MsgAppendResponse
@@ -41,7 +43,7 @@ impl World<'_> {
         }
     }
 
-    /// A store has done a round of work.
+    /// Counts a round of work by store `i`, and fails the run if the store is spinning.
     pub fn spend_round(&mut self, i: usize) -> Result<(), Stop> {
         let applied = self.applied(i);
         if applied != std::mem::replace(&mut self.stores[i].applied, applied) {
@@ -53,7 +55,8 @@ impl World<'_> {
         }
         let node = i as u64 + 1;
         let seen = format!(
-            "n{node}: {ROUNDS} rounds of its pollers and workers since the last tick, message or request, and no entry was applied in them"
+            "n{node} ran {ROUNDS} poller and worker rounds since the last tick, message or request without \
+             applying an entry"
         );
         Err(Violation { rule: &laws::RESTS, node, seen }.into())
     }

@@ -1,5 +1,5 @@
-//! What is demanded of a cluster while the faults go on: a fault of a minority neither stops nor starves the majority, and a
-//! store that returns catches up under load.
+//! Liveness checks during faults: a faulty minority neither stops nor starves the majority, and a store that
+//! returns catches up under load.
 
 use harness::rule::Violation;
 use verdict::{Demand, StoreFault};
@@ -11,7 +11,7 @@ use crate::sim::world::laws;
 use crate::sim::world::stop::Stop;
 
 impl World<'_> {
-    /// A demand of the plan is due.
+    /// Checks the plan's liveness requirement at `index`, which is due now.
     pub fn on_demand(&mut self, index: usize) -> Result<(), Stop> {
         if self.acts.healed() || !self.layers.liveness {
             return Ok(());
@@ -39,11 +39,11 @@ impl World<'_> {
         let held_up = self.status(i).is_none_or(|peer| peer.applying_snapshot);
         let seen = if lacks > lag_entries || held_up {
             format!(
-                "n{node} was back for {spent} virtual ms, with writes going on, and lacks {lacks} of {committed} entries; it was \
-                 sent {sent} snapshots"
+                "n{node} has been back for {spent} virtual ms under a write load, and still lacks {lacks} \
+                 of {committed} entries; it was sent {sent} snapshots"
             )
         } else if sent > snapshots_max {
-            format!("n{node} was sent {sent} snapshots within {spent} virtual ms; {snapshots_max} should do")
+            format!("n{node} was sent {sent} snapshots within {spent} virtual ms; the limit is {snapshots_max}")
         } else {
             return Ok(());
         };
@@ -62,7 +62,7 @@ impl World<'_> {
             if at - last > gap_ms * 1_000 {
                 let kind = if reads { "read" } else { "write" };
                 let seen = format!(
-                    "no {kind} was answered from {} to {} virtual ms, while most stores were well",
+                    "no {kind} succeeded from {} to {} virtual ms, although a majority of stores was healthy",
                     last / 1_000,
                     at / 1_000
                 );
@@ -82,14 +82,14 @@ impl World<'_> {
         });
         let why = if full { "its disk was full" } else { "nothing had failed" };
         let seen = format!(
-            "n{} has stopped at {} virtual ms: {why}",
+            "n{} stopped at {} virtual ms; {why}",
             store.id,
             store.stopped_at.unwrap_or(0) / 1_000
         );
         Err(Violation { rule: &laws::STAYS_UP, node: store.id, seen }.into())
     }
 
-    /// Snapshots that were sent to a store since then.
+    /// Returns the number of snapshots sent to store `i` since `since_ms`.
     fn snapshots_to(&self, i: usize, since_ms: u64) -> u64 {
         let since = since_ms * 1_000;
         self.stores[i].snapshots.iter().filter(|at| **at >= since).count() as u64

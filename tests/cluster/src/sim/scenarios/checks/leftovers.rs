@@ -1,4 +1,4 @@
-//! What a run leaves on the disks that nobody will ever look for.
+//! Checks that a run leaks no log entries on disk.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::sim::world::laws;
 use crate::sim::world::stop::Stop;
 
 impl World<'_> {
-    /// Entries up to the deleted index are gone, wherever the power was cut in between.
+    /// Checks that no entry at or below a region's recorded deletion index remains, wherever power was lost.
     pub fn check_leftovers(&self) -> Result<(), Stop> {
         for store in &self.stores {
             let Some(machine) = &store.machine else { continue };
@@ -29,7 +29,8 @@ impl World<'_> {
                 }
                 let node = store.id;
                 let seen = format!(
-                    "n{node} says that it has deleted the log of region {region} up to {deleted}, and still holds {left} entries of that"
+                    "n{node} records that it has deleted the log of region {region} up to {deleted}, but \
+                     still holds {left} of those entries"
                 );
                 return Err(Violation { rule: &laws::CLEAN, node, seen }.into());
             }

@@ -1,7 +1,9 @@
-//! Weighs what a store holds beyond its data: on its way out, in its mailboxes, in its log, in its files. A run has a budget for it.
+//! Measures the bytes that a store holds besides its data, in outgoing messages, mailboxes, its log and
+//! snapshot files, and checks them against the run's budget.
 //!
-//! Everything is counted the same in each run: what messages and entries are long, not what an allocator makes of
-//! them. Committed entries count once they are handed out: until then they wait on the disk, which only its reserve bounds.
+//! The measurement is deterministic: it uses the lengths of messages and entries, not allocator statistics.
+//! Committed entries count only once they are sent to the apply FSM. Until then they wait on disk, where only
+//! the disk reserve bounds them.
 
 use std::collections::BTreeMap;
 
@@ -15,23 +17,23 @@ use crate::sim::world::laws;
 use crate::sim::world::stop::Stop;
 use crate::witness::answer;
 
-/// How often stores are weighed.
+/// The interval between measurements, in microseconds.
 const WEIGH_US: u64 = 20_000;
 
-/// What a store holds, in bytes.
+/// The bytes that a store holds besides its data, by category.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Held {
-    /// In the mailboxes of its peers.
+    /// Bytes in the mailboxes of the store's peers.
     pub mailboxes: u64,
-    /// Messages that it has sent, on their way.
+    /// Bytes of sent messages that are still in flight.
     pub in_flight: u64,
-    /// Entries that are not committed, as far as it knows.
+    /// Bytes of entries that the store does not know to be committed.
     pub uncommitted: u64,
-    /// Entries that are handed out and not applied.
+    /// Bytes of entries that were sent to the apply FSM and are not yet applied.
     pub unapplied: u64,
-    /// Entries that are applied and still in its log.
+    /// Bytes of applied entries that are still in the log.
     pub log: u64,
-    /// Snapshot files.
+    /// Bytes of snapshot files.
     pub files: u64,
 }
 
@@ -39,20 +41,20 @@ impl Held {
     fn parts(self) -> [(&'static str, u64); 6] {
         [
             ("mailboxes", self.mailboxes),
-            ("messages on their way", self.in_flight),
+            ("messages in flight", self.in_flight),
             ("uncommitted entries", self.uncommitted),
-            ("entries to be applied", self.unapplied),
-            ("the log of what is applied", self.log),
+            ("unapplied entries", self.unapplied),
+            ("applied log entries", self.log),
             ("snapshot files", self.files),
         ]
     }
 
-    /// All of it.
+    /// Returns the total over all categories.
     pub fn sum(self) -> u64 {
         self.parts().iter().map(|(_, bytes)| bytes).sum()
     }
 
-    /// In words, the largest part first.
+    /// Formats the categories, largest first.
     pub fn in_words(self) -> String {
         let mut parts = self.parts();
         parts.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
@@ -61,7 +63,7 @@ impl Held {
 }
 
 impl World<'_> {
-    /// Weighs all stores.
+    /// Measures every store, and fails the run if one exceeds the budget.
     pub fn on_weigh(&mut self) -> Result<(), Stop> {
         self.queue.push(self.now + WEIGH_US, Event::Weigh);
         let most = self.plan.knobs.store.beyond.held_bytes_max;
@@ -71,7 +73,7 @@ impl World<'_> {
             if held.sum() > most && self.layers.invariants {
                 let node = i as u64 + 1;
                 let seen = format!(
-                    "n{node} holds {} bytes, and {most} is the most: {}",
+                    "n{node} holds {} bytes, but the limit is {most}: {}",
                     held.sum(),
                     held.in_words()
                 );
@@ -81,7 +83,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// What a store holds now.
+    /// Measures the bytes that store `i` holds now.
     pub fn held(&mut self, i: usize) -> Held {
         let store = &mut self.stores[i];
         let mut held = Held {
@@ -122,7 +124,7 @@ mod tests {
         let held = Held { log: 3, unapplied: 9, ..Held::default() };
         assert_eq!(held.sum(), 12);
         assert!(
-            held.in_words().starts_with("entries to be applied 9, the log of what is applied 3"),
+            held.in_words().starts_with("unapplied entries 9, applied log entries 3"),
             "{held:?}"
         );
     }

@@ -1,4 +1,4 @@
-//! Whether a cluster in which everything works has come to rest, region by region; and if not, what keeps it.
+//! Checks, region by region, whether a fault-free cluster has converged, and reports what prevents it.
 
 use std::collections::BTreeMap;
 
@@ -16,38 +16,39 @@ use crate::sim::world::laws;
 use crate::sim::world::stop::Stop;
 use crate::sim::world::story::of_region;
 
-/// Entries that may be on their way in a region that makes some all the time.
+/// The number of entries by which a peer may lag in a region that proposes entries continuously.
 const SPARE_ENTRIES: u64 = 8;
 
-/// What keeps a cluster from being settled.
+/// The reason why a cluster has not converged.
 #[derive(Debug)]
 pub enum Unrest {
-    /// Nobody leads a region.
+    /// This region has no leader.
     NoLeader(u64),
-    /// A peer does not follow the leader on another store.
+    /// This peer does not follow the leader, which is on the given store.
     Strays(Box<PeerStatus>, u64),
-    /// A peer has not got as far as its leader, or knows another region.
+    /// This peer lags behind its leader, or has different region metadata.
     Lags(Box<PeerStatus>),
-    /// A member of a region is not there.
+    /// A region (first field) has a member on a store (second field), but that peer does not exist.
     Missing(u64, u64),
-    /// A peer is there that is a member no more.
+    /// This peer still exists although it is no longer a member.
     Removed(Box<PeerStatus>),
-    /// The regions do not cover all keys once.
+    /// These regions do not cover every key exactly once.
     Gap(Vec<Region>),
-    /// The scheduler does not know the region as it is.
+    /// The scheduler does not have the current state of this region.
     Unknown(Box<Region>),
 }
 
 impl World<'_> {
-    /// What keeps the cluster from being settled: everybody follows one leader, has all of its log, and has applied it; the regions
-    /// cover all keys; and the scheduler knows them.
+    /// Returns why the cluster has not converged, or `None` if it has. It has converged when every peer
+    /// follows its leader and has applied its whole log, the regions cover all keys, and the scheduler knows
+    /// every region.
     pub fn unrest(&self) -> Option<Unrest> {
         let mut regions: BTreeMap<u64, Vec<PeerStatus>> = BTreeMap::from([(self.region.id, Vec::new())]);
         for peer in self.statuses() {
             regions.entry(peer.region.id).or_default().push(peer);
         }
         let (mut found, mut lagging) = (Vec::new(), None);
-        // Regions that compare their replicas all the time are never at rest all at once.
+        // Periodic consistency checks keep proposing entries, so the regions are never all idle at once.
         let compares = self.plan.knobs.store.beyond.limits.contains_key("consistency_check_ticks");
         let spare = if compares { SPARE_ENTRIES } else { 0 };
         for (region_id, peers) in regions {
@@ -58,7 +59,7 @@ impl World<'_> {
             if let Some(unrest) = strangeness(leader, &peers) {
                 return Some(unrest);
             }
-            // Logs go on growing a little: who lags is nobody's fault as long as anything else is wrong.
+            // Logs keep growing a little, so report a lagging peer only if nothing else is wrong.
             lagging = lagging.or_else(|| who_lags(leader, &peers, spare));
             found.push(Region::clone(&leader.region));
         }
@@ -76,13 +77,13 @@ impl World<'_> {
         unknown.map(|region| Unrest::Unknown(region.into())).or(lagging)
     }
 
-    /// Stores that have applied the same of a region hold the same of it.
+    /// Checks that replicas with the same applied index hold the same data.
     pub fn check_replicas(&self) -> Result<(), Stop> {
         let mut seen: BTreeMap<(u64, u64), usize> = BTreeMap::new();
         for i in 0..self.stores.len() {
             let Some(machine) = &self.stores[i].machine else { continue };
             for peer in self.peers(i).iter().filter(|peer| !peer.applying_snapshot) {
-                // Peers hear of what they have applied after it is written.
+                // Read the index from kvdb, because a peer learns its applied index only after it is written.
                 let state = states::load_apply_state(&machine.kv.image(), peer.region.id).ok().flatten();
                 let applied = state.unwrap_or_default().applied_index;
                 if let Some(other) = seen.insert((peer.region.id, applied), i) {
@@ -121,7 +122,7 @@ impl World<'_> {
     }
 }
 
-/// Who of a region's peers should not be there, does not follow, or is missing.
+/// Returns the first peer of a region that was removed, does not follow `leader`, or is missing.
 fn strangeness(leader: &PeerStatus, peers: &[PeerStatus]) -> Option<Unrest> {
     for peer in peers {
         if leader.region.peers.iter().all(|member| member.id != peer.peer.id) {
@@ -136,7 +137,8 @@ fn strangeness(leader: &PeerStatus, peers: &[PeerStatus]) -> Option<Unrest> {
     Some(Unrest::Missing(leader.region.id, missing.store_id))
 }
 
-/// Who has not applied all of the leader's log, but for `spare` entries.
+/// Returns the first peer that lags behind `leader` by more than `spare` entries, is installing a snapshot,
+/// or has different region metadata.
 fn who_lags(leader: &PeerStatus, peers: &[PeerStatus], spare: u64) -> Option<Unrest> {
     let last = leader.raft.last;
     let has_all = |peer: &&PeerStatus| {
@@ -150,7 +152,8 @@ fn who_lags(leader: &PeerStatus, peers: &[PeerStatus], spare: u64) -> Option<Unr
 }
 
 impl Unrest {
-    /// Which peer it is about, and how far that is: another place means that something has moved.
+    /// Returns a string that identifies the obstacle and its position. A change in the string means that the
+    /// cluster has made progress.
     pub fn place(&self) -> String {
         match self {
             Unrest::Lags(peer) => {
@@ -160,7 +163,8 @@ impl Unrest {
         }
     }
 
-    /// The promise that a cluster breaks which stays like that, whose fault it is, and what is wrong.
+    /// Returns the rule that the cluster violates if it stays in this state, the store at fault, and a
+    /// description.
     pub fn told(&self) -> (&'static Rule, u64, String) {
         match self {
             Unrest::NoLeader(region) => (&laws::LEADER, 0, format!("region {region} has no leader")),
@@ -173,12 +177,12 @@ impl Unrest {
                 (&laws::CATCHES_UP, node, format!("n{node} does not catch up ({})", describe(peer)))
             }
             Unrest::Missing(region, node) => {
-                (&laws::CATCHES_UP, *node, format!("n{node} has no peer of region {region}, and is a member"))
+                (&laws::CATCHES_UP, *node, format!("n{node} is a member of region {region} but has no peer for it"))
             }
             Unrest::Removed(peer) => {
                 let (node, region) = (peer.peer.store_id, peer.region.id);
                 let seen = format!(
-                    "peer {} of region {region} on n{node} does not go, and is no member",
+                    "peer {} of region {region} on n{node} was removed but has not been destroyed",
                     peer.peer.id
                 );
                 (&laws::GOES, node, seen)
@@ -186,18 +190,18 @@ impl Unrest {
             Unrest::Gap(regions) => {
                 let range = |region: &Region| format!("{:?}..{:?}", region.start_key, region.end_key);
                 let ranges: Vec<String> = regions.iter().map(range).collect();
-                (&laws::COVERS, 0, format!("the regions hold {}", ranges.join(", ")))
+                (&laws::COVERS, 0, format!("the regions do not cover every key exactly once; their ranges are {}", ranges.join(", ")))
             }
             Unrest::Unknown(region) => (
                 &laws::KNOWN,
                 0,
-                format!("the scheduler does not know region {} as it is: {region:?}", region.id),
+                format!("the scheduler does not have the current state of region {}: {region:?}", region.id),
             ),
         }
     }
 }
 
-/// A peer in words.
+/// Formats a peer's role, term and log positions.
 pub fn describe(peer: &PeerStatus) -> String {
     let raft = &peer.raft;
     let installing = if peer.applying_snapshot { ", installing a snapshot" } else { "" };
