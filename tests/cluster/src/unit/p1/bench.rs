@@ -1,4 +1,5 @@
-//! Storage on a workbench: the code under test on an engine of ours, which tells what was done to it.
+//! A fixture that runs the storage under test on a simulated engine, which records accesses and injects
+//! faults.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -20,10 +21,10 @@ use crate::witness::{Evidence, call};
 /// All data, by column family and key.
 pub type Table = BTreeMap<(Cf, Vec<u8>), Vec<u8>>;
 
-/// What the storage's engine is told to do wrong.
+/// A fault to inject into the storage's engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fault {
-    /// Nothing.
+    /// No fault.
     #[default]
     None,
     /// The next write fails.
@@ -32,12 +33,12 @@ pub enum Fault {
     Sync,
 }
 
-/// What happens when a sync begins.
+/// A hook that runs when a sync begins.
 type Meanwhile = Box<dyn FnOnce() + Send>;
 
-/// Storage under test, on a disk.
+/// The storage under test, with its simulated engine.
 pub struct Bench {
-    /// The storage.
+    /// The storage under test.
     pub storage: Arc<StandaloneStorage>,
     engine: Arc<SimEngine>,
     gate: Arc<Watch>,
@@ -45,7 +46,7 @@ pub struct Bench {
     meanwhile: Arc<Mutex<Option<Meanwhile>>>,
 }
 
-/// What is open at the moment, and what was read.
+/// Counters of open snapshots, open iterators, and pairs read.
 #[derive(Default)]
 struct Open {
     snapshots: AtomicUsize,
@@ -53,7 +54,7 @@ struct Open {
     pairs: AtomicUsize,
 }
 
-/// Fails what it is told to, and keeps what could be seen after each write.
+/// An engine hook that injects the requested fault and records every written batch.
 #[derive(Default)]
 struct Watch {
     fault: Mutex<Fault>,
@@ -62,23 +63,24 @@ struct Watch {
 
 const ANSWERED: Promise = Promise::new(
     "handout 1, storage",
-    "every call is answered, once, when it returns: storage on one engine has nothing to wait for",
-    "the client would wait for ever, or take somebody else's answer for its own",
+    "every call invokes its callback exactly once before it returns, because standalone storage has \
+     nothing to wait for",
+    "the client would wait forever, or receive a second response",
 );
 
 const CLOSED: Promise = Promise::new(
     "handout 1, storage",
-    "nothing stays open once its reader is gone: no snapshot, no iterator",
+    "dropping a reader releases its snapshot and iterators",
     "a snapshot keeps every older version of every key on the disk, for as long as it is open",
 );
 
 impl Bench {
-    /// Storage with nothing in it.
+    /// Returns an empty storage.
     pub fn new() -> Bench {
         Bench::on(Disk::default())
     }
 
-    /// Storage on this disk.
+    /// Returns a storage on `disk`.
     pub fn on(disk: Disk) -> Bench {
         let gate = Arc::new(Watch::default());
         let engine = Arc::new(SimEngine::open(disk, gate.clone()));
@@ -88,12 +90,12 @@ impl Bench {
         Bench { storage: Arc::new(StandaloneStorage::new(Arc::new(watched))), engine, gate, open, meanwhile }
     }
 
-    /// Storage that holds this much already.
+    /// Returns a storage that already holds `pairs`.
     pub fn holding(pairs: &[(Cf, &str, &str)]) -> Bench {
         Bench::with(&table_of(pairs))
     }
 
-    /// Storage that holds this table already.
+    /// Returns a storage that already holds `table`.
     pub fn with(table: &Table) -> Bench {
         let engine = SimEngine::open(Disk::default(), Arc::new(OpenGate));
         let mut batch = WriteBatch::new();
@@ -106,27 +108,28 @@ impl Bench {
         Bench::on(engine.disk())
     }
 
-    /// Asks the storage to make these changes.
+    /// Submits `modifies` to the storage, and returns the result.
     pub fn write(&self, modifies: Vec<Modify>) -> Check<StorageResult<()>> {
         story::note(format!("write {}", describe_modifies(&modifies)));
         let answer =
             once(|answer| self.storage.async_write(&Context::default(), 0, modifies, Box::new(answer)))?;
-        story::note(format!("the write is answered {answer:?}"));
+        story::note(format!("the write returns {answer:?}"));
         Ok(answer)
     }
 
-    /// As `write`, of what must succeed.
+    /// Submits `modifies` to the storage, and checks that the write succeeds.
     pub fn write_well(&self, modifies: Vec<Modify>) -> Check {
         let what = describe_modifies(&modifies);
         let answer = self.write(modifies)?;
-        ensure!(ANSWERED, answer.is_ok(), "{what} was answered {answer:?}, and nothing is wrong with it");
+        ensure!(ANSWERED, answer.is_ok(), "the valid write {what} returned {answer:?}");
         Ok(())
     }
 
-    /// Makes two writes, the second by another thread when the sync of the first begins. Says what a power cut could leave
-    /// right after the second was answered.
+    /// Writes `first`, and writes `second` from another thread when the first write's sync begins. Returns
+    /// every state that a power loss could leave right after the second write is acknowledged.
     pub fn write_two(&self, first: Vec<Modify>, second: Vec<Modify>) -> Check<Vec<Table>> {
-        /// A storage that makes one write at a time has the second wait for the first.
+        /// The time to wait for the second write. A storage that serializes writes blocks it until the first
+        /// ends.
         const PATIENCE: Duration = Duration::from_secs(1);
         let what = describe_modifies(&second);
         story::note(format!("while the next write syncs, another thread writes {what}"));
@@ -134,7 +137,7 @@ impl Bench {
         let (tell, told) = mpsc::channel();
         let other = move || {
             let answer = move |answer: StorageResult<()>| {
-                // Nobody listens any more if the test has failed.
+                // The receiver is dropped if the test has failed.
                 let _ = tell.send((answer, engine.disk()));
             };
             storage.async_write(&Context::default(), 0, second, Box::new(answer));
@@ -146,46 +149,46 @@ impl Bench {
             }
         }));
         self.write_well(first)?;
-        // Still there if nothing was synced: then nobody would answer.
+        // If no sync happened, the hook is still set. Drop it, so that the wait below ends immediately.
         drop(lock(&self.meanwhile).take());
         let answer = call(|| told.recv_timeout(10 * PATIENCE).ok());
         let is_fine = matches!(answer, Some((Ok(()), _)));
         let said = answer.as_ref().map(|(answer, _)| answer);
-        ensure!(ANSWERED, is_fine, "two threads wrote at the same time; the second heard {said:?}");
+        ensure!(ANSWERED, is_fine, "two threads wrote at the same time; the second got {said:?}");
         Ok(answer.map(|(_, disk)| left_by_power_cuts(&disk)).unwrap_or_default())
     }
 
-    /// Asks the storage for a reader.
+    /// Opens a reader on the storage.
     pub fn reader(&self) -> Check<Box<dyn Reader>> {
         story::note("open a reader".to_owned());
         let answer = once(|answer| reader::open(&self.storage, answer))?;
         answer
             .map(Witnessed::boxed)
-            .map_err(|error| ANSWERED.broken(format!("asked for a reader, the storage answers {error:?}")))
+            .map_err(|error| ANSWERED.broken(format!("opening a reader failed: {error:?}")))
     }
 
-    /// What the engine holds.
+    /// Returns the engine's contents.
     pub fn table(&self) -> Table {
         table(&call(|| self.engine.image()))
     }
 
-    /// What a power cut leaves, for each number of unsynced batches that can survive it.
+    /// Returns the contents after a power loss, for each number of unsynced batches that can survive.
     pub fn after_power_cuts(&self) -> Vec<Table> {
         left_by_power_cuts(&self.disk())
     }
 
-    /// The disk as it is now.
+    /// Returns a copy of the current disk.
     pub fn disk(&self) -> Disk {
         call(|| self.engine.disk())
     }
 
-    /// Lets the next write or sync of the engine fail.
+    /// Makes the engine's next write or sync fail.
     pub fn fail(&self, fault: Fault) {
         story::note(format!("from now on, the disk fails: {fault:?}"));
         *lock(&self.gate.fault) = fault;
     }
 
-    /// What a reader that looked after each batch saw, from the first batch on.
+    /// Returns the contents that a reader would have seen after each batch, starting from `before`.
     pub fn seen_after_batches(&self, before: &Table) -> Vec<Table> {
         let mut seen = before.clone();
         let batches = call(|| lock(&self.gate.batches).clone());
@@ -203,7 +206,7 @@ impl Bench {
         states.collect()
     }
 
-    /// Pairs that came out of the engine's iterators so far.
+    /// Returns the number of pairs read from the engine's iterators so far.
     pub fn pairs_read(&self) -> usize {
         call(|| self.open.pairs.load(Ordering::SeqCst))
     }
@@ -227,7 +230,7 @@ impl Default for Bench {
     }
 }
 
-/// Calls something that answers by callback, and gives back the answer.
+/// Calls a callback-based function, checks that it invokes the callback exactly once, and returns the result.
 pub fn once<T: Evidence + Send + 'static>(ask: impl FnOnce(Box<dyn FnOnce(T) + Send>)) -> Check<T> {
     let answers = Arc::new(Mutex::new(Vec::new()));
     let kept = answers.clone();
@@ -235,7 +238,7 @@ pub fn once<T: Evidence + Send + 'static>(ask: impl FnOnce(Box<dyn FnOnce(T) + S
         ask(Box::new(move |answer| lock(&kept).push(answer)));
         std::mem::take(&mut *lock(&answers))
     });
-    ensure!(ANSWERED, answers.len() == 1, "a call was answered {} times", answers.len());
+    ensure!(ANSWERED, answers.len() == 1, "a call invoked its callback {} times instead of once", answers.len());
     Ok(answers.pop().expect("one answer"))
 }
 
@@ -250,12 +253,12 @@ pub fn delete(cf: Cf, key: &str) -> Modify {
     Modify::Delete { cf, key: Bytes::copy_from_slice(key.as_bytes()) }
 }
 
-/// A table with these pairs.
+/// Returns a table with these pairs.
 pub fn table_of(pairs: &[(Cf, &str, &str)]) -> Table {
     pairs.iter().map(|(cf, key, value)| ((*cf, key.as_bytes().to_vec()), value.as_bytes().to_vec())).collect()
 }
 
-/// What a table is after these changes.
+/// Returns `table` with `modifies` applied.
 pub fn changed(mut table: Table, modifies: &[Modify]) -> Table {
     for modify in modifies {
         match modify {
@@ -273,7 +276,7 @@ pub fn changed(mut table: Table, modifies: &[Modify]) -> Table {
     table
 }
 
-/// A table in words.
+/// Formats a table for a report.
 pub fn describe_table(table: &Table) -> String {
     if table.is_empty() {
         return "nothing".to_owned();
@@ -284,7 +287,7 @@ pub fn describe_table(table: &Table) -> String {
     listed(table.iter().map(pair), " ")
 }
 
-/// The first of them, and how many more there are.
+/// Joins the first 80 `words` with `between`, and appends the number of those omitted.
 fn listed(words: impl ExactSizeIterator<Item = String>, between: &str) -> String {
     const MOST: usize = 80;
     let more = words.len().saturating_sub(MOST);
@@ -293,7 +296,7 @@ fn listed(words: impl ExactSizeIterator<Item = String>, between: &str) -> String
     words.join(between)
 }
 
-/// Bytes as a person reads them; long ones are cut.
+/// Formats bytes as escaped text, truncated to 24 bytes.
 pub fn show(bytes: &[u8]) -> String {
     const LONGEST: usize = 24;
     if bytes.is_empty() {

@@ -1,4 +1,5 @@
-//! The tests of TinyKV's project 1 by name and meaning, whole: from the request through handlers and storage to the engine.
+//! End-to-end tests with the names and meaning of TinyKV's project 1 tests. Requests go through the handlers
+//! and storage to the engine.
 
 use bytes::Bytes;
 use kv::engine::Cf;
@@ -11,7 +12,7 @@ use proto::kvrpcpb::{
 use super::bench::{Bench, Table, describe_table, once, show, table_of};
 use crate::unit::{Check, Promise, ensure, story};
 
-/// A store as a client sees it. The names of the column families are the client's.
+/// A client's view of a standalone store. Column families are given by name.
 struct Server {
     bench: Bench,
     service: KvService,
@@ -19,7 +20,7 @@ struct Server {
 
 const NO_TROUBLE: Promise = Promise::new(
     "handout 1, get",
-    "a request that is right is answered without an error",
+    "a valid request succeeds",
     "the client would give up, although nothing is wrong",
 );
 
@@ -37,7 +38,7 @@ impl Server {
         let answer =
             answer.map_err(|error| NO_TROUBLE.broken(format!("RawGet {cf}/{key} fails: {error:?}")))?;
         let fine = answer.error.is_empty() && answer.region_error.is_none();
-        ensure!(NO_TROUBLE, fine, "RawGet {cf}/{key} is answered {answer:?}");
+        ensure!(NO_TROUBLE, fine, "RawGet {cf}/{key} returns {answer:?}");
         Ok(answer)
     }
 
@@ -48,7 +49,7 @@ impl Server {
         story::note(format!("RawPut {cf}/{key}={value}"));
         let answer = once(|answer| self.service.raw_put(request, answer))?;
         let fine = answer.as_ref().is_ok_and(|answer| *answer == RawPutResponse::default());
-        ensure!(NO_TROUBLE, fine, "RawPut {cf}/{key}={value} is answered {answer:?}");
+        ensure!(NO_TROUBLE, fine, "RawPut {cf}/{key}={value} returns {answer:?}");
         Ok(())
     }
 
@@ -57,11 +58,11 @@ impl Server {
         story::note(format!("RawDelete {cf}/{key}"));
         let answer = once(|answer| self.service.raw_delete(request, answer))?;
         let fine = answer.as_ref().is_ok_and(|answer| *answer == RawDeleteResponse::default());
-        ensure!(NO_TROUBLE, fine, "RawDelete {cf}/{key} is answered {answer:?}");
+        ensure!(NO_TROUBLE, fine, "RawDelete {cf}/{key} returns {answer:?}");
         Ok(())
     }
 
-    /// Keys and values of a scan.
+    /// Runs a raw scan, and returns its keys and values.
     fn scan(&self, cf: &str, start: &str, limit: u32) -> Check<Vec<(String, String)>> {
         let request =
             RawScanRequest { start_key: bytes(start), limit, cf: cf.to_owned(), ..RawScanRequest::default() };
@@ -69,7 +70,7 @@ impl Server {
         let answer = once(|answer| self.service.raw_scan(request, answer))?;
         let answer: RawScanResponse =
             answer.map_err(|error| NO_TROUBLE.broken(format!("RawScan {cf}/{start} fails: {error:?}")))?;
-        ensure!(NO_TROUBLE, answer.region_error.is_none(), "RawScan {cf}/{start} is answered {answer:?}");
+        ensure!(NO_TROUBLE, answer.region_error.is_none(), "RawScan {cf}/{start} returns {answer:?}");
         Ok(answer.kvs.iter().map(|KvPair { key, value, .. }| (show(key), show(value))).collect())
     }
 }
@@ -84,22 +85,22 @@ fn pairs(of: &[(&str, &str)]) -> Vec<(String, String)> {
 
 const GET: Promise = Promise::new(
     "handout 1, get",
-    "RawGet answers with the value that the key has",
-    "a store that does not give back what it was given is none",
+    "RawGet returns the key's value",
+    "a store must return what was written to it",
 );
 
 /// TestRawGet1.
 pub fn raw_get() -> Check {
     let server = Server::holding(&[(Cf::Default, "99", "42")]);
     let answer = server.get("default", "99")?;
-    ensure!(GET, answer.value == "42" && !answer.not_found, "99 is 42, and the answer is {answer:?}");
+    ensure!(GET, answer.value == "42" && !answer.not_found, "99 is 42, and the response is {answer:?}");
     Ok(())
 }
 
 const NOT_FOUND: Promise = Promise::new(
     "handout 1, get",
-    "a key that is not there is no error: the answer says not_found, and has no value",
-    "a client could not tell a missing key from a failure, and would try again for ever",
+    "a missing key is not an error: the response sets not_found and has no value",
+    "a client could not tell a missing key from a failure, and would retry forever",
 );
 
 /// TestRawGetNotFound1.
@@ -110,7 +111,7 @@ pub fn raw_get_not_found() -> Check {
         ensure!(
             NOT_FOUND,
             answer.not_found && answer.value.is_empty(),
-            "99 is not there, and the answer is {answer:?}"
+            "99 is not there, and the response is {answer:?}"
         );
     }
     Ok(())
@@ -119,7 +120,7 @@ pub fn raw_get_not_found() -> Check {
 const PUT: Promise = Promise::new(
     "handout 1, put",
     "RawPut sets the key to the value, whether the key was there or not, and changes nothing else",
-    "what the client was told is written would not be there",
+    "an acknowledged write would be missing",
 );
 
 fn check_table(promise: &Promise, server: &Server, expected: &Table) -> Check {
@@ -146,7 +147,7 @@ pub fn raw_put() -> Check {
 
 const READ_YOUR_WRITE: Promise = Promise::new(
     "handout 1, storage",
-    "a read that begins after a write was answered sees that write",
+    "a read that begins after a write was acknowledged sees that write",
     "a client would not find what it has just written",
 );
 
@@ -173,20 +174,20 @@ pub fn raw_get_after_raw_delete() -> Check {
     let server = Server::holding(&[(Cf::Default, "99", "42"), (Cf::Lock, "99", "43")]);
     server.delete("default", "99")?;
     let answer = server.get("default", "99")?;
-    ensure!(READ_YOUR_WRITE, answer.not_found, "99 was removed, and the answer is {answer:?}");
+    ensure!(READ_YOUR_WRITE, answer.not_found, "99 was removed, and the response is {answer:?}");
     let other = server.get("lock", "99")?;
     ensure!(
         READ_YOUR_WRITE,
         other.value == "43",
-        "99 of another family was not removed, and the answer is {other:?}"
+        "99 of another family was not removed, and the response is {other:?}"
     );
     Ok(())
 }
 
 const DELETE: Promise = Promise::new(
     "handout 1, delete",
-    "RawDelete removes the key from its column family and nothing else; that it is not there is no error",
-    "data of somebody else would vanish, or data that must go would stay",
+    "RawDelete removes only the given key from its column family; a missing key is not an error",
+    "other data would vanish, or deleted data would remain",
 );
 
 /// TestRawDelete1.
@@ -200,8 +201,9 @@ pub fn raw_delete() -> Check {
 
 const SCAN: Promise = Promise::new(
     "handout 1, scan",
-    "RawScan answers with the first pairs from its start key on, in the order of their keys, at most as many as asked for",
-    "clients walk a range piece by piece: what one answer leaves out or repeats is lost or done twice",
+    "RawScan returns the first pairs from its start key on, in key order, up to the limit",
+    "clients read a range page by page, so a pair that one response omits or repeats is lost or processed \
+     twice",
 );
 
 fn check_scan(server: &Server, cf: &str, start: &str, limit: u32, expected: &[(&str, &str)]) -> Check {
@@ -209,7 +211,7 @@ fn check_scan(server: &Server, cf: &str, start: &str, limit: u32, expected: &[(&
     ensure!(
         SCAN,
         found == pairs(expected),
-        "the scan should bring {expected:?}, and brought {found:?} ({cf}, from {start}, limit {limit})"
+        "the scan should return {expected:?}, and returned {found:?} ({cf}, from {start}, limit {limit})"
     );
     Ok(())
 }
@@ -248,7 +250,7 @@ pub fn raw_scan_after_raw_delete() -> Check {
     check_scan(&server, "default", "1", 10, &[("1", "233"), ("2", "234"), ("4", "236")])
 }
 
-/// TestIterWithRawDelete1: all but one are removed while a scan could still be looking.
+/// TinyKV's `TestIterWithRawDelete1`: deletes all keys but one while a scan is open.
 pub fn iter_with_raw_delete() -> Check {
     let server = Server::holding(&FIVE);
     let reader = server.bench.reader()?;

@@ -1,4 +1,4 @@
-//! The storage on the real engine, in a directory; and against a map, for as long as it takes.
+//! Tests of the storage on the real engine, and randomized tests against a model.
 
 use std::sync::Arc;
 
@@ -16,7 +16,8 @@ use crate::witness::{Tested, call};
 
 const REOPENED: Promise = Promise::new(
     "handout 1, storage",
-    "once the storage is gone, its engine is closed: the directory can be opened again, and holds what was answered",
+    "dropping the storage closes its engine: the directory can be reopened, and holds all acknowledged \
+     writes",
     "a handle that is kept somewhere keeps the directory locked, so that a store could never start again",
 );
 
@@ -32,10 +33,10 @@ fn read(storage: &Tested<StandaloneStorage>) -> Check<Box<dyn Reader>> {
     let reader = once(|answer| reader::open(storage.inner(), answer))?;
     reader
         .map(Witnessed::boxed)
-        .map_err(|error| REOPENED.broken(format!("asked for a reader, the storage answers {error}")))
+        .map_err(|error| REOPENED.broken(format!("opening a reader failed: {error}")))
 }
 
-/// Write, stop, start again; three times in the same directory.
+/// Writes, closes and reopens the same directory three times.
 pub fn survives_a_restart() -> Check {
     let directory = tempfile::tempdir().expect("a directory for the test");
     let path = directory.path().join("kv");
@@ -54,7 +55,7 @@ pub fn survives_a_restart() -> Check {
         let written = once(|answer| {
             storage.inner().async_write(&Context::default(), 0, changes.to_vec(), Box::new(answer));
         })?;
-        ensure!(REOPENED, written.is_ok(), "a write on a healthy disk is answered {written:?}");
+        ensure!(REOPENED, written.is_ok(), "a write on a healthy disk returns {written:?}");
         story::note("the reader and the storage are dropped".to_owned());
         drop(reader);
         drop(storage);
@@ -64,11 +65,11 @@ pub fn survives_a_restart() -> Check {
 
 const AS_A_MAP: Promise = Promise::new(
     "handout 1, going further",
-    "any history of requests is answered as an ordered map would answer it",
-    "there is no other meaning of get, put, delete and scan",
+    "any sequence of requests returns the same results as an ordered map",
+    "this is the definition of get, put, delete and scan",
 );
 
-/// A few thousand requests on a few keys, compared with a map. Chance is decided by a fixed seed.
+/// Compares 3000 random requests on a few keys with a map. The seed is fixed.
 pub fn answers_as_a_map_does() -> Check {
     const REQUESTS: u64 = 3_000;
     let mut dice = Dice::new(0x7469_6e79, 1);
@@ -100,7 +101,7 @@ pub fn answers_as_a_map_does() -> Check {
     bench.check_closed("all requests")
 }
 
-/// Short keys of few letters, so that requests meet.
+/// Draws a short key from a small alphabet, so that requests often collide.
 fn draw_key(dice: &mut Dice) -> Vec<u8> {
     let length = dice.range(1, 3);
     (0..length).map(|_| dice.pick(b"\x00ab\xff")).collect()
@@ -116,7 +117,7 @@ fn check_put(service: &KvService, map: &mut Table, cf: Cf, key: &[u8], value: u6
         ..RawPutRequest::default()
     };
     let answer = once(|answer| service.raw_put(request, answer))?;
-    ensure!(AS_A_MAP, answer.as_ref().is_ok_and(|a| a.error.is_empty()), "a put is answered {answer:?}");
+    ensure!(AS_A_MAP, answer.as_ref().is_ok_and(|a| a.error.is_empty()), "a put returns {answer:?}");
     map.insert((cf, key.to_vec()), value.into_bytes());
     Ok(())
 }
@@ -126,7 +127,7 @@ fn check_delete(service: &KvService, map: &mut Table, cf: Cf, key: &[u8]) -> Che
     let (key_of, cf_of) = (Bytes::copy_from_slice(key), cf.name().to_owned());
     let request = RawDeleteRequest { key: key_of, cf: cf_of, ..RawDeleteRequest::default() };
     let answer = once(|answer| service.raw_delete(request, answer))?;
-    ensure!(AS_A_MAP, answer.as_ref().is_ok_and(|a| a.error.is_empty()), "a delete is answered {answer:?}");
+    ensure!(AS_A_MAP, answer.as_ref().is_ok_and(|a| a.error.is_empty()), "a delete returns {answer:?}");
     map.remove(&(cf, key.to_vec()));
     Ok(())
 }
@@ -143,7 +144,7 @@ fn check_get(service: &KvService, map: &Table, cf: Cf, key: &[u8]) -> Check {
     ensure!(
         AS_A_MAP,
         right,
-        "{}/{} is {:?}, and the answer is {answer:?}",
+        "{}/{} is {:?}, and the response is {answer:?}",
         cf.name(),
         show(key),
         expected.map(|value| show(value))
@@ -189,17 +190,18 @@ fn check_scan(
     expected.truncate(usize::try_from(limit).expect("a small number"));
     let pair = |pair: &KvPair| (pair.key.to_vec(), pair.value.to_vec());
     let right = answer.as_ref().is_ok_and(|answer| answer.kvs.iter().map(pair).eq(expected.iter().cloned()));
-    ensure!(AS_A_MAP, right, "the scan should bring {expected:?}, and the answer is {answer:?}");
+    ensure!(AS_A_MAP, right, "the scan should return {expected:?}, and the response is {answer:?}");
     Ok(())
 }
 
 const POWER: Promise = Promise::new(
     "handout 1, storage",
-    "after any power cut, the storage holds exactly the writes that were answered, and perhaps one more that was not",
-    "what a client was told would not be true any more",
+    "after any power loss, the storage holds exactly the acknowledged writes, and possibly one \
+     unacknowledged write",
+    "an acknowledged write would be lost",
 );
 
-/// Writes, with a power cut after each of them at every place that one can strike.
+/// Makes random writes, and checks every state that a power loss after each could leave.
 pub fn survives_power_cuts() -> Check {
     let mut dice = Dice::new(0x7469_6e79, 2);
     let mut bench = Bench::new();
@@ -228,7 +230,7 @@ pub fn survives_power_cuts() -> Check {
             ensure!(
                 POWER,
                 legal,
-                "answered was {}; a power cut leaves {}",
+                "the acknowledged data is {}, but a power loss leaves {}",
                 describe_table(if unanswered { &answered } else { &after }),
                 describe_table(&left)
             );

@@ -1,4 +1,5 @@
-//! Get, put and delete by handlers alone: column families, empty values, whole key lengths.
+//! Tests of the get, put and delete handlers without a storage: column families, empty values and key
+//! lengths.
 
 use bytes::Bytes;
 use kv::engine::{Cf, KEY_BYTES_MAX};
@@ -13,11 +14,11 @@ use crate::witness::call;
 
 const FAMILIES: Promise = Promise::new(
     "handout 1, get",
-    "a request means the column family that it names, and an empty name means the default one",
+    "a request uses the column family that it names, and an empty name means the default one",
     "a lock would be read as a value, and a value be overwritten by a lock",
 );
 
-/// One key in three families, each with a value of its own.
+/// Returns a reader with the same key in three column families, each with a different value.
 fn shelf() -> Shelf {
     Shelf::holding(&[(Cf::Default, "k", "d"), (Cf::Lock, "k", "l"), (Cf::Write, "k", "w")])
 }
@@ -64,12 +65,12 @@ fn check_after(promise: &Promise, shelf: &Shelf, modifies: &[Modify], expected: 
     Ok(())
 }
 
-/// Get, put and delete of the same key in each family.
+/// Gets, puts and deletes the same key in each column family.
 pub fn families_are_separate() -> Check {
     for (name, cf, value) in NAMES {
         let shelf = shelf();
         let found = get(&shelf, name, b"k")?;
-        ensure!(FAMILIES, found.value == value, "in {name:?}, k is {value}; the answer is {found:?}");
+        ensure!(FAMILIES, found.value == value, "in {name:?}, k is {value}; the response is {found:?}");
         let mut changed = shelf.after(&[]);
         changed.insert((cf, b"k".to_vec()), b"new".to_vec());
         check_after(&FAMILIES, &shelf, &put(name, b"k", b"new")?, &changed)?;
@@ -81,26 +82,27 @@ pub fn families_are_separate() -> Check {
 
 const EMPTY_VALUE: Promise = Promise::new(
     "handout 1, get",
-    "an empty value is a value: its key is there",
+    "a key with an empty value exists",
     "a client that marks something by an empty value would never find its mark",
 );
 
-/// Put and get of an empty value.
+/// Puts and gets an empty value.
 pub fn empty_value_is_a_value() -> Check {
     let shelf = Shelf::holding(&[(Cf::Default, "empty", "")]);
     let found = get(&shelf, "", b"empty")?;
-    ensure!(EMPTY_VALUE, !found.not_found, "the key has an empty value, and the answer is {found:?}");
+    ensure!(EMPTY_VALUE, !found.not_found, "the key has an empty value, and the response is {found:?}");
     let nothing = Shelf::holding(&[]);
     check_after(&EMPTY_VALUE, &nothing, &put("", b"k", b"")?, &table_of(&[(Cf::Default, "k", "")]))
 }
 
 const ANY_BYTES: Promise = Promise::new(
     "handout 1, put",
-    "keys of 1 to 65535 bytes and values are any bytes, and are kept as they are",
-    "keys of transactions hold zeros and bytes that are no text",
+    "keys of 1 to 65535 bytes and values may contain arbitrary bytes, and are stored unchanged",
+    "the keys of transactions contain zeros and other non-text bytes",
 );
 
-/// Zeros, 255s, no text, the longest key and one that is a byte shorter, a long value; in each family.
+/// Uses zero bytes, 0xff bytes, invalid UTF-8, the two longest key lengths and a long value, in each column
+/// family.
 pub fn keys_and_values_are_any_bytes() -> Check {
     let (longest, long) = (vec![b'k'; KEY_BYTES_MAX], vec![b'v'; 5 << 20]);
     let short = [&b"\x00"[..], b"\xff\xff", b"a\x00b", b"\xc3\x28", &longest, &longest[1..]];
@@ -115,7 +117,7 @@ pub fn keys_and_values_are_any_bytes() -> Check {
             ensure!(
                 ANY_BYTES,
                 found.value == value,
-                "the key is there, and the answer has {}",
+                "the key is there, and the response has {}",
                 show(&found.value)
             );
             check_after(&ANY_BYTES, &shelf, &delete(name, key)?, &Table::new())?;
@@ -126,21 +128,22 @@ pub fn keys_and_values_are_any_bytes() -> Check {
 
 const PASSED_ON: Promise = Promise::new(
     "handout 1, get",
-    "an error of the reader is the handler's error, unchanged",
-    "the client would take the wrong store's ignorance for a missing key",
+    "the handler returns the reader's error unchanged",
+    "the client would mistake a request to the wrong store for a missing key",
 );
 
-/// A key of another region, for get and scan; and a block that cannot be read, at every place of a scan, both ways.
+/// Injects a region error into gets and scans, and a corrupt block at each position of a scan in both
+/// directions.
 pub fn errors_of_the_reader_are_passed_on() -> Check {
     let shelf = shelf().in_trouble(Trouble::Region);
     let request = RawGetRequest { key: Bytes::from_static(b"k"), ..RawGetRequest::default() };
     let answer = call(|| raw::raw_get(&shelf, &request)).err();
-    ensure!(PASSED_ON, answer == Some(elsewhere()), "raw_get answers {answer:?}");
+    ensure!(PASSED_ON, answer == Some(elsewhere()), "raw_get returns {answer:?}");
     for (reverse, key_only) in [(false, false), (true, false), (false, true), (true, true)] {
         let request = RawScanRequest { limit: 5, reverse, key_only, ..RawScanRequest::default() };
         let how = format!("reverse {reverse}, key_only {key_only}");
         let answer = call(|| raw::raw_scan(&shelf, &request)).err();
-        ensure!(PASSED_ON, answer == Some(elsewhere()), "raw_scan ({how}) answers {answer:?}");
+        ensure!(PASSED_ON, answer == Some(elsewhere()), "raw_scan ({how}) returns {answer:?}");
         for bad in 0..3 {
             let held = [(Cf::Default, "a", "1"), (Cf::Default, "b", "2"), (Cf::Default, "c", "3")];
             let shelf = Shelf::holding(&held).in_trouble(Trouble::Corrupt(bad));
@@ -149,7 +152,8 @@ pub fn errors_of_the_reader_are_passed_on() -> Check {
             ensure!(
                 PASSED_ON,
                 told,
-                "of three pairs, that after {bad} could not be read; raw_scan ({how}) answers {answer:?}"
+                "pair {bad} (counting from 0) of three cannot be read, but raw_scan ({how}) returns \
+                 {answer:?}"
             );
         }
     }

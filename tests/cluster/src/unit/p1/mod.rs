@@ -1,11 +1,11 @@
 //! Part 1: standalone storage, and the raw handlers.
 //!
-//! | module | what |
+//! | module | contents |
 //! |---|---|
-//! | `bench.rs` | [`bench::Bench`]: storage on an engine that counts, fails and loses power as a test wishes |
-//! | [`reader`] | the storage's reader, as a judge can follow it |
-//! | [`shapes`] | writes of every shape and size |
-//! | [`shelf`] | [`shelf::Shelf`]: a reader of our own, for handlers without any storage |
+//! | `bench.rs` | [`bench::Bench`]: storage on an engine that counts accesses and injects failures and power loss |
+//! | [`reader`] | a wrapper that records the results of the storage's reader for re-verification |
+//! | [`shapes`] | write batches of every kind and size |
+//! | [`shelf`] | [`shelf::Shelf`]: an in-memory reader, for testing handlers without a storage |
 //! | the others | the tests, by topic |
 
 pub mod bench;

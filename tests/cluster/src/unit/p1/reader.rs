@@ -7,16 +7,16 @@ use proto::kvrpcpb::Context;
 
 use crate::witness::{Tested, call};
 
-/// Asks for a reader.
+/// Opens a reader on `storage`, and passes it to `answer`.
 pub fn open(storage: &StandaloneStorage, answer: Callback<Tested<Box<dyn Reader>>>) {
     storage.async_snapshot(&Context::default(), Box::new(|reader| answer(reader.map(Tested::new))));
 }
 
-/// Stands for a reader, or for one of its scans.
+/// A wrapper that routes each use of a reader, or of one of its scans, through [`call`].
 pub struct Witnessed<T>(Tested<T>);
 
 impl Witnessed<Box<dyn Reader>> {
-    /// As tests take it.
+    /// Wraps `reader` as the trait object that tests use.
     pub fn boxed(reader: Tested<Box<dyn Reader>>) -> Box<dyn Reader> {
         Box::new(Witnessed(reader))
     }

@@ -1,4 +1,4 @@
-//! Readers: one moment, nothing left open, nothing read for nothing.
+//! Tests of readers: a consistent snapshot, no leaked resources, and lazy scans.
 
 use harness::exact::measure;
 use kv::engine::Cf;
@@ -10,9 +10,9 @@ use crate::unit::{Check, Promise, ensure, story};
 
 const ONE_MOMENT: Promise = Promise::new(
     "handout 1, storage",
-    "a reader shows one moment, that of the call that asked for it: all of its reads agree with each other, whatever is \
-     written meanwhile",
-    "a request that reads two keys would see half of somebody's change, and act on a state that never was",
+    "a reader sees a snapshot from the moment it was opened, whatever is written afterwards",
+    "a request that reads two keys would see half of another client's write, and act on a state that never \
+     existed",
 );
 
 fn get(reader: &dyn Reader, cf: Cf, key: &str) -> Check<Option<String>> {
@@ -27,7 +27,7 @@ fn keys(reader: &dyn Reader, cf: Cf) -> Check<Vec<String>> {
     pairs.map(|pair| pair.map(|(key, _)| show(&key)).map_err(|error| failed(error.to_string()))).collect()
 }
 
-/// Gets and scans of one reader, with writes between them.
+/// Interleaves one reader's gets and scans with writes.
 pub fn reader_is_one_moment() -> Check {
     let bench = Bench::holding(&[(Cf::Default, "a", "1"), (Cf::Default, "b", "1"), (Cf::Lock, "a", "1")]);
     let reader = bench.reader()?;
@@ -48,25 +48,25 @@ pub fn reader_is_one_moment() -> Check {
     ensure!(
         ONE_MOMENT,
         seen.iter().all(|value| *value == one) && get(&*reader, Cf::Default, "c")?.is_none(),
-        "everything was 1 when the reader came, then all was changed; it saw {seen:?}"
+        "all values were 1 when the reader was opened, and were changed afterwards; the reader saw {seen:?}"
     );
     let scanned = keys(&*reader, Cf::Default)?;
     ensure!(
         ONE_MOMENT,
         scanned == ["a", "b"],
-        "a and b were there when the reader came; it scans {scanned:?}"
+        "the keys were a and b when the reader was opened, but its scan returns {scanned:?}"
     );
     Ok(())
 }
 
 const WHAT_IS_THERE: Promise = Promise::new(
     "handout 1, reader",
-    "a reader reads the column family that it is asked for; a scan begins at its start, which is included, and ends before \
-     its end, which is not; an empty bound is none",
-    "every request above it would read other data than it was asked for",
+    "a reader reads the requested column family; a scan runs from its start (inclusive) to its end \
+     (exclusive), and an empty bound means no bound",
+    "every request built on it would read the wrong data",
 );
 
-/// Gets in each family, scans between bounds, both ways.
+/// Runs gets in each column family, and bounded scans in both directions.
 pub fn reader_brings_what_is_asked_for() -> Check {
     let held = [(Cf::Default, "b", "d"), (Cf::Lock, "b", "l"), (Cf::Write, "b", "w"), (Cf::Raft, "b", "r")];
     let more = ["a", "c", "e"].map(|key| (Cf::Default, key, "d"));
@@ -123,11 +123,11 @@ pub fn reader_brings_what_is_asked_for() -> Check {
 
 const FRESH: Promise = Promise::new(
     "handout 1, storage",
-    "a reader sees every write that was answered before it was asked for",
+    "a reader sees every write that was acknowledged before the reader was opened",
     "a client would read a value that it knows to be overwritten: reads would not be linearizable",
 );
 
-/// New readers see new writes, old ones stay.
+/// Checks that new readers see new writes, while older readers keep their snapshots.
 pub fn reader_sees_all_that_was_answered() -> Check {
     let bench = Bench::new();
     let mut readers = Vec::new();
@@ -140,15 +140,15 @@ pub fn reader_sees_all_that_was_answered() -> Check {
         ensure!(
             FRESH,
             value == Some(n.to_string()),
-            "the reader that came after n={n} was answered sees {value:?}"
+            "the reader opened after n={n} was acknowledged sees {value:?}"
         );
         let count = keys(&**reader, Cf::Write)?.len();
-        ensure!(FRESH, count == n + 1, "after {} writes, a scan brings {count} keys", n + 1);
+        ensure!(FRESH, count == n + 1, "after {} writes, a scan returns {count} keys", n + 1);
     }
     Ok(())
 }
 
-/// Readers, iterators, writes: nothing of them is left behind.
+/// Checks that writes and dropped readers leave no snapshot or iterator open.
 pub fn nothing_is_left_open() -> Check {
     let bench = Bench::holding(&[(Cf::Default, "a", "1"), (Cf::Default, "b", "1"), (Cf::Default, "c", "1")]);
     for round in 0..3 {
@@ -158,26 +158,26 @@ pub fn nothing_is_left_open() -> Check {
         get(&*reader, Cf::Default, "a")?;
         get(&*reader, Cf::Default, "missing")?;
         keys(&*reader, Cf::Default)?;
-        // A scan that is given up in the middle.
+        // Abandon a scan midway.
         let scan = reader.scan_cf(Cf::Default, b"a", b"c");
         let first = scan.map(|mut pairs| pairs.next().is_some());
         ensure!(ONE_MOMENT, matches!(first, Ok(true)), "the scan of a..c begins with {first:?}");
-        story::note("the reader is gone".to_owned());
+        story::note("the reader is dropped".to_owned());
         drop(reader);
-        bench.check_closed("a reader is gone")?;
+        bench.check_closed("dropping a reader")?;
     }
     Ok(())
 }
 
 const LAZY: Promise = Promise::new(
     "handout 1, storage",
-    "a scan reads what it is asked for, when it is asked for it",
+    "a scan reads pairs lazily, only as the caller consumes them",
     "a scan of ten keys would read the whole database, and keep it in memory",
 );
 
-/// Three pairs of a thousand.
+/// Takes three pairs from a scan over 800, and counts the pairs read from the engine.
 pub fn scan_reads_what_is_asked_for() -> Check {
-    // Some engines look one pair ahead; nobody needs to look further.
+    // Allow for a little read-ahead.
     const SLACK: usize = 8;
     let bench = Bench::new();
     let many = (0..1000).map(|n| put(Cf::Default, &format!("{n:04}"), "1")).collect();
@@ -194,7 +194,7 @@ pub fn scan_reads_what_is_asked_for() -> Check {
         ensure!(
             LAZY,
             taken == 3 && read <= 3 + SLACK,
-            "to bring 3 of 800 pairs, it read {read} from the engine"
+            "to return 3 of 800 pairs, the scan read {read} from the engine"
         );
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Requests that are wrong, and are told so.
+//! Tests that the raw handlers reject invalid requests.
 
 use bytes::Bytes;
 use kv::engine::{Cf, KEY_BYTES_MAX};
@@ -15,20 +15,20 @@ fn shelf() -> Shelf {
     Shelf::holding(&[(Cf::Default, "a", "1"), (Cf::Default, "b", "2"), (Cf::Raft, "secret", "state")])
 }
 
-/// Checks that a handler refused its request as invalid.
+/// Checks that a handler rejected its request as invalid.
 fn check_refused<T: std::fmt::Debug>(promise: &Promise, what: &str, answer: Result<T>) -> Check {
-    story::note(format!("{what} is answered {answer:?}"));
-    ensure!(promise, matches!(answer, Err(Error::Invalid(_))), "{what} is answered {answer:?}");
+    story::note(format!("{what} returns {answer:?}"));
+    ensure!(promise, matches!(answer, Err(Error::Invalid(_))), "{what} returns {answer:?}");
     Ok(())
 }
 
 const FAMILY: Promise = Promise::new(
     "handout 1, refusals",
-    "a request for a column family other than default, lock and write is refused as invalid",
+    "a request for a column family other than default, lock and write is rejected as invalid",
     "a client could read and overwrite what the store keeps for itself, or its data would land in another family",
 );
 
-/// Unknown families, and the store's own.
+/// Uses unknown column families, and the store's internal `raft` family.
 pub fn wrong_families_are_refused() -> Check {
     let shelf = shelf();
     let key = || Bytes::from_static(b"secret");
@@ -48,11 +48,11 @@ pub fn wrong_families_are_refused() -> Check {
 
 const KEY: Promise = Promise::new(
     "handout 1, refusals",
-    "a key that is empty or longer than 65535 bytes is refused as invalid; a scan may leave its bounds empty",
-    "the engine would stop at a key that it cannot keep, and the whole store with it",
+    "a key that is empty or longer than 65535 bytes is rejected as invalid; a scan may leave its bounds empty",
+    "the engine would fail on a key that it cannot store, and stop the whole store",
 );
 
-/// Empty and over-long keys.
+/// Sends empty and oversized keys.
 pub fn wrong_keys_are_refused() -> Check {
     let shelf = shelf();
     let too_long = Bytes::from(vec![b'k'; KEY_BYTES_MAX + 1]);
@@ -80,21 +80,22 @@ pub fn wrong_keys_are_refused() -> Check {
         )?;
         let most = RawScanRequest { start_key: longest.clone(), end_key: longest.clone(), ..plain() };
         let answer = call(|| raw::raw_scan(&shelf, &most));
-        ensure!(KEY, answer.is_ok(), "raw_scan {how} between the longest keys is answered {answer:?}");
+        ensure!(KEY, answer.is_ok(), "raw_scan {how} between the longest keys returns {answer:?}");
     }
     let open = call(|| raw::raw_scan(&shelf, &RawScanRequest { limit: 10, ..RawScanRequest::default() }));
     let both = open.as_ref().is_ok_and(|answer| answer.kvs.len() == 2);
-    ensure!(KEY, both, "a scan without bounds of two keys is answered {open:?}");
+    ensure!(KEY, both, "a scan without bounds of two keys returns {open:?}");
     Ok(())
 }
 
 const LIMIT: Promise = Promise::new(
     "handout 1, refusals",
-    "a scan for no pairs, or for more than 10240, is refused as invalid",
-    "a scan for nothing is a mistake that would look like the end of the data; one for everything would fill the memory",
+    "a scan with a limit of 0 or above 10240 is rejected as invalid",
+    "a limit of 0 is a mistake that would look like the end of the data, and a huge limit would exhaust \
+     memory",
 );
 
-/// Limits of 0, of the most, and beyond.
+/// Scans with a limit of 0, the maximum, and more than the maximum.
 pub fn wrong_limits_are_refused() -> Check {
     let shelf = shelf();
     for (reverse, key_only) in [(false, false), (true, false), (false, true), (true, true)] {
@@ -112,27 +113,27 @@ pub fn wrong_limits_are_refused() -> Check {
             check_refused(&LIMIT, &format!("raw_scan with limit {limit} ({how})"), scan(limit))?;
         }
         let read = shelf.taken() - before;
-        ensure!(LIMIT, read == 0, "three scans were refused ({how}), and have read {read} pairs");
+        ensure!(LIMIT, read == 0, "three scans were rejected ({how}), and have read {read} pairs");
         let most = scan(10_240);
         let both = most.as_ref().is_ok_and(|answer| answer.kvs.len() == 2);
-        ensure!(LIMIT, both, "raw_scan with limit 10240 of two keys ({how}) is answered {most:?}");
+        ensure!(LIMIT, both, "raw_scan with limit 10240 of two keys ({how}) returns {most:?}");
     }
     Ok(())
 }
 
 const TTL: Promise = Promise::new(
     "handout 1, refusals",
-    "a value with a time to live is refused as invalid, as nothing here ever removes it",
+    "a put with a TTL is rejected as invalid, because this store never expires values",
     "the client would count on the value to vanish",
 );
 
-/// A time to live.
+/// Sends puts with and without a TTL.
 pub fn time_to_live_is_refused() -> Check {
     let put = |ttl| RawPutRequest { key: Bytes::from_static(b"k"), ttl, ..RawPutRequest::default() };
     for ttl in [1, 3_600, u64::MAX] {
         check_refused(&TTL, &format!("raw_put with ttl {ttl}"), call(|| raw::raw_put(&put(ttl))))?;
     }
     let plain = call(|| raw::raw_put(&put(0)));
-    ensure!(TTL, plain.is_ok(), "raw_put with ttl 0, which means none, is answered {plain:?}");
+    ensure!(TTL, plain.is_ok(), "raw_put with ttl 0, which means none, returns {plain:?}");
     Ok(())
 }

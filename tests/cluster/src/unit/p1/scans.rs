@@ -1,4 +1,4 @@
-//! Scans by the handler alone: bounds, limits, directions.
+//! Tests of the scan handler without a storage: bounds, limits and directions.
 
 use bytes::Bytes;
 use kv::engine::Cf;
@@ -10,7 +10,8 @@ use super::shelf::Shelf;
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
-/// `a` to `f` in the default family, and something between them in the others.
+/// Returns a reader with the keys `a` to `f` in the default column family, and keys between them in the
+/// others.
 fn shelf() -> Shelf {
     let key = |cf, key: &[u8]| ((cf, key.to_vec()), key.to_ascii_uppercase());
     let default = [b"a", b"b", b"c", b"d", b"e", b"f"].map(|letter| key(Cf::Default, letter));
@@ -32,7 +33,7 @@ fn scan(promise: &Promise, shelf: &Shelf, request: &RawScanRequest) -> Check<Raw
         .map_err(|error| promise.broken(format!("the scan fails: {error:?}")))
 }
 
-/// Checks that a scan brings these keys, with their values.
+/// Checks that a scan returns the `expected` keys, one per letter, with their values.
 fn check(promise: &Promise, request: &RawScanRequest, expected: &str) -> Check {
     let answer = scan(promise, &shelf(), request)?;
     let keys: Vec<String> = answer.kvs.iter().map(|pair| show(&pair.key)).collect();
@@ -40,22 +41,23 @@ fn check(promise: &Promise, request: &RawScanRequest, expected: &str) -> Check {
     ensure!(
         promise,
         keys.concat() == expected && keys.len() == expected.len(),
-        "of the keys a to f, the scan from {start} to {end} with limit {} should bring {expected:?} and brought {keys:?}",
+        "of the keys a to f, the scan from {start} to {end} with limit {} should return {expected:?} and returned {keys:?}",
         request.limit
     );
     let values =
         answer.kvs.iter().all(|pair| pair.value == pair.key.to_ascii_uppercase() && pair.error.is_none());
-    ensure!(promise, values, "each value should be its key in capitals; the scan brought {answer:?}");
+    ensure!(promise, values, "each value should be its key in capitals; the scan returned {answer:?}");
     Ok(())
 }
 
 const BOUNDS: Promise = Promise::new(
     "handout 1, scan",
-    "a scan begins at its start key, which is included, and ends before its end key, which is not; an empty key is no bound",
-    "clients read a range region by region: what is included twice comes twice, what is excluded twice never comes",
+    "a scan runs from its start key (inclusive) to its end key (exclusive); an empty key means no bound",
+    "clients read a range region by region, so a wrong bound duplicates or skips the key at a region \
+     boundary",
 );
 
-/// The start key: included, between keys, beyond all of them.
+/// Scans from a start key that exists, lies between keys, or lies after all keys.
 pub fn scan_starts_at_its_start_key() -> Check {
     for (start, expected) in
         [("", "abcdef"), ("a", "abcdef"), ("c", "cdef"), ("cc", "def"), ("f", "f"), ("g", "")]
@@ -65,7 +67,7 @@ pub fn scan_starts_at_its_start_key() -> Check {
     Ok(())
 }
 
-/// The end key: excluded, between keys, at and before the start.
+/// Scans up to an end key that exists, lies between keys, or lies at or before the start.
 pub fn scan_ends_before_its_end_key() -> Check {
     let cases = [
         ("", "d", "abc"),
@@ -84,11 +86,11 @@ pub fn scan_ends_before_its_end_key() -> Check {
 
 const LIMIT: Promise = Promise::new(
     "handout 1, scan",
-    "a scan brings as many pairs as its limit says if there are so many, and reads no more than it brings",
+    "a scan returns `limit` pairs if that many exist, and reads no more than it returns",
     "a scan of ten keys would read the whole database",
 );
 
-/// Limits below, at and above what there is; the highest limit, with more pairs than that; and pairs that are long together.
+/// Scans with limits below, at and above the number of pairs, with the maximum limit, and over large values.
 pub fn scan_stops_at_its_limit() -> Check {
     let few = shelf();
     for (limit, expected) in [(1, 1), (2, 2), (5, 5), (6, 6), (7, 6), (10_240, 6)] {
@@ -103,7 +105,7 @@ pub fn scan_stops_at_its_limit() -> Check {
     check_limit(&Shelf::of((0..7).map(long).collect::<Table>()), 7, (100, 7))
 }
 
-/// Both ways, with values and without.
+/// Checks one limit in both directions, with and without values.
 fn check_limit(shelf: &Shelf, held: usize, (limit, expected): (u32, usize)) -> Check {
     for (reverse, key_only) in [(false, false), (true, false), (false, true), (true, true)] {
         let before = shelf.taken();
@@ -112,7 +114,7 @@ fn check_limit(shelf: &Shelf, held: usize, (limit, expected): (u32, usize)) -> C
         ensure!(
             LIMIT,
             brought == expected && read == expected,
-            "of {held} pairs with limit {limit}, it should bring {expected}, brought {brought}, and read {read} (reverse \
+            "of {held} pairs with limit {limit}, it should return {expected}, returned {brought}, and read {read} (reverse \
              {reverse}, key_only {key_only})"
         );
     }
@@ -121,13 +123,13 @@ fn check_limit(shelf: &Shelf, held: usize, (limit, expected): (u32, usize)) -> C
 
 const BACKWARDS: Promise = Promise::new(
     "handout 1, scan",
-    "a reverse scan runs down from its start key, which is excluded, to its end key, which is included; an empty key is no \
-     bound",
-    "clients read a range region by region, downwards too: what is included twice comes twice, what is excluded twice never \
-     comes",
+    "a reverse scan runs down from its start key (exclusive) to its end key (inclusive); an empty key \
+     means no bound",
+    "clients also read a range backwards region by region, so a wrong bound duplicates or skips the key at \
+     a region boundary",
 );
 
-/// Both bounds, and limits, backwards.
+/// Runs reverse scans with various bounds and limits.
 pub fn scan_backwards() -> Check {
     let cases = [
         ("", "", 100, "fedcba"),
@@ -150,11 +152,11 @@ pub fn scan_backwards() -> Check {
 
 const KEY_ONLY: Promise = Promise::new(
     "handout 1, scan",
-    "with key_only, a scan brings the same keys without their values",
+    "with key_only, a scan returns the same keys without their values",
     "a client that counts keys would be sent all the data",
 );
 
-/// Keys without values, both ways, with and without bounds.
+/// Runs `key_only` scans in both directions, with and without bounds.
 pub fn scan_without_values() -> Check {
     let cases = [
         (false, request("b", "", 2), "bc"),
@@ -169,7 +171,7 @@ pub fn scan_without_values() -> Check {
         ensure!(
             KEY_ONLY,
             keys == expected && bare,
-            "it should bring {expected:?} alone, and brought {answer:?}"
+            "it should return {expected:?} alone, and returned {answer:?}"
         );
     }
     Ok(())
@@ -178,7 +180,7 @@ pub fn scan_without_values() -> Check {
 const FAMILY: Promise =
     Promise::new("handout 1, scan", "a scan stays in its column family", "locks would come out as data");
 
-/// A scan of each family.
+/// Scans the lock and write column families.
 pub fn scan_stays_in_its_family() -> Check {
     for (name, expected) in [("lock", "bb"), ("write", "cc")] {
         for reverse in [false, true] {
@@ -188,7 +190,7 @@ pub fn scan_stays_in_its_family() -> Check {
             ensure!(
                 FAMILY,
                 keys == [expected],
-                "{name} holds {expected} alone, and the scan brought {keys:?}"
+                "{name} holds {expected} alone, and the scan returned {keys:?}"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! Writes of every shape and size, for what is promised of any write.
+//! Write batches of every kind and size, for testing guarantees that apply to all writes.
 
 use bytes::Bytes;
 use kv::engine::Cf;
@@ -6,18 +6,18 @@ use kv::storage::Modify;
 
 use super::bench::{Table, delete, put};
 
-/// More changes than anybody would put into a batch by hand.
+/// The number of changes in a large batch.
 const MANY: usize = 3_000;
-/// Longer than the blocks and buffers of an engine.
+/// The length of a value that exceeds an engine's blocks and buffers.
 const LONG: usize = 1 << 20;
 
-/// A write, and what there is before it.
+/// A test case: a write batch and the data that exists before it.
 pub struct Shape {
-    /// In a few words.
+    /// A short description, for failure reports.
     pub name: String,
-    /// What the storage holds.
+    /// The data before the write.
     pub held: Table,
-    /// What is written.
+    /// The changes to write.
     pub changes: Vec<Modify>,
 }
 
@@ -25,18 +25,19 @@ fn key(n: usize) -> String {
     format!("k{n:04}")
 }
 
-/// Removes the keys of these numbers.
+/// Returns a deletion of the keys numbered `from` (inclusive) to `to` (exclusive).
 fn range(cf: Cf, from: usize, to: usize) -> Modify {
     Modify::DeleteRange { cf, start: Bytes::from(key(from)), end: Bytes::from(key(to)) }
 }
 
-/// `count` keys in each of the families.
+/// Returns a table with the keys numbered 0 to `count` in each of the `families`.
 fn held(families: &[Cf], count: usize) -> Table {
     let keys = |cf: Cf| (0..=count).map(move |n| ((cf, key(n).into_bytes()), b"old".to_vec()));
     families.iter().copied().flat_map(keys).collect()
 }
 
-/// Each kind of change alone and all together, in one family and in all, few and many, short and long.
+/// Returns batches with each kind of change alone and combined, in one column family and in all, small and
+/// large.
 pub fn shapes() -> Vec<Shape> {
     let mut shapes = Vec::new();
     let alone = Cf::DATA.map(|cf| vec![cf]);

@@ -55,7 +55,7 @@ pub fn batch_is_whole() -> Check {
     bench.fail(Fault::Sync);
     bench.write(changes())?.err();
     story::note("the power fails".to_owned());
-    check_all_or_nothing(&bench.after_power_cuts(), &before, &after, "a power cut left")?;
+    check_all_or_nothing(&bench.after_power_cuts(), &before, &after, "a power loss left")?;
     shapes().iter().try_for_each(check_is_whole)
 }
 
@@ -120,22 +120,23 @@ pub fn changes_are_made_in_order() -> Check {
 
 const DURABLE: Promise = Promise::new(
     "handout 1, storage",
-    "a write that was answered survives a power cut",
-    "the client was told that it is safe, and it is gone",
+    "an acknowledged write survives a power loss",
+    "the client would lose a write that it was told is durable",
 );
 
-/// The power fails right after the answer, whatever was written, and whoever else writes.
+/// Injects a power loss right after the acknowledgement, for every kind of batch and with a concurrent
+/// writer.
 pub fn answered_means_durable() -> Check {
     for Shape { name, held, changes } in shapes() {
         let bench = Bench::with(&held);
         let expected = changed(held, &changes);
         bench.write_well(changes)?;
-        story::note("the power fails right after the answer".to_owned());
+        story::note("the power fails right after the acknowledgement".to_owned());
         for left in bench.after_power_cuts() {
             ensure!(
                 DURABLE,
                 left == expected,
-                "{name}, and answered: there should be {}, and a power cut leaves {}",
+                "{name}, and acknowledged: the data should be {}, but a power loss leaves {}",
                 describe_table(&expected),
                 describe_table(&left)
             );
@@ -146,12 +147,12 @@ pub fn answered_means_durable() -> Check {
         let key = n.to_string();
         bench.write_well(vec![put(Cf::Default, &key, "1"), put(Cf::Write, &key, "1")])?;
         let expected = bench.table();
-        story::note("the power fails right after the answer".to_owned());
+        story::note("the power fails right after the acknowledgement".to_owned());
         for left in bench.after_power_cuts() {
             ensure!(
                 DURABLE,
                 left == expected,
-                "{} writes were answered, and a power cut leaves {}",
+                "{} writes were acknowledged, and a power loss leaves {}",
                 n + 1,
                 describe_table(&left)
             );
@@ -163,7 +164,8 @@ pub fn answered_means_durable() -> Check {
     two_at_once_are_durable()
 }
 
-/// The second write comes while the engine syncs the first. Some of its changes are made already, but not durable.
+/// Starts a second write while the engine syncs the first. Some of its changes are then already visible, but
+/// not durable.
 fn two_at_once_are_durable() -> Check {
     let all = || Modify::DeleteRange { cf: Cf::Default, start: Bytes::new(), end: Bytes::new() };
     let cases = [
@@ -177,7 +179,7 @@ fn two_at_once_are_durable() -> Check {
             ensure!(
                 DURABLE,
                 changed(left.clone(), std::slice::from_ref(&second)) == left,
-                "the second of two writes was answered while the first was syncing; a power cut leaves {}",
+                "the second of two writes was acknowledged while the first was syncing; a power loss leaves {}",
                 describe_table(&left)
             );
         }
@@ -187,8 +189,8 @@ fn two_at_once_are_durable() -> Check {
 
 const FAILURE: Promise = Promise::new(
     "handout 1, storage",
-    "a write that the engine could not make, or not make safe, is answered with an error of the engine",
-    "the client was told that its data is safe, and it is not",
+    "a write that the engine fails to write or sync returns an engine error",
+    "the client would be told that its data is durable when it is not",
 );
 
 fn check_failure(fault: Fault) -> Check {
@@ -197,43 +199,43 @@ fn check_failure(fault: Fault) -> Check {
     bench.fail(fault);
     let answer = bench.write(vec![put(Cf::Default, "a", "3")])?;
     let told = matches!(answer, Err(Error::Engine(_)));
-    ensure!(FAILURE, told, "with {fault:?} failing, the write was answered {answer:?}");
+    ensure!(FAILURE, told, "with {fault:?} failing, the write returned {answer:?}");
     bench.fail(Fault::None);
     let later = bench.write(vec![put(Cf::Default, "a", "4")])?;
     ensure!(
         FAILURE,
         later.is_err(),
-        "the engine has failed for good, and the next write was answered {later:?}"
+        "the engine has failed permanently, and the next write returned {later:?}"
     );
     let reader = bench.reader()?;
     let read = reader.get_cf(Cf::Default, b"a");
-    ensure!(FAILURE, read.is_err(), "the engine has failed for good, and a read was answered {read:?}");
+    ensure!(FAILURE, read.is_err(), "the engine has failed permanently, and a read returned {read:?}");
     let scanned = reader.scan_cf(Cf::Default, b"", b"").map(|pairs| pairs.count());
     ensure!(
         FAILURE,
         scanned.is_err(),
-        "the engine has failed for good, and a scan brought {scanned:?} pairs"
+        "the engine has failed permanently, and a scan returned {scanned:?} pairs"
     );
     Ok(())
 }
 
-/// The disk fails at the write.
+/// Fails the disk during the write.
 pub fn failed_write_is_told() -> Check {
     check_failure(Fault::Write)
 }
 
-/// The disk fails at the sync.
+/// Fails the disk during the sync.
 pub fn failed_sync_is_told() -> Check {
     check_failure(Fault::Sync)
 }
 
 const BAD_KEY: Promise = Promise::new(
     "handout 1, storage",
-    "a write with a key that no engine takes is refused as invalid, whole, and does no harm",
+    "a write that contains an invalid key is rejected entirely, and the storage keeps working",
     "one wrong request would stop the store, or leave half of a write",
 );
 
-/// Empty and over-long keys below the handlers' checks.
+/// Writes empty and oversized keys directly to the storage, bypassing the handlers' checks.
 pub fn bad_keys_change_nothing() -> Check {
     let bench = Bench::holding(&[(Cf::Default, "a", "1")]);
     let before = bench.table();
@@ -243,9 +245,9 @@ pub fn bad_keys_change_nothing() -> Check {
             Modify::Delete { cf: Cf::Lock, key: key.clone() },
         ] {
             let answer = bench.write(vec![put(Cf::Default, "a", "2"), bad, put(Cf::Write, "b", "2")])?;
-            ensure!(BAD_KEY, matches!(answer, Err(Error::Invalid(_))), "the write was answered {answer:?}");
+            ensure!(BAD_KEY, matches!(answer, Err(Error::Invalid(_))), "the write returned {answer:?}");
             let table = bench.table();
-            ensure!(BAD_KEY, table == before, "a refused write left {}", describe_table(&table));
+            ensure!(BAD_KEY, table == before, "a rejected write left {}", describe_table(&table));
         }
     }
     bench.write_well(vec![put(Cf::Default, "a", "2")])
@@ -253,12 +255,12 @@ pub fn bad_keys_change_nothing() -> Check {
 
 const RANGE: Promise = Promise::new(
     "handout 1, storage",
-    "removing a range removes its keys, from its start (inclusive) to its end (exclusive; an empty end is none), in its \
-     column family, at its place in the order of the changes",
+    "a range deletion removes the keys from its start (inclusive) to its end (exclusive; empty means no \
+     bound) in its column family, in order with the other changes",
     "data outside the range would vanish, or data inside would stay",
 );
 
-/// Ranges with and without bounds, and with changes before and after them.
+/// Deletes ranges with and without bounds, and with other changes before and after them.
 pub fn ranges_are_removed() -> Check {
     let held = [
         (Cf::Default, "a", "1"),

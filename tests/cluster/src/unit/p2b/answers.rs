@@ -1,4 +1,4 @@
-//! What is inside an answer: each field of it, held against the entry that it speaks of.
+//! Tests that compare each field of a response with the command's log entry.
 
 use kv::engine::Cf;
 use kv::raftstore::msg::RegionSnapshot;
@@ -15,18 +15,18 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Promise, ensure};
 
-/// Term of the peer that hands the entries over: later than that of most of them.
+/// The term of the peer that sends the entries to the apply FSM. It is later than most entries' terms.
 const NOW: u64 = 9;
 
-/// What comes of an entry.
+/// The expected outcome of an entry.
 enum Outcome {
-    /// It is carried out. Gets find these values.
+    /// The command succeeds, and its gets return these values.
     Done(&'static [&'static str]),
-    /// A view that shows this much of the default family.
+    /// The command returns a snapshot whose default column family holds these pairs.
     View(&'static [(&'static str, &'static str)]),
-    /// It is refused: the region is another one by now.
+    /// The command is rejected because its epoch does not match.
     OtherEpoch,
-    /// It is refused: the region does not hold this key.
+    /// The command is rejected because this key is outside the region.
     Outside(&'static str),
 }
 
@@ -44,7 +44,7 @@ fn bounded() -> Region {
     Region { start_key: text("a"), end_key: text("m"), ..region(3) }
 }
 
-/// Entries from 6 on: writes, reads, and commands that the region does not suit any more, by turns.
+/// Returns the entries from index 6 on: a mix of writes, reads, and commands that must be rejected.
 fn cases() -> Vec<Case> {
     use Outcome::{Done, Outside, View};
     vec![
@@ -73,13 +73,14 @@ fn entry_of(index: u64, case: &Case) -> Entry {
 
 const FIELDS: Promise = Promise::new(
     "2b-store.md#apply",
-    "an answer speaks of its own entry in each of its fields: one response for each request, of its kind; what a read finds at \
-     that place of the log; for a view the region, the applied index, and the term of the entry; for a refusal all that the \
-     error has a field for",
-    "whoever acts on the answer acts on something that never was: a write that depends on a read overwrites what it has not seen",
+    "every field of a response describes the command's own entry: there is one response of the right type \
+     per request; a read returns the data at its log position; a snapshot carries the region, the applied \
+     index and the entry's term; an error has all its fields set",
+    "a client would act on a state that never existed, and a write that depends on a read would overwrite \
+     data that it has not seen",
 );
 
-/// A dozen entries that somebody waits for, applied in one round, in rounds of three, and one by one.
+/// Applies twelve entries with pending commands in one round, in rounds of three, and one at a time.
 pub fn answers_match_their_entries() -> Check {
     for together in [12, 3, 1] {
         let mut side = Applying::of(bounded())?;
@@ -95,8 +96,8 @@ pub fn answers_match_their_entries() -> Check {
         ensure!(
             NEIGHBOURS,
             found == pairs(&[("d", "1"), ("e", "1")]) && data(&image, Cf::Lock).is_empty() && applied == last,
-            "applied {together} by {together}, the good commands leave d and e; the data is {found:?}, applied index \
-             {applied} of {last}"
+            "with {together} entries per round, the valid commands should leave d and e; the data is \
+             {found:?}, and the applied index is {applied} of {last}"
         );
     }
     membership_entries_are_for_members()
@@ -104,11 +105,11 @@ pub fn answers_match_their_entries() -> Check {
 
 const OF_MEMBERS: Promise = Promise::new(
     "2b-store.md#apply",
-    "an entry that Raft takes for a membership change carries out nothing else: another command in it is refused",
+    "an EntryConfChange entry executes only a membership change; any other command in it is rejected",
     "Raft and the store disagree about what the log says",
 );
 
-/// A put in an entry of the wrong type. No store proposes it like that.
+/// Applies a put in an `EntryConfChange` entry, which no correct store proposes.
 fn membership_entries_are_for_members() -> Check {
     let mut side = Applying::of(bounded())?;
     let ask = side.waits(6, 6);
@@ -118,7 +119,7 @@ fn membership_entries_are_for_members() -> Check {
     ensure!(
         OF_MEMBERS,
         refused && found.is_empty(),
-        "a put came in an entry of a membership change; the client heard {}, and the data is {found:?}",
+        "a put came in an entry of a membership change; the client got {}, and the data is {found:?}",
         ask.describe()
     );
     Ok(())
@@ -126,31 +127,32 @@ fn membership_entries_are_for_members() -> Check {
 
 const NEIGHBOURS: Promise = Promise::new(
     "2b-store.md#write",
-    "a command that is refused when it is applied changes nothing, and takes nothing from those before and behind it",
-    "one client's mistake costs others what they were told is written",
+    "a command that is rejected when it is applied changes nothing, and does not affect the commands \
+     before and after it",
+    "one client's mistake would lose other clients' acknowledged writes",
 );
 
 fn check_answer(index: u64, case: &Case, ask: &Ask) -> Check {
     let place = format!("{index}@{}", case.term);
     let Some(Answer::Said(result, _)) = ask.answer() else {
-        return Err(FIELDS.broken(format!("the command of entry {place} heard {}", ask.describe())));
+        return Err(FIELDS.broken(format!("the command of entry {place} got {}", ask.describe())));
     };
     let response = &result.response;
     let told = response.header.as_ref().map_or(0, |header| header.current_term);
     ensure!(
         FIELDS,
         (case.term..=NOW).contains(&told),
-        "entry {place} was applied by a peer in term {NOW}; its answer says that it is in term {told}"
+        "entry {place} was applied by a peer in term {NOW}, but its response carries term {told}"
     );
     let error = error_of(response).cloned();
     if let Some(expected) = refusal(&case.outcome) {
         let error = error.unwrap_or_default();
         let named = errorpb::Error { message: String::new(), ..error.clone() };
         let right = named == expected && !error.message.is_empty() && response.responses.is_empty();
-        ensure!(FIELDS, right, "entry {place} cannot be carried out; the client heard {response:?}");
+        ensure!(FIELDS, right, "entry {place} should be rejected with a fully populated error; the client got {response:?}");
         return Ok(());
     }
-    ensure!(FIELDS, error.is_none(), "entry {place} can be carried out; the client heard {}", ask.describe());
+    ensure!(FIELDS, error.is_none(), "entry {place} should succeed; the client got {}", ask.describe());
     let asked: Vec<CmdType> = case.requests.iter().map(Request::cmd_type).collect();
     let kinds: Vec<CmdType> = response.responses.iter().map(|one| one.cmd_type()).collect();
     ensure!(
@@ -164,7 +166,7 @@ fn check_answer(index: u64, case: &Case, ask: &Ask) -> Check {
         Outcome::Done(values) => {
             ensure!(FIELDS, found == values, "the gets of entry {place} find {found:?}, not {values:?}");
             let quiet = result.snapshot.is_none();
-            ensure!(FIELDS, quiet, "entry {place} asks for no view, and its answer has one");
+            ensure!(FIELDS, quiet, "entry {place} requests no snapshot, but its response has one");
             Ok(())
         }
         Outcome::View(shown) => check_view(index, case.term, result.snapshot.as_ref(), shown),
@@ -172,7 +174,7 @@ fn check_answer(index: u64, case: &Case, ask: &Ask) -> Check {
     }
 }
 
-/// What the client is told of a refusal, but for the words.
+/// Returns the expected error for `outcome`, without its message, or `None` for a success.
 fn refusal(outcome: &Outcome) -> Option<errorpb::Error> {
     let mut told = errorpb::Error::default();
     match outcome {
@@ -192,7 +194,7 @@ fn refusal(outcome: &Outcome) -> Option<errorpb::Error> {
 fn check_view(index: u64, term: u64, view: Option<&RegionSnapshot>, shown: &[(&str, &str)]) -> Check {
     let place = format!("{index}@{term}");
     let Some(view) = view else {
-        return Err(FIELDS.broken(format!("entry {place} asks for a view, and its answer has none")));
+        return Err(FIELDS.broken(format!("entry {place} requests a snapshot, but its response has none")));
     };
     let found = view.snapshot.range(Cf::Default, std::ops::Bound::Unbounded, std::ops::Bound::Unbounded);
     let found: Vec<(String, String)> = found
@@ -204,21 +206,22 @@ fn check_view(index: u64, term: u64, view: Option<&RegionSnapshot>, shown: &[(&s
         })
         .collect();
     let same = found.iter().map(|(key, value)| (key.as_str(), value.as_str())).eq(shown.iter().copied());
-    ensure!(FIELDS, same, "the view of entry {place} shows {found:?}, not {shown:?}");
+    ensure!(FIELDS, same, "the snapshot of entry {place} holds {found:?}, not {shown:?}");
     ensure!(
         FIELDS,
         *view.region == bounded(),
-        "the view of entry {place} is of the region {:?}",
+        "the snapshot of entry {place} has the wrong region: {:?}",
         view.region
     );
     ensure!(
         FIELDS,
         view.term == term,
-        "the view of entry {place} bears term {}: a write that depends on it would be let through in that term",
+        "the snapshot of entry {place} carries term {}: a write that depends on it would be accepted in \
+         that term",
         view.term
     );
-    // Its own entry changes nothing, so it may count it or not.
+    // The read's own entry changes no data, so the applied index may or may not include it.
     let counts = [index - 1, index].contains(&view.applied_index);
-    ensure!(FIELDS, counts, "the view of entry {place} says that {} is applied", view.applied_index);
+    ensure!(FIELDS, counts, "the snapshot of entry {place} reports the applied index {}", view.applied_index);
     Ok(())
 }

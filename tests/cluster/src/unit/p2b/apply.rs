@@ -1,4 +1,4 @@
-//! Committed entries become data, each once, and whoever waits is told.
+//! Tests of the apply FSM: each committed entry is applied once, and its pending command gets a response.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -22,10 +22,11 @@ use crate::witness::call;
 const TOGETHER: Promise = Promise::new(
     "2b-store.md#apply",
     "the data of an entry and the applied index that includes it are in one batch",
-    "a power cut between the two has entries applied twice, or never",
+    "a power loss between the two would cause entries to be applied twice, or never",
 );
 
-/// What is left of a power cut, at every place between two batches: how many were kept, in words; the applied index; the data.
+/// Simulates a power loss at each boundary between unsynced kvdb batches. Yields a description of the
+/// surviving batches, the applied index, and the data.
 fn after_power_cuts(store: &Store) -> impl Iterator<Item = (String, u64, BTreeMap<String, String>)> {
     let tail = store.disks.kv.unsynced();
     (0..=tail).map(move |keep| {
@@ -37,8 +38,8 @@ fn after_power_cuts(store: &Store) -> impl Iterator<Item = (String, u64, BTreeMa
     })
 }
 
-/// Six puts of one key, applied in some rounds; then the power goes, at every place between two batches. Then the same with a range that is
-/// deleted between puts, and with large commands.
+/// Checks that data and applied index match after a power loss at every batch boundary. Covers repeated puts
+/// of one key, a range deletion between puts, and large commands.
 pub fn data_and_applied_index_survive_together() -> Check {
     deleted_range_survives()?;
     large_commands_survive()?;
@@ -58,7 +59,7 @@ pub fn data_and_applied_index_survive_together() -> Check {
             ensure!(
                 TOGETHER,
                 found == expected,
-                "entries 6 to 11 put their index; a power cut kept {kept}: applied index {applied}, data {found:?}"
+                "entries 6 to 11 put their index; a power loss kept {kept}: applied index {applied}, data {found:?}"
             );
         }
     }
@@ -89,14 +90,14 @@ fn deleted_range_survives() -> Check {
         ensure!(
             TOGETHER,
             held.get((applied - INIT) as usize) == Some(&found),
-            "entries 6, 7 and 9 put k, l and n, 8 deletes k to m; a power cut kept {kept}: applied index {applied}, \
+            "entries 6, 7 and 9 put k, l and n, 8 deletes k to m; a power loss kept {kept}: applied index {applied}, \
              data {found:?}"
         );
     }
     Ok(())
 }
 
-/// A command of many changes, and one with a long value.
+/// Applies a command with many changes, and one with a long value.
 fn large_commands_survive() -> Check {
     const LONG: usize = 1 << 20;
     let mut store = Setup::new(3).follower()?;
@@ -107,7 +108,7 @@ fn large_commands_survive() -> Check {
         entry(7, 6, &command(&many)),
         put_entry(8, 6, "k0000", &"v".repeat(LONG)),
     ];
-    // How many keys there are, and how long the value of the first one is.
+    // The expected number of keys, and length of the first key's value, at each applied index.
     let held = [(0, 0), (1, 3), (3_000, 1), (3_000, LONG)];
     store.is_sent(6, (INIT, 5), &log, 8);
     store.runs()?;
@@ -116,22 +117,22 @@ fn large_commands_survive() -> Check {
         ensure!(
             TOGETHER,
             held.get((applied - INIT) as usize) == Some(&found),
-            "entry 6 puts a key, 7 puts 3000 keys, 8 puts {LONG} bytes to the first of them; a power cut kept {kept}: \
+            "entry 6 puts a key, 7 puts 3000 keys, 8 puts {LONG} bytes to the first of them; a power loss kept {kept}: \
              applied index {applied}, (keys, bytes of the first one's value) {found:?}"
         );
     }
     let applied = apply_state(&store.data()).applied_index;
-    ensure!(TOGETHER, applied == 8, "entries 6 to 8 are committed; on disk, {applied} is applied");
+    ensure!(TOGETHER, applied == 8, "entries 6 to 8 are committed, but the applied index on disk is {applied}");
     Ok(())
 }
 
 const WRITTEN: Promise = Promise::new(
     "2b-store.md#apply",
-    "the applied index on disk moves with every entry, also with one that has no data",
-    "after a restart everything since the beginning is applied again",
+    "the applied index on disk advances with every entry, including empty ones",
+    "a restart would apply those entries again",
 );
 
-/// A put, the empty entry of a new leader, a put.
+/// Applies puts interleaved with the empty entries of new leaders.
 pub fn applied_index_moves_with_every_entry() -> Check {
     let mut store = Setup::new(3).follower()?;
     let empty = |index, term| Entry { index, term, ..Entry::default() };
@@ -145,7 +146,7 @@ pub fn applied_index_moves_with_every_entry() -> Check {
         ensure!(
             WRITTEN,
             on_disk == commit,
-            "entry {commit} of {} is applied; on disk it says {on_disk}",
+            "entry {commit} of {} is committed, but the applied index on disk is {on_disk}",
             ids(&log)
         );
         store.wakes()?;
@@ -153,7 +154,7 @@ pub fn applied_index_moves_with_every_entry() -> Check {
         ensure!(
             WRITTEN,
             known == commit,
-            "entry {commit} of {} is applied; its peer knows of {known}",
+            "entry {commit} of {} is applied, but the peer's applied index is {known}",
             ids(&log)
         );
     }
@@ -164,11 +165,12 @@ pub fn applied_index_moves_with_every_entry() -> Check {
 
 const NOT_TWICE: Promise = Promise::new(
     "2b-store.md#apply",
-    "what is applied is not applied again by a restart, and what a power cut took from the data is",
-    "a read sees the data half-way through its past, or without what was acknowledged",
+    "a restart reapplies exactly the entries whose changes kvdb lost",
+    "a read would see an old state of the data, or miss acknowledged writes",
 );
 
-/// A restart without loss writes no data; one that lost kvdb's tail writes what is missing.
+/// Checks that a restart without loss writes no data, and that one after losing unsynced kvdb writes restores
+/// them.
 pub fn restart_applies_what_is_missing() -> Check {
     let mut store = Setup::new(1).serving()?;
     for n in 1..=5 {
@@ -200,11 +202,11 @@ pub fn restart_applies_what_is_missing() -> Check {
 
 const IN_ORDER: Promise = Promise::new(
     "2b-store.md#apply",
-    "what an entry has put stays put until a later entry changes it",
-    "old values come back over newer ones",
+    "a value written by an entry stays until a later entry changes it",
+    "old values would overwrite newer ones",
 );
 
-/// Looks at the data after every batch.
+/// Checks the order of the values in all kvdb batches.
 pub fn old_values_do_not_come_back() -> Check {
     let mut store = Setup::new(3).follower()?;
     let puts: Vec<Entry> = (6..=11).map(|index| put_entry(index, 6, "k", &index.to_string())).collect();
@@ -234,11 +236,11 @@ pub fn old_values_do_not_come_back() -> Check {
 
 const OVERWRITTEN: Promise = Promise::new(
     "2b-store.md#apply",
-    "a command whose entry was overwritten by another leader's is answered with StaleCommand",
-    "the client waits for its timeout; or it is told that a write succeeded that does not exist",
+    "a command whose entry was overwritten by another leader fails with StaleCommand",
+    "the client would time out, or be told that a lost write succeeded",
 );
 
-/// A leader proposes three commands, is deposed before anybody has heard of them, and gets other entries in their place.
+/// Deposes a leader before its three proposals are replicated, and overwrites their entries.
 pub fn overwritten_commands_are_stale() -> Check {
     for theirs in 1..=4 {
         let mut store = Setup::new(3).serving()?;
@@ -253,7 +255,7 @@ pub fn overwritten_commands_are_stale() -> Check {
             ensure!(
                 OVERWRITTEN,
                 ask.is_stale(),
-                "commands 1 to 3 of term {term} were overwritten by {} of term {}, which {} applied; command {n} heard {}",
+                "commands 1 to 3 of term {term} were overwritten by {} of term {}, which {} applied; command {n} got {}",
                 ids(&new),
                 term + 1,
                 if theirs == 1 { "is" } else { "are" },
@@ -269,11 +271,11 @@ pub fn overwritten_commands_are_stale() -> Check {
 
 const CARRIED: Promise = Promise::new(
     "2b-store.md#apply",
-    "a command that a later leader carries on is answered with its success",
-    "a client does again what is done",
+    "a command whose entry a later leader commits gets a successful response",
+    "the client would repeat a write that has already taken effect",
 );
 
-/// The leader is deposed after one follower has taken the entry, which the new leader commits.
+/// Deposes a leader after one of its two entries has reached the new leader, which commits it.
 pub fn command_survives_its_leader() -> Check {
     let mut store = Setup::new(3).serving()?;
     let (term, base) = (store.term(), store.last_index());
@@ -286,13 +288,13 @@ pub fn command_survives_its_leader() -> Check {
     ensure!(
         CARRIED,
         ask.succeeded(),
-        "its entry was committed by the next leader; the client heard {}",
+        "its entry was committed by the next leader; the client got {}",
         ask.describe()
     );
     ensure!(
         OVERWRITTEN,
         lost.is_stale(),
-        "the one behind was overwritten; its client heard {}",
+        "the second command's entry was overwritten; its client got {}",
         lost.describe()
     );
     let found = data(&store.data(), Cf::Default);
@@ -302,12 +304,12 @@ pub fn command_survives_its_leader() -> Check {
 
 const PENDING: Promise = Promise::new(
     "2b-store.md#apply",
-    "an applied entry answers the command at its index and term, makes those stale that can never come any more, and \
-     leaves the others waiting",
-    "a callback is lost, or answers for another entry",
+    "applying an entry resolves the pending command with the same index and term, marks as stale the \
+     commands that can no longer be committed, and leaves the others pending",
+    "a callback would be lost, or receive the result of another entry",
 );
 
-/// `PendingProposals` alone: commands that wait, an entry, and what becomes of them.
+/// Tests `PendingProposals::resolve` with a table of pending commands and applied entries.
 pub fn pending_commands_by_the_table() -> Check {
     type Place = (u64, u64);
     type Case<'a> = (&'a [Place], Place, Option<usize>, &'a [usize]);
@@ -319,11 +321,11 @@ pub fn pending_commands_by_the_table() -> Check {
         // An entry of an earlier leader, while this one's commands wait.
         (&[(8, 7), (9, 7)], (6, 6), None, &[]),
         (&[(8, 7), (9, 7)], (7, 6), None, &[]),
-        // Another leader's entry in the same place, and in one before.
+        // Another leader's entry at the same index, or at an earlier one.
         (&[(6, 6)], (6, 7), None, &[0]),
         (&[(7, 6), (8, 6), (9, 6)], (7, 7), None, &[0, 1, 2]),
         (&[(8, 6), (9, 6)], (7, 7), None, &[0, 1]),
-        // Deposed, and elected again.
+        // The leader was deposed and then elected again.
         (&[(7, 6), (8, 6), (8, 8), (9, 8)], (7, 7), None, &[0, 1]),
         (&[(7, 6), (8, 6), (8, 8), (9, 8)], (8, 8), Some(2), &[0, 1]),
     ];
@@ -340,12 +342,13 @@ pub fn pending_commands_by_the_table() -> Check {
         ensure!(PENDING, told_found == Vec::from_iter(found), "{name}: found {told_found:?}, not {found:?}");
         ensure!(PENDING, told_stale == stale, "{name}: stale {told_stale:?}, not {stale:?}");
         let expected = waiting.len() - stale.len() - usize::from(found.is_some());
-        ensure!(PENDING, left == expected, "{name}: {left} wait on, not {expected}");
+        ensure!(PENDING, left == expected, "{name}: {left} commands are still pending, not {expected}");
     }
     Ok(())
 }
 
-/// Which of those who wait are dropped by `resolve`, found, stale, and left.
+/// Calls `resolve`, and returns the positions in `waiting` of the commands that it dropped, found, marked
+/// stale, and left pending.
 fn resolves(waiting: &[(u64, u64)], index: u64, term: u64) -> [Vec<usize>; 4] {
     let calls: Arc<Mutex<Vec<usize>>> = Arc::default();
     let mut pending = PendingProposals::default();
@@ -367,32 +370,32 @@ fn resolves(waiting: &[(u64, u64)], index: u64, term: u64) -> [Vec<usize>; 4] {
 
 const AFTER: Promise = Promise::new(
     "2b-store.md#apply",
-    "a command is answered after its batch is written, so that whoever hears the answer finds the data",
-    "a client, or a crash, finds that an acknowledged write is not there",
+    "a response is sent only after the command's batch is written, so the client can then read the data",
+    "an acknowledged write would be missing for a reader, or after a crash",
 );
 
-/// Looks into the engine at the moment of the answer.
+/// Inspects the engine at the moment of each response.
 pub fn answers_come_after_the_write() -> Check {
     let mut store = Setup::new(3).serving()?;
     let asks = [1, 2, 3].map(|n| (n, store.is_asked(command(&[put(&format!("k{n}"), "v")]))));
     store.replicates()?;
     for (n, ask) in asks {
         let Some(Answer::Said(_, image)) = ask.answer() else {
-            return Err(AFTER.broken(format!("the put of k{n} heard {}", ask.describe())));
+            return Err(AFTER.broken(format!("the put of k{n} got {}", ask.describe())));
         };
         let there = data(&image, Cf::Default).contains_key(&format!("k{n}"));
-        ensure!(AFTER, there, "the put of k{n} was answered while the engine did not have it");
+        ensure!(AFTER, there, "the put of k{n} was acknowledged before it was written to the engine");
     }
     Ok(())
 }
 
 const ATOMIC: Promise = Promise::new(
     "2b-store.md#write",
-    "if one request of a command cannot be carried out, none is, and the applied index moves all the same",
+    "if one request of a command is invalid, none is executed, and the applied index still advances",
     "clients find half of a batch, or replicas stop at an entry that they can never apply",
 );
 
-/// A command that another leader has let through, with a good request, a bad one, and a good one.
+/// Applies a command with an invalid request between two valid ones.
 pub fn refused_command_changes_nothing() -> Check {
     for bad in [put("z", "1"), put("", "1"), crate::unit::fixture::words::put_cf("colour", "c", "1")] {
         let mut setup = Setup::new(3);
@@ -405,21 +408,22 @@ pub fn refused_command_changes_nothing() -> Check {
         ensure!(
             ATOMIC,
             found == pairs(&[("c", "1")]),
-            "entry 6 puts a, then {bad:?}, which cannot be, then b; entry 7 puts c; the data is {found:?}"
+            "entry 6 puts a, then has the invalid request {bad:?}, then puts b; entry 7 puts c; the data \
+             is {found:?}"
         );
         let applied = apply_state(&store.data()).applied_index;
-        ensure!(ATOMIC, applied == 7, "entries 6 and 7 are applied; on disk it says {applied}");
+        ensure!(ATOMIC, applied == 7, "entries 6 and 7 are committed, but the applied index on disk is {applied}");
     }
     Ok(())
 }
 
 const NO_COMMAND: Promise = Promise::new(
     "2b-store.md#apply",
-    "an entry that cannot be read as a command stops the store, before it counts as applied",
-    "the other replicas carry it out, and this one differs from them for ever",
+    "an entry that cannot be decoded as a command stops the store, and does not count as applied",
+    "the other replicas would execute it, and this one would diverge permanently",
 );
 
-/// A put, an entry that holds something else, a put.
+/// Applies an undecodable entry between two puts.
 pub fn damaged_entry_stops_the_store() -> Check {
     let mut store = Setup::new(3).follower()?;
     let damaged =
@@ -430,19 +434,19 @@ pub fn damaged_entry_stops_the_store() -> Check {
     ensure!(
         NO_COMMAND,
         stopped.is_some() && applied < 7,
-        "entry 7 is no command; applied index {applied}, and the store {}",
-        stopped.map_or("goes on".to_owned(), |why| format!("stops: {why}"))
+        "entry 7 cannot be decoded; the applied index is {applied}, and the store {}",
+        stopped.map_or("keeps running".to_owned(), |why| format!("stops: {why}"))
     );
     Ok(())
 }
 
 const CHECKED_AGAIN: Promise = Promise::new(
     "2b-store.md#apply",
-    "a command whose epoch is not the region's any more is refused when it is applied, by every peer alike",
-    "once regions split, a command lands in a region that has given its keys away",
+    "every peer rejects a command whose epoch no longer matches the region's when it is applied",
+    "after a split, a command would write keys that the region no longer owns",
 );
 
-/// A command of another version, and a good one.
+/// Applies a command with the wrong region version, followed by a valid one.
 pub fn epoch_is_checked_again() -> Check {
     let mut store = Setup::new(3).follower()?;
     let mut old = command(&[put("a", "1")]);
@@ -454,7 +458,7 @@ pub fn epoch_is_checked_again() -> Check {
     ensure!(
         CHECKED_AGAIN,
         found == pairs(&[("b", "1")]),
-        "the log is {on_disk}, entry 6 with version 9 of the region, which is at 1; the data is {found:?}"
+        "the log is {on_disk}; entry 6 carries version 9, but the region has version 1; the data is {found:?}"
     );
     Ok(())
 }

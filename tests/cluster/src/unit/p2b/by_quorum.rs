@@ -1,4 +1,4 @@
-//! Reads without an entry of the log: a quorum confirms them, or the lease that it has given.
+//! Tests of reads that bypass the log: read index and lease reads.
 
 use harness::panics;
 use kv::config::ReadMode;
@@ -18,16 +18,18 @@ use crate::witness::call;
 
 pub(super) const BY_INDEX: Promise = Promise::new(
     "2b-store.md#ready",
-    "the reads that a Ready confirms are served: with `ReadMode::Index`, as stores are run, no read is an entry of the log",
-    "a store that passes all of its tests answers no read when it is started for real",
+    "the reads that a Ready confirms are served; with `ReadMode::Index`, which real stores use, reads do \
+     not go through the log",
+    "a store that passes the other tests would serve no read in production",
 );
 
-/// Peer 102 answers these messages.
+/// Responds to the messages in `sent` as peer 102.
 fn two_answers(store: &Store, sent: &[Message]) {
     sent.iter().filter(|sent| sent.to == TWO).filter_map(answer_of).for_each(|answer| store.hears(answer));
 }
 
-/// Two reads of different ticks: the answer to the first question is none to the second, and both answers may come together.
+/// Sends two reads in different ticks. The confirmation of the first must not serve the second, and both
+/// confirmations may arrive in one round.
 pub(super) fn reads_are_confirmed_in_turn() -> Check {
     for together in [false, true] {
         let mut setup = Setup::new(3);
@@ -44,24 +46,24 @@ pub(super) fn reads_are_confirmed_in_turn() -> Check {
             two_answers(&store, &store.sends());
         } else {
             store.runs()?;
-            ensure!(BY_INDEX, first.succeeded(), "102 has answered; the read heard {}", first.describe());
+            ensure!(BY_INDEX, first.succeeded(), "peer 102 has confirmed the read, but it got {}", first.describe());
             let silent = second.answer().is_none();
             ensure!(
                 BY_INDEX,
                 silent,
-                "102 has answered what it was sent before the second read came; that heard {}",
+                "peer 102 has responded only to messages from before the second read, but that read got {}",
                 second.describe()
             );
         }
         store.replicates_to(&[TWO])?;
         for (n, read) in [(1, first), (2, second)] {
-            ensure!(BY_INDEX, read.succeeded(), "102 has answered all; read {n} heard {}", read.describe());
+            ensure!(BY_INDEX, read.succeeded(), "peer 102 has responded to all messages; read {n} got {}", read.describe());
         }
     }
     Ok(())
 }
 
-/// A write is committed, and not applied yet, when a read comes.
+/// Sends a read while an earlier write is committed but not yet applied.
 pub(super) fn reads_wait_for_what_is_committed() -> Check {
     let mut setup = Setup::new(3);
     setup.config.read_mode = ReadMode::Index;
@@ -79,25 +81,25 @@ pub(super) fn reads_wait_for_what_is_committed() -> Check {
     ensure!(
         BY_INDEX,
         silent,
-        "a put was committed before the read came, and is not applied; the read heard {}",
+        "a put was committed before the read came, and is not applied; the read got {}",
         read.describe()
     );
     store.replicates()?;
-    ensure!(BY_INDEX, read.succeeded(), "then it is applied; the read heard {}", read.describe());
+    ensure!(BY_INDEX, read.succeeded(), "the put is now applied; the read got {}", read.describe());
     Ok(())
 }
 
 const BY_LEASE: Promise = Promise::new(
     "2b-store.md#ready",
-    "with `ReadMode::Lease`, a confirmed read lets others read on their own threads, as long as nobody else can lead, and no split \
-     is under way",
-    "each read costs a round of messages, or one of them sees what was overwritten elsewhere",
+    "with `ReadMode::Lease`, a confirmed read allows later reads on the caller's thread, while no other \
+     peer can be leader and no split is in progress",
+    "every read would cost a round trip, or a read could return stale data",
 );
 
-/// A client reads on its own thread. The store does not run meanwhile.
+/// Sends a read through the local reader, on the caller's thread, without running the store.
 fn reads_by_itself(store: &Store, request: Request) -> Ask {
     let ask = Ask::default();
-    let command = Command::parse(command(&[request])).expect("scenes ask for nothing else");
+    let command = Command::parse(command(&[request])).expect("tests send only well-formed commands");
     let callback = ask.callback(store.disks.clone());
     store.call(|store| {
         store.local_reader().send_command(RaftCommand {
@@ -115,7 +117,7 @@ fn with_leases() -> Check<Store> {
     setup.serving()
 }
 
-/// Whether this Raft core ever has a lease. One of the open level need not.
+/// Returns whether this Raft core implements leases. A core written at the open level need not.
 fn core_has_leases() -> bool {
     let config = raft::Config {
         check_quorum: true,
@@ -135,7 +137,7 @@ fn core_has_leases() -> bool {
     })
 }
 
-/// A read that is confirmed, one that needs nobody, and one after the leader was deposed.
+/// Sends a read that a quorum confirms, then a lease read, and then a read after the leader was deposed.
 pub(super) fn lease_is_shared() -> Check {
     let mut store = with_leases()?;
     store.is_asked(command(&[put("a", "1")]));
@@ -144,31 +146,32 @@ pub(super) fn lease_is_shared() -> Check {
     let (term, applied) = (store.term(), store.last_index());
     let read = store.is_asked(command(&[get("a")]));
     store.replicates()?;
-    ensure!(BY_LEASE, read.succeeded(), "all have answered; the read heard {}", read.describe());
+    ensure!(BY_LEASE, read.succeeded(), "all followers have responded; the read got {}", read.describe());
     if !call(core_has_leases) {
         return Ok(());
     }
     let read = reads_by_itself(&store, snap());
     let Some(Answer::Said(result, _)) = read.answer() else {
         return Err(
-            BY_LEASE.broken(format!("a read was just confirmed; the next one heard {}", read.describe()))
+            BY_LEASE.broken(format!("a read was just confirmed; the next one got {}", read.describe()))
         );
     };
     let seen = result.snapshot.map(|view| (view.term, view.applied_index));
     ensure!(
         BY_LEASE,
         seen == Some((term, applied)),
-        "entry {applied} is applied, in term {term}; a view by lease says (term, applied index) {seen:?}"
+        "entry {applied} is applied in term {term}, but a lease read reports (term, applied index) {seen:?}"
     );
     store.hears(msg::heartbeat(THREE, ME, term + 1, INIT));
     store.runs()?;
     let read = reads_by_itself(&store, get("a"));
     let silent = read.answer().is_none();
-    ensure!(BY_LEASE, silent, "peer {THREE} leads; a read by lease heard {}", read.describe());
+    ensure!(BY_LEASE, silent, "peer {THREE} is now the leader, but a lease read got {}", read.describe());
     Ok(())
 }
 
-/// A split is proposed, and may be committed elsewhere. How that is done is built in part 3b: until then there is nothing to see.
+/// Checks that lease reads stop once a split is proposed, because it may be committed elsewhere. Passes
+/// trivially until part 3b implements splits.
 pub(super) fn lease_is_not_shared_in_a_split() -> Check {
     let mut store = with_leases()?;
     let last = store.last_index();
@@ -190,7 +193,7 @@ pub(super) fn lease_is_not_shared_in_a_split() -> Check {
     ensure!(
         BY_LEASE,
         silent,
-        "the region is being split, and z may be led from elsewhere; a read by lease heard {}",
+        "the region is being split, so z may have another leader, but a lease read got {}",
         read.describe()
     );
     Ok(())

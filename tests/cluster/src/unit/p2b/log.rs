@@ -1,4 +1,4 @@
-//! `PeerStorage::append`: what a `Ready`'s entries do to the log on disk and in memory.
+//! Tests of `PeerStorage::append`: how a `Ready`'s entries change the log on disk and the entry cache.
 
 use proto::eraftpb::Entry;
 use raft::Storage as _;
@@ -10,11 +10,11 @@ use crate::unit::{Check, Promise, ensure};
 
 const WRITTEN: Promise = Promise::new(
     "2b-store.md#log",
-    "all entries of a Ready are written, and found again: now, and after a restart",
-    "what was acknowledged is gone",
+    "all entries of a Ready are written and can be read back, also after a restart",
+    "acknowledged entries would be lost",
 );
 
-/// Three entries in one `Ready`, one in the next.
+/// Saves three entries in one `Ready`, and one in the next.
 pub fn entries_are_written() -> Check {
     let mut desk = Desk::new()?;
     let all = entries(6, &[6, 6, 6, 7]);
@@ -24,16 +24,16 @@ pub fn entries_are_written() -> Check {
     desk.holds(&WRITTEN, &all, "after entry 9 as well")?;
     let on_disk = log(&desk.disks.raft.image());
     ensure!(WRITTEN, on_disk == all, "raftdb holds {}, not {}", ids(&on_disk), ids(&all));
-    desk.reopens(Tail::Lost, Tail::Lost)?.holds(&WRITTEN, &all, "after a power cut")
+    desk.reopens(Tail::Lost, Tail::Lost)?.holds(&WRITTEN, &all, "after a power loss")
 }
 
 const LAST_INDEX: Promise = Promise::new(
     "2b-store.md#log",
-    "with the entries, the batch says where the log ends now",
+    "the batch that writes entries also records the new last index",
     "a restart would not find the entries, though they are there",
 );
 
-/// The Raft state on disk.
+/// Checks the last index in the Raft state on disk, after an append and after an overwrite.
 pub fn last_index_is_saved() -> Check {
     let mut desk = Desk::new()?;
     desk.saves(&ready(Some(hard(6, 0, 5)), entries(6, &[6, 6, 6])))?;
@@ -55,11 +55,11 @@ pub fn last_index_is_saved() -> Check {
 
 const TAIL: Promise = Promise::new(
     "2b-store.md#log",
-    "entries of the old log behind the last new one are deleted from disk, all of them",
-    "after a restart, or behind the next append, entries that were never committed are in the log again",
+    "all old entries after the last new entry are deleted from disk",
+    "after a restart or the next append, entries that were never committed would reappear in the log",
 );
 
-/// New entries in place of the first, a middle, and the last entry of the old log.
+/// Overwrites the first, a middle, and the last entry of the log.
 pub fn old_tail_is_deleted() -> Check {
     let old = entries(6, &[6, 6, 6, 6, 6]);
     for (first, terms) in [(6, vec![7]), (7, vec![7, 7]), (8, vec![7]), (9, vec![7]), (10, vec![7])] {
@@ -73,7 +73,7 @@ pub fn old_tail_is_deleted() -> Check {
         ensure!(
             TAIL,
             on_disk == expected,
-            "the log was {}, then came {}; raftdb holds {}",
+            "the log was {}, then {} was appended; raftdb holds {}",
             ids(&old),
             ids(&new),
             ids(&on_disk)
@@ -82,7 +82,7 @@ pub fn old_tail_is_deleted() -> Check {
         desk.reopens(Tail::Lost, Tail::Lost)?.holds(
             &TAIL,
             &expected,
-            "after the conflict and a power cut",
+            "after the conflict and a power loss",
         )?;
     }
     Ok(())
@@ -91,10 +91,10 @@ pub fn old_tail_is_deleted() -> Check {
 const LAST_TERM: Promise = Promise::new(
     "2b-store.md#log",
     "the storage knows the term of the last entry as soon as the round is over",
-    "the peer compares its log with a candidate's by a term of the past, and votes for one that lacks entries",
+    "the peer would compare logs using an outdated term, and vote for a candidate that lacks entries",
 );
 
-/// `term(last_index())`, after entries of higher terms.
+/// Checks `term(last_index())` after appending entries of higher terms.
 pub fn last_term_moves() -> Check {
     let mut desk = Desk::new()?;
     let term = desk.term(5)?;
@@ -110,10 +110,10 @@ pub fn last_term_moves() -> Check {
 const SAME: Promise = Promise::new(
     "2b-store.md#log",
     "entries read from memory are those on disk",
-    "a follower would be sent, or the state machine given, what the log does not say any more",
+    "overwritten entries would be sent to followers or applied",
 );
 
-/// With much, little and no room for entries in memory; the last round has a long one.
+/// Reads the log back with a large, a small and an empty entry cache. The last round appends a long entry.
 pub fn memory_agrees_with_the_disk() -> Check {
     for cache_bytes in [0, 200, 1 << 20] {
         let mut desk = Desk::with_cache(cache_bytes)?;
@@ -141,10 +141,10 @@ pub fn memory_agrees_with_the_disk() -> Check {
 const FROM_MEMORY: Promise = Promise::new(
     "2b-store.md#log",
     "entries that have just been written are read from memory",
-    "a leader reads each entry from its disk, once for every follower",
+    "a leader reads each entry from its disk, once forevery follower",
 );
 
-/// The log on disk is taken away.
+/// Deletes new entries from disk, and checks that they are still served from the cache.
 fn new_entries_are_read_from_memory() -> Check {
     use kv::raftstore::meta::keys;
     let mut desk = Desk::new()?;
@@ -152,13 +152,14 @@ fn new_entries_are_read_from_memory() -> Check {
     desk.saves(&ready(Some(hard(6, 0, 5)), all.clone()))?;
     let mut batch = kv::engine::WriteBatch::new();
     all.iter().for_each(|entry| batch.delete(kv::engine::Cf::Raft, keys::raft_log_key(REGION, entry.index)));
-    kv::engine::Engine::write(&*desk.disks.raft, batch).expect("this power is not cut");
+    kv::engine::Engine::write(&*desk.disks.raft, batch).expect("this test injects no power loss here");
     let read = desk.storage.call(|storage| storage.entries(6, 9, u64::MAX));
     let told = read.as_ref().map_or_else(ToString::to_string, |entries| ids(entries));
     ensure!(
         FROM_MEMORY,
         read == Ok(all),
-        "entries 6 to 8 were written, and are not on disk any more; read: {told}"
+        "entries 6 to 8 were appended and then deleted from disk, so they should come from the cache; the \
+         read returned: {told}"
     );
     Ok(())
 }
@@ -169,7 +170,7 @@ const NOTHING: Promise = Promise::new(
     "a heartbeat would cut off the log",
 );
 
-/// A `Ready` with a hard state only, and one with nothing at all.
+/// Saves a `Ready` with only a hard state, and an empty one.
 pub fn no_entries_change_nothing() -> Check {
     let mut desk = Desk::new()?;
     let all = entries(6, &[6, 6]);
@@ -178,7 +179,7 @@ pub fn no_entries_change_nothing() -> Check {
     desk.holds(&NOTHING, &all, "after a Ready with a hard state only")?;
     desk.saves(&ready(None, Vec::new()))?;
     desk.holds(&NOTHING, &all, "after an empty Ready")?;
-    desk.reopens(Tail::Lost, Tail::Lost)?.holds(&NOTHING, &all, "after that and a power cut")
+    desk.reopens(Tail::Lost, Tail::Lost)?.holds(&NOTHING, &all, "after that and a power loss")
 }
 
 const ITS_OWN: Promise = Promise::new(
@@ -187,7 +188,7 @@ const ITS_OWN: Promise = Promise::new(
     "regions on one store would overwrite each other's logs",
 );
 
-/// Only keys of region 7 change.
+/// Checks that appending to region 7 does not change the logs of other regions.
 pub fn other_regions_are_left_alone() -> Check {
     use kv::raftstore::meta::{keys, states};
     let mut desk = Desk::new()?;
@@ -196,7 +197,7 @@ pub fn other_regions_are_left_alone() -> Check {
     for region in [6, 8, 101] {
         batch.put(kv::engine::Cf::Raft, keys::raft_log_key(region, 6), states::encode_entry(&theirs));
     }
-    kv::engine::Engine::write(&*desk.disks.raft, batch).expect("this power is not cut");
+    kv::engine::Engine::write(&*desk.disks.raft, batch).expect("this test injects no power loss here");
     desk.saves(&ready(Some(hard(6, 0, 5)), entries(6, &[6, 6, 6])))?;
     desk.saves(&ready(Some(hard(7, 0, 5)), entries(6, &[7])))?;
     let image = desk.disks.raft.image();

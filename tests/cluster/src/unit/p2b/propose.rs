@@ -1,4 +1,4 @@
-//! How a command gets into the log, or is refused at once.
+//! Tests of proposing commands, and of rejecting them before they enter the log.
 
 use prost::Message as _;
 use proto::raft_cmdpb::{RaftCmdRequest, RaftCmdResponse};
@@ -10,7 +10,8 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Promise, ensure};
 
-/// Sends a command, runs the store, and returns the answer, which must be there without any other store having a say.
+/// Submits a command, checks that the store rejects it on its own without proposing it, and returns the
+/// response.
 pub(in crate::unit) fn refused(
     store: &mut Store,
     promise: &Promise,
@@ -23,22 +24,23 @@ pub(in crate::unit) fn refused(
     ensure!(
         promise,
         last == before,
-        "the log ended at {before}, and ends at {last}: the command was proposed"
+        "the command should be rejected without being proposed, but the log grew from {before} to {last}"
     );
     let Some(response) = ask.response() else {
-        return Err(promise.broken(format!("the client heard {}", ask.describe())));
+        return Err(promise.broken(format!("the command should be rejected immediately; the client got {}", ask.describe())));
     };
-    ensure!(promise, error_of(&response).is_some(), "the client heard {}", describe(&response));
+    ensure!(promise, error_of(&response).is_some(), "the command should be rejected; the client got {}", describe(&response));
     Ok(response)
 }
 
 const NOT_LEADER: Promise = Promise::new(
     "2b-store.md#propose",
-    "a peer that does not lead answers a command at once with NotLeader, and names the leader if it knows one",
+    "a peer that is not the leader rejects a command immediately with NotLeader, and names the leader if \
+     it knows one",
     "the client would wait for its timeout, and then try the same store again",
 );
 
-/// A follower that knows its leader, and a peer that has just started.
+/// Sends commands to a follower that knows its leader, and to a peer that has just started.
 pub fn follower_names_the_leader() -> Check {
     let mut setup = Setup::new(3);
     setup.config.raft_entry_bytes_max = 100;
@@ -46,29 +48,30 @@ pub fn follower_names_the_leader() -> Check {
     let response = refused(&mut store, &NOT_LEADER, command(&[put("a", "1")]))?;
     let told = error_of(&response).and_then(|error| error.not_leader);
     let leader = told.and_then(|told| told.leader).map(|peer| (peer.id, peer.store_id));
-    ensure!(NOT_LEADER, told.is_some(), "peer {TWO} leads; the client heard {}", describe(&response));
+    ensure!(NOT_LEADER, told.is_some(), "peer {TWO} leads; the client got {}", describe(&response));
     ensure!(NOT_LEADER, leader == Some((TWO, 2)), "peer {TWO} on store 2 leads; NotLeader names {leader:?}");
-    // What else is wrong with it is for the leader to say.
+    // NotLeader takes precedence over the command's size.
     let response = refused(&mut store, &NOT_LEADER, command(&[put("a", &"v".repeat(500))]))?;
     let is_told = error_of(&response).is_some_and(|error| error.not_leader.is_some());
-    ensure!(NOT_LEADER, is_told, "peer {TWO} leads; a put that is too long heard {}", describe(&response));
+    ensure!(NOT_LEADER, is_told, "peer {TWO} leads; a put that is too long got {}", describe(&response));
 
     let mut store = Setup::new(3).start()?;
     let response = refused(&mut store, &NOT_LEADER, command(&[get("a")]))?;
     let told = error_of(&response).and_then(|error| error.not_leader);
-    ensure!(NOT_LEADER, told.is_some(), "nobody leads yet; the client heard {}", describe(&response));
+    ensure!(NOT_LEADER, told.is_some(), "there is no leader yet; the client got {}", describe(&response));
     let leader = told.and_then(|told| told.leader).map_or(0, |peer| peer.id);
-    ensure!(NOT_LEADER, leader == 0, "nobody leads yet; NotLeader names {leader}");
+    ensure!(NOT_LEADER, leader == 0, "there is no leader yet, but NotLeader names {leader}");
     Ok(())
 }
 
 const STALE_TERM: Promise = Promise::new(
     "2b-store.md#propose",
-    "a command whose sender's term is more than one behind is refused as stale; one behind, or none at all, is fine",
-    "a client that slept through two elections would be served as if nothing had happened",
+    "a command whose term is more than one behind the peer's is rejected with StaleCommand; a term that is \
+     one behind, or 0, is accepted",
+    "a command from two elections ago would be served as if it were current",
 );
 
-/// Terms in the header of a command, at a leader of some term.
+/// Sends a leader commands with various terms in their headers.
 pub fn old_term_is_stale() -> Check {
     let mut store = Setup::new(3).serving()?;
     let term = store.term();
@@ -84,7 +87,7 @@ pub fn old_term_is_stale() -> Check {
             ensure!(
                 STALE_TERM,
                 ask.succeeded(),
-                "the leader is in term {term}, the header said {header_term}; the client heard {}",
+                "the leader is in term {term}, the header said {header_term}; the client got {}",
                 ask.describe()
             );
         } else {
@@ -93,7 +96,7 @@ pub fn old_term_is_stale() -> Check {
             ensure!(
                 STALE_TERM,
                 stale,
-                "the leader is in term {term}, the header said {header_term}; the client heard {}",
+                "the leader is in term {term}, the header said {header_term}; the client got {}",
                 describe(&response)
             );
         }
@@ -103,11 +106,11 @@ pub fn old_term_is_stale() -> Check {
 
 const STORE: Promise = Promise::new(
     "2b-store.md#propose",
-    "a command that is meant for another store is refused with StoreNotMatch",
-    "an address that was given to another machine would write into the wrong cluster",
+    "a command that is meant for another store is rejected with StoreNotMatch",
+    "after an address is reassigned to another machine, clients would write to the wrong cluster",
 );
 
-/// Store 9 was meant.
+/// Sends store 1 a command addressed to store 9.
 pub fn other_store_is_refused() -> Check {
     let mut store = Setup::new(3).serving()?;
     let mut request = command(&[put("a", "1")]);
@@ -118,7 +121,7 @@ pub fn other_store_is_refused() -> Check {
     ensure!(
         STORE,
         told == Some((9, 1)),
-        "store 9 was meant, this is store 1; the client heard {}",
+        "the command is addressed to store 9, and this is store 1; the client got {}",
         describe(&response)
     );
     Ok(())
@@ -126,12 +129,12 @@ pub fn other_store_is_refused() -> Check {
 
 const EPOCH: Promise = Promise::new(
     "2b-store.md#propose",
-    "a command with another version of the region than the present one is refused with EpochNotMatch, which tells the \
-     present region",
-    "once regions split, a client with an old map would write where its keys are not any more",
+    "a command whose region version differs from the current one is rejected with EpochNotMatch, which \
+     carries the current region",
+    "after a split, a client with a stale region cache would write to a region that no longer owns its keys",
 );
 
-/// An older and a newer version.
+/// Sends commands with an older and a newer region version.
 pub fn other_epoch_is_refused() -> Check {
     let mut store = Setup::new(3).serving()?;
     for version in [0, 2] {
@@ -141,14 +144,14 @@ pub fn other_epoch_is_refused() -> Check {
         let response = refused(&mut store, &EPOCH, request)?;
         let Some(told) = error_of(&response).and_then(|error| error.epoch_not_match.clone()) else {
             return Err(EPOCH.broken(format!(
-                "the header said version {version}, it is 1; the client heard {}",
+                "the header said version {version}, it is 1; the client got {}",
                 describe(&response)
             )));
         };
         let regions = told.current_regions;
-        ensure!(EPOCH, regions == [region(3)], "EpochNotMatch tells of the regions {regions:?}");
+        ensure!(EPOCH, regions == [region(3)], "EpochNotMatch lists the regions {regions:?}");
     }
-    // Whoever knows other members knows the range all the same.
+    // A different `conf_ver` does not affect the key range, so puts must still succeed.
     for conf_ver in [0, 9] {
         let mut request = command(&[put("a", "1")]);
         request.header.get_or_insert_default().region_epoch.get_or_insert_default().conf_ver = conf_ver;
@@ -157,7 +160,7 @@ pub fn other_epoch_is_refused() -> Check {
         ensure!(
             EPOCH,
             ask.succeeded(),
-            "a put, by somebody who knows conf_ver {conf_ver}: {}",
+            "a put with conf_ver {conf_ver} should succeed; the client got {}",
             ask.describe()
         );
     }
@@ -166,11 +169,11 @@ pub fn other_epoch_is_refused() -> Check {
 
 const KEY: Promise = Promise::new(
     "2b-store.md#propose",
-    "a command with a key that its region cannot hold is refused before it is proposed: all of it",
-    "an entry that no peer can apply would be in the log for ever",
+    "a command with any key outside its region is rejected entirely, before it is proposed",
+    "an entry that no peer can apply would be in the log forever",
 );
 
-/// Keys outside the region, alone and behind a good request.
+/// Sends keys outside the region, alone and after a valid request.
 pub fn impossible_keys_are_refused() -> Check {
     let mut setup = Setup::new(3);
     setup.region.start_key = text("b");
@@ -180,7 +183,7 @@ pub fn impossible_keys_are_refused() -> Check {
         for requests in [vec![put(key, "1")], vec![put("c", "1"), put(key, "1")], vec![get(key)]] {
             let response = refused(&mut store, &KEY, command(&requests))?;
             let told = error_of(&response).is_some_and(|error| error.key_not_in_region.is_some());
-            ensure!(KEY, told, "the region is b..m, the key {key}; the client heard {}", describe(&response));
+            ensure!(KEY, told, "the region is b..m, the key {key}; the client got {}", describe(&response));
         }
     }
     Ok(())
@@ -188,12 +191,12 @@ pub fn impossible_keys_are_refused() -> Check {
 
 const TOO_LARGE: Promise = Promise::new(
     "2b-store.md#propose",
-    "a command whose encoding is longer than raft_entry_bytes_max is refused with RaftEntryTooLarge, and one that is just \
-     as long is not",
-    "Raft never cuts an entry: one that fits into no message blocks the log for ever",
+    "a command whose encoding is longer than raft_entry_bytes_max is rejected with RaftEntryTooLarge; one \
+     of exactly that length is accepted",
+    "Raft never splits an entry, so one that fits into no message blocks the log forever",
 );
 
-/// Commands around the limit.
+/// Sends commands just below, at and above the size limit.
 pub fn too_large_is_refused() -> Check {
     let value = "v".repeat(500);
     let limit = command(&[put("a", &value)]).encoded_len() as u64;
@@ -209,7 +212,7 @@ pub fn too_large_is_refused() -> Check {
             ensure!(
                 TOO_LARGE,
                 ask.succeeded(),
-                "{bytes} bytes, limit {limit}; the client heard {}",
+                "{bytes} bytes, limit {limit}; the client got {}",
                 ask.describe()
             );
         } else {
@@ -218,7 +221,7 @@ pub fn too_large_is_refused() -> Check {
             ensure!(
                 TOO_LARGE,
                 told.is_some_and(|told| (told.region_id, told.entry_size) == (REGION, bytes as u64)),
-                "{bytes} bytes, limit {limit}; the client heard {}",
+                "{bytes} bytes, limit {limit}; the client got {}",
                 describe(&response)
             );
         }
@@ -228,11 +231,11 @@ pub fn too_large_is_refused() -> Check {
 
 const AS_IT_CAME: Promise = Promise::new(
     "2b-store.md#propose",
-    "the entry holds the command as it came, header included",
-    "when it is applied, nothing is left to check its epoch against",
+    "the entry holds the unchanged command, including its header",
+    "the command's epoch could not be checked when it is applied",
 );
 
-/// Decodes the entry.
+/// Decodes the proposed entry, and compares it with the command.
 pub fn entry_holds_the_command() -> Check {
     let mut store = Setup::new(3).serving()?;
     let mut request = command(&[put("a", "1"), put("b", "2")]);
@@ -251,18 +254,19 @@ pub fn entry_holds_the_command() -> Check {
 
 const ITS_OWN: Promise = Promise::new(
     "2b-store.md#propose",
-    "each command waits for its own entry, however many there are in one round, and is answered when that is applied",
-    "clients would get each other's answers, or wait for the next command of somebody else",
+    "each command waits for its own entry, however many are proposed in one round, and gets its response \
+     when that entry is applied",
+    "clients would get each other's responses, or wait until another command arrives",
 );
 
-/// One command alone, four in one round, and then many.
+/// Proposes one command, then four in one round, and then 500.
 pub fn each_command_waits_for_its_entry() -> Check {
     let mut setup = Setup::new(3);
     setup.config.messages_per_round = 1_000;
     let mut store = setup.serving()?;
     let ask = store.is_asked(command(&[put("a", "0")]));
     store.replicates()?;
-    ensure!(ITS_OWN, ask.succeeded(), "a put, replicated everywhere; the client heard {}", ask.describe());
+    ensure!(ITS_OWN, ask.succeeded(), "a put, replicated everywhere; the client got {}", ask.describe());
     let asks: Vec<Ask> = (1..=4)
         .map(|n| {
             let value = n.to_string();
@@ -277,7 +281,7 @@ pub fn each_command_waits_for_its_entry() -> Check {
         ensure!(
             ITS_OWN,
             ask.succeeded(),
-            "command {n} of 4 in one round; the client heard {}",
+            "command {n} of 4 in one round; the client got {}",
             ask.describe()
         );
         ensure!(ITS_OWN, count == expected, "command {n} has {expected} requests; {count} responses");
@@ -286,24 +290,24 @@ pub fn each_command_waits_for_its_entry() -> Check {
         ensure!(
             ITS_OWN,
             told == store.term(),
-            "in term {}, the answer says that it is term {told}",
+            "the peer is in term {}, but the response carries term {told}",
             store.term()
         );
     }
     let many: Vec<Ask> = (0..500).map(|_| store.is_asked(command(&[put("a", "1")]))).collect();
     store.replicates()?;
     let unlucky = many.iter().find(|ask| !ask.succeeded()).map(Ask::describe);
-    ensure!(ITS_OWN, unlucky.is_none(), "500 puts in one round; one of the clients heard {unlucky:?}");
+    ensure!(ITS_OWN, unlucky.is_none(), "500 puts in one round; one of the clients got {unlucky:?}");
     Ok(())
 }
 
 const NOT_BEFORE: Promise = Promise::new(
     "2b-store.md#propose",
-    "a command is not answered before a majority holds its entry",
-    "a leader that fails now takes an acknowledged write with it",
+    "a command gets no response before a majority holds its entry",
+    "an acknowledged write would be lost if the leader failed",
 );
 
-/// Nobody answers the leader.
+/// Checks that commands stay pending until the followers respond.
 pub fn nothing_is_answered_before_a_majority_has_it() -> Check {
     let mut store = Setup::new(3).serving()?;
     let write = store.is_asked(command(&[put("a", "1")]));
@@ -314,7 +318,7 @@ pub fn nothing_is_answered_before_a_majority_has_it() -> Check {
         ensure!(
             NOT_BEFORE,
             silent,
-            "no follower has answered the leader; the client's {name} heard {}",
+            "no follower has responded the leader; the client's {name} got {}",
             ask.describe()
         );
     }
@@ -323,11 +327,11 @@ pub fn nothing_is_answered_before_a_majority_has_it() -> Check {
     ensure!(
         NOT_BEFORE,
         both,
-        "then all followers have; the put heard {}, the get {}",
+        "all followers have now responded; the put got {}, and the get {}",
         write.describe(),
         read.describe()
     );
-    // A follower takes entries of others without anybody waiting for them.
+    // A follower accepts entries for which it has no pending commands.
     let mut follower = Setup::new(3).follower()?;
     follower.is_sent(6, (5, 5), &entries(6, &[6, 6]), 7);
     follower.runs()?;

@@ -8,7 +8,7 @@ use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{INIT, command, get, get_cf, put, put_cf, put_entry, region, snap};
 use crate::unit::{Check, Promise, ensure};
 
-/// What the gets of a command found.
+/// Returns the values that a command's gets found.
 fn values(ask: &Ask) -> Vec<String> {
     let responses = ask.response().map_or_else(Vec::new, |response| response.responses);
     let value = |one: &proto::raft_cmdpb::Response| {
@@ -22,7 +22,7 @@ fn view(ask: &Ask, promise: &Promise) -> Check<RegionSnapshot> {
         Some(Answer::Said(result, _)) if result.snapshot.is_some() => {
             result.snapshot.ok_or_else(|| promise.broken("no view".to_owned()))
         }
-        _ => Err(promise.broken(format!("a Snap heard {}, and got no view of the data", ask.describe()))),
+        _ => Err(promise.broken(format!("a Snap request got {}, without a snapshot", ask.describe()))),
     }
 }
 
@@ -33,12 +33,12 @@ fn found(view: &RegionSnapshot, key: &str) -> Option<String> {
 
 const IN_TURN: Promise = Promise::new(
     "2b-store.md#read",
-    "a read sees exactly what the entries before it have written, and nothing of those behind it, also if all of them are \
-     applied in one round",
-    "a client that waits for its write does not read it, or reads what does not exist yet",
+    "a read sees exactly the writes of the entries before it, even if later entries are applied in the \
+     same round",
+    "a client would miss its own acknowledged write, or see a later one",
 );
 
-/// Writes and reads that are proposed, committed and applied together.
+/// Proposes, commits and applies interleaved writes and reads together.
 pub fn reads_take_their_turn() -> Check {
     let mut store = Setup::new(3).serving()?;
     store.is_asked(command(&[put("a", "0")]));
@@ -60,13 +60,13 @@ pub fn reads_take_their_turn() -> Check {
         ensure!(
             IN_TURN,
             seen == [value.as_str(), "v", ""],
-            "behind put {n} of 3, a, k{n} and k{} read {seen:?}; the client heard {}",
+            "after put {n} of 3, reading a, k{n} and k{} returns {seen:?}; the client got {}",
             n + 1,
             at_once.describe()
         );
         let view = view(snap, &IN_TURN)?;
         let seen = (found(&view, "a"), found(&view, &format!("k{}", n + 1)));
-        ensure!(IN_TURN, seen == (Some(value.clone()), None), "a view behind put {n} of 3 shows {seen:?}");
+        ensure!(IN_TURN, seen == (Some(value.clone()), None), "a snapshot after put {n} of 3 shows {seen:?}");
         ensure!(IN_TURN, values(again) == [value.as_str()], "read again, a is {:?}", values(again));
     }
     Ok(())
@@ -74,11 +74,11 @@ pub fn reads_take_their_turn() -> Check {
 
 const BY_FAMILY: Promise = Promise::new(
     "2b-store.md#read",
-    "a get reads the column family that it names; a key that is not there has an empty value, and is no error",
-    "clients would find locks where they look for values, or try again for ever",
+    "a get reads the column family that it names; a missing key yields an empty value, not an error",
+    "clients would find locks where they look for values, or retry forever",
 );
 
-/// Three families, and keys that are in one of them only.
+/// Reads keys that exist in only some of the three column families.
 pub fn get_reads_its_family() -> Check {
     let mut store = Setup::new(1).serving()?;
     store.is_asked(command(&[
@@ -100,7 +100,7 @@ pub fn get_reads_its_family() -> Check {
     ensure!(
         BY_FAMILY,
         seen == ["d", "l", "", "w", ""],
-        "default/k, lock/k, write/k, write/w, default/w read {seen:?}; the client heard {}",
+        "default/k, lock/k, write/k, write/w, default/w read {seen:?}; the client got {}",
         ask.describe()
     );
     Ok(())
@@ -108,11 +108,12 @@ pub fn get_reads_its_family() -> Check {
 
 const VIEW: Promise = Promise::new(
     "2b-store.md#read",
-    "a Snap hands out the data, the region and the applied index of its own place in the log, and they stay as they are",
+    "a Snap returns the data, region and applied index as of its own log position, and later writes do not \
+     change them",
     "a client that reads several keys sees them at different moments",
 );
 
-/// A view, and writes after it.
+/// Takes a snapshot, and then writes again.
 pub fn snap_stands_still() -> Check {
     let mut store = Setup::new(1).serving()?;
     store.is_asked(command(&[put("a", "1")]));
@@ -126,26 +127,27 @@ pub fn snap_stands_still() -> Check {
     ensure!(
         VIEW,
         seen == (Some("1".to_owned()), None),
-        "a was put, seen, put again: the view shows {seen:?}"
+        "a was put before the Snap, and a and b after it; the snapshot shows {seen:?}"
     );
-    ensure!(VIEW, *view.region == region(1), "the view is of the region {:?}", view.region);
-    // Its own entry changes nothing, so it may count it or not.
+    ensure!(VIEW, *view.region == region(1), "the snapshot has the wrong region: {:?}", view.region);
+    // The read's own entry changes no data, so the applied index may or may not include it.
     let applied = view.applied_index;
     ensure!(
         VIEW,
         applied == own || applied + 1 == own,
-        "the Snap is entry {own}; the view is of index {applied}"
+        "the Snap is entry {own}, but the snapshot reports the applied index {applied}"
     );
     Ok(())
 }
 
 const DEPOSED: Promise = Promise::new(
     "2b-store.md#read",
-    "a leader that was deposed, and does not know it, answers no read",
-    "a client reads a value that has been overwritten, and acknowledged to somebody else",
+    "a leader that does not yet know that it was deposed serves no read",
+    "a client would read a value that an acknowledged write has replaced",
 );
 
-/// A leader that nobody answers any more, for as long as it believes in itself; then it hears the truth.
+/// Sends reads to a leader whose followers no longer respond, and then overwrites them with a new leader's
+/// entry.
 pub fn deposed_leader_answers_no_read() -> Check {
     let mut store = Setup::new(3).serving()?;
     store.is_asked(command(&[put("a", "old")]));
@@ -155,21 +157,21 @@ pub fn deposed_leader_answers_no_read() -> Check {
     let silent = |store: &Store, when: &str| -> Check {
         for read in &reads {
             let quiet = read.answer().is_none();
-            ensure!(DEPOSED, quiet, "{when}; the client's read heard {}", read.describe());
+            ensure!(DEPOSED, quiet, "{when}; the client's read got {}", read.describe());
         }
         store.has_not_lied()
     };
     store.runs()?;
-    silent(&store, "no follower has answered since the read came")?;
+    silent(&store, "no follower has responded since the read came")?;
     store.ticks(3)?;
-    silent(&store, "3 ticks passed, and no follower has answered since the read came")?;
+    silent(&store, "3 ticks passed, and no follower has responded since the read came")?;
     store.is_sent(term + 1, (base, term), &[put_entry(base + 1, term + 1, "a", "new")], base + 1);
     store.runs()?;
     for read in reads {
         ensure!(
             DEPOSED,
             !read.succeeded(),
-            "another leader has committed a write in place of the read; the client's read heard {}",
+            "another leader has committed a write in place of the read; the client's read got {}",
             read.describe()
         );
     }
@@ -178,11 +180,11 @@ pub fn deposed_leader_answers_no_read() -> Check {
 
 const FOLLOWERS: Promise = Promise::new(
     "2b-store.md#read",
-    "the entry of a read changes nothing at a peer where nobody waits for it",
-    "a follower would do for nothing what only the leader's client needs, or stop at it",
+    "applying a read entry changes nothing on a peer that has no pending command for it",
+    "a follower would do useless work for the leader's client, or get stuck at the entry",
 );
 
-/// A follower gets reads and writes in its log.
+/// Applies read and write entries on a follower.
 pub fn reads_of_others_are_passed_over() -> Check {
     use crate::unit::fixture::words::{apply_state, entry};
     let mut store = Setup::new(3).follower()?;

@@ -1,4 +1,4 @@
-//! The two halves of a round: what is saved, and what may leave the store after that.
+//! Tests of the two halves of a round: persisting a `Ready`, and then sending and applying it.
 
 use kv::engine::Cf;
 use proto::eraftpb::{Message, MessageType};
@@ -14,11 +14,11 @@ use crate::unit::{Check, Promise, ensure, story};
 
 const DURABLE: Promise = Promise::new(
     "2b-store.md#ready",
-    "nothing leaves a store before what it claims is durable",
-    "a power cut takes back what others rely on",
+    "a message is sent only after the state that it depends on is durable",
+    "a power loss would undo state that other peers rely on",
 );
 
-/// An election, a vote, and entries that come in, with somebody who reads the disk at each message.
+/// Runs an election, appends and a vote, and checks the durable state at each message.
 pub fn nothing_is_sent_before_it_is_durable() -> Check {
     let mut leader = Setup::new(3).leader()?;
     leader.is_asked(command(&[put("a", "1")]));
@@ -37,12 +37,12 @@ pub fn nothing_is_sent_before_it_is_durable() -> Check {
     ensure!(
         DURABLE,
         granted,
-        "{THREE} asked for a vote in term 9, with a log as good as its own; it got none"
+        "peer {THREE} requested a vote in term 9 with an up-to-date log, but did not get it"
     );
     voter.has_not_lied()
 }
 
-/// A follower that gets a vote request, entries, and their commit, in three rounds.
+/// Sends a follower a vote request, entries, and their commit index, in three rounds.
 fn follow(store: &mut Store) -> Check {
     store.hears(msg::vote(TWO, ME, 6, msg::at(5, 5)));
     store.runs()?;
@@ -54,21 +54,21 @@ fn follow(store: &mut Store) -> Check {
 
 const KEPT: Promise = Promise::new(
     "2b-store.md#ready",
-    "whatever is promised in a message survives a power cut at any later moment",
+    "a vote or acknowledgement that was sent survives a power loss at any later moment",
     "two leaders in one term, or a committed entry lost",
 );
 
-/// The power goes after every single write and sync, with every combination of what the two databases keep.
+/// Injects a power loss after each write and sync, with every combination of surviving unsynced writes.
 pub fn promises_survive_a_power_cut_anywhere() -> Check {
     let mut whole = Setup::new(3).listening()?;
     whole.disks.power.forget();
     follow(&mut whole)?;
     let calls = whole.disks.power.calls();
-    ensure!(KEPT, calls > 0, "it voted and took entries, and has written nothing");
+    ensure!(KEPT, calls > 0, "the peer voted and accepted entries, but wrote nothing");
     for cut in 0..=calls {
         let mut store = Setup::new(3).listening()?;
         store.disks.power.cut_after(cut);
-        story::note(format!("the power goes after {cut} writes and syncs"));
+        story::note(format!("power fails after {cut} writes and syncs"));
         follow(&mut store)?;
         let sent = store.sends();
         for raft in Tail::ALL {
@@ -85,24 +85,24 @@ pub fn promises_survive_a_power_cut_anywhere() -> Check {
     Ok(())
 }
 
-/// Whether a store that starts again keeps what it said before.
+/// Checks that a restarted store still has the term, vote and entries that its `sent` messages depended on.
 fn kept(sent: &[Message], reborn: &Store) -> Check {
     let image = reborn.disks.raft.image();
     let (state, last) = (hard_state(&image), raft_state(&image).last_index);
     for message in sent.iter().filter(|message| !message.reject) {
         let told = msg::describe(message);
         let term = state.term >= message.term;
-        ensure!(KEPT, term, "it sent {told}; after the power cut it is in term {}", state.term);
+        ensure!(KEPT, term, "the peer sent {told}; after the power loss it is in term {}", state.term);
         match message.msg_type() {
             MessageType::MsgRequestVoteResponse => {
                 let voted = state.term > message.term || state.vote == message.to;
-                ensure!(KEPT, voted, "it sent {told}; after the power cut its vote is {}", state.vote);
+                ensure!(KEPT, voted, "the peer sent {told}; after the power loss its vote is {}", state.vote);
             }
             MessageType::MsgAppendResponse => {
                 ensure!(
                     KEPT,
                     message.index <= last,
-                    "it sent {told}; after the power cut its log ends at {last}"
+                    "the peer sent {told}; after the power loss its log ends at {last}"
                 );
             }
             _ => {}
@@ -113,11 +113,11 @@ fn kept(sent: &[Message], reborn: &Store) -> Check {
 
 const LOG_FIRST: Promise = Promise::new(
     "2b-store.md#ready",
-    "entries are applied only once they, and the term that they came with, are durable in the peer's own log",
-    "after a power cut the data is ahead of the log: nobody can say what it is made of, and the store cannot start",
+    "entries are applied only after they and their term are durable in the peer's own log",
+    "after a power loss the data would be ahead of the log, and the store could not start",
 );
 
-/// A whole store, and entries that are committed when they arrive, so that they are to be saved and applied in one `Ready`.
+/// Sends entries that are already committed, so that one `Ready` both saves and applies them.
 pub fn nothing_is_applied_before_it_is_durable() -> Check {
     let mut store = Setup::new(3).follower()?;
     store.disks.power.forget();
@@ -149,7 +149,7 @@ pub fn nothing_is_applied_before_it_is_durable() -> Check {
     Ok(())
 }
 
-/// The peer itself, between the two halves of a round, when nothing is written yet.
+/// Checks that a peer outputs nothing between the two halves of a round, before its writes are persisted.
 pub fn nothing_leaves_between_the_halves() -> Check {
     let mut peer = Halves::new()?;
     let mut append = msg::append(TWO, ME, 6, msg::at(INIT, 5), &[], 8);
@@ -163,7 +163,7 @@ pub fn nothing_leaves_between_the_halves() -> Check {
         "an append came; before anything was written the peer {}",
         left.join("; ")
     );
-    // What this round has saved may be committed in it, or in the next one.
+    // The saved entries may be returned as committed in this round or in a later one.
     peer.finishes(writes);
     for _ in 0..3 {
         let writes = peer.collects();
@@ -171,18 +171,19 @@ pub fn nothing_leaves_between_the_halves() -> Check {
     }
     let left = peer.left();
     let (sent, handed): (Vec<&String>, Vec<&String>) = left.iter().partition(|what| what.starts_with("sent"));
-    ensure!(BOTH, !sent.is_empty(), "an append came, and was written; the peer answered nothing");
-    ensure!(BOTH, !handed.is_empty(), "entries 6 to 8 are written and committed; the peer handed on nothing");
+    ensure!(BOTH, !sent.is_empty(), "an append was received and written, but the peer sent no response");
+    ensure!(BOTH, !handed.is_empty(), "entries 6 to 8 are written and committed, but the peer sent none to the apply FSM");
     Ok(())
 }
 
 const BOTH: Promise = Promise::new(
     "2b-store.md#ready",
     "a Ready with messages and committed entries has its messages sent, and its entries applied",
-    "the leader would wait for an answer that was made, and never sent",
+    "the leader would wait for a response that was created but never sent",
 );
 
-/// An append that brings new entries and commits older ones, so that answer and committed entries come together.
+/// Sends an append that adds a new entry and commits an older one, so that one `Ready` holds both a response
+/// and committed entries.
 pub fn messages_and_committed_entries_go_together() -> Check {
     let mut store = Setup::new(3).follower()?;
     store.is_sent(6, (INIT, 5), &[put_entry(6, 6, "a", "1")], INIT);
@@ -197,7 +198,7 @@ pub fn messages_and_committed_entries_go_together() -> Check {
     ensure!(
         BOTH,
         answered,
-        "an append brought entry 7 and committed entry 6; it sent {}",
+        "an append returned entry 7 and committed entry 6; it sent {}",
         msg::describe_all(&sent)
     );
     let found = data(&store.data(), Cf::Default);
@@ -207,11 +208,11 @@ pub fn messages_and_committed_entries_go_together() -> Check {
 
 const ONCE: Promise = Promise::new(
     "2b-store.md#ready",
-    "committed entries reach the apply side each once, in order, and without anything left out",
-    "replicas would differ for ever",
+    "committed entries reach the apply FSM exactly once, in order, and without gaps",
+    "replicas would differ forever",
 );
 
-/// Commits of several entries, of one, of none, and of many.
+/// Advances the commit index by several entries, by one, by none, and by thousands.
 pub fn committed_entries_are_handed_on_in_order() -> Check {
     let mut store = Setup::new(3).follower()?;
     let puts: Vec<_> = (6..=3_000).map(|index| put_entry(index, 6, "k", &format!("{index}"))).collect();
@@ -229,7 +230,7 @@ pub fn committed_entries_are_handed_on_in_order() -> Check {
         );
         store.wakes()?;
         let known = store.applied();
-        ensure!(ONCE, known == commit, "{commit} is applied; its peer knows of {known}");
+        ensure!(ONCE, known == commit, "entry {commit} is applied, but the peer's applied index is {known}");
     }
     Ok(())
 }
@@ -237,10 +238,10 @@ pub fn committed_entries_are_handed_on_in_order() -> Check {
 const GOES_ON: Promise = Promise::new(
     "2b-store.md#ready",
     "a peer that has more to do after a round is polled again, without waiting for a message or a tick",
-    "a region with a single peer gets no messages: its clients would wait for the next tick, or for ever",
+    "a region with a single peer gets no messages: its clients would wait for the next tick, or forever",
 );
 
-/// A region of one peer, and no tick.
+/// Sends puts to a one-peer region, without any tick.
 pub fn lone_peer_goes_on_by_itself() -> Check {
     let mut store = Setup::new(1).serving()?;
     for n in 1..=3 {
@@ -249,7 +250,7 @@ pub fn lone_peer_goes_on_by_itself() -> Check {
         ensure!(
             GOES_ON,
             ask.succeeded(),
-            "a lone leader was asked for a put, and no tick passed; the client heard {}",
+            "a lone leader was asked for a put, and no tick passed; the client got {}",
             ask.describe()
         );
     }
@@ -258,11 +259,11 @@ pub fn lone_peer_goes_on_by_itself() -> Check {
 
 const EVERYBODY: Promise = Promise::new(
     "2b-store.md#ready",
-    "what one round brings is sent, committed and applied, whatever comes together in it",
+    "a round sends, commits and applies everything that it contains, in any combination",
     "a follower would lag until something else happens",
 );
 
-/// An answer that commits one entry, and a command that brings another, in one round of the leader.
+/// Gives the leader, in one round, a response that commits one entry and a command that proposes another.
 pub fn a_round_may_commit_and_propose() -> Check {
     let mut store = Setup::new(3).serving()?;
     let first = store.is_asked(command(&[put("a", "1")]));
@@ -277,8 +278,8 @@ pub fn a_round_may_commit_and_propose() -> Check {
         store.ticks(1)?;
         store.replicates()?;
     }
-    ensure!(EVERYBODY, first.succeeded(), "the first put heard {}", first.describe());
-    ensure!(EVERYBODY, second.succeeded(), "the second put heard {}", second.describe());
+    ensure!(EVERYBODY, first.succeeded(), "the first put got {}", first.describe());
+    ensure!(EVERYBODY, second.succeeded(), "the second put got {}", second.describe());
     let found = data(&store.data(), Cf::Default);
     ensure!(EVERYBODY, found == pairs(&[("a", "1"), ("b", "2")]), "the data is {found:?}");
     Ok(())

@@ -1,4 +1,4 @@
-//! Commands that are refused: whatever is wrong with them, whoever refuses them, and whatever comes with them.
+//! Tests of rejected commands: every kind of defect, rejection by Raft, and the effect on other commands.
 
 use harness::panics;
 use kv::engine::Cf;
@@ -17,18 +17,18 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Promise, ensure, story};
 
-/// What may be wrong with a command, in the order in which it is looked at.
+/// A defect of a command. The variants are in the order in which they must be checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
-    /// Store 9 is meant.
+    /// The command is addressed to store 9.
     Store,
-    /// The peer that gets it does not lead. Peer 102 does.
+    /// The receiving peer is not the leader; peer 102 is.
     NoLeader,
-    /// Another peer is meant.
+    /// The command is addressed to another peer.
     Peer,
-    /// The sender is two terms behind.
+    /// The command's term is two terms behind.
     Term,
-    /// The sender knows another range of the region.
+    /// The command's region version is wrong.
     Epoch,
     /// The key is not in the region.
     Key,
@@ -36,14 +36,14 @@ enum Fault {
 
 const OF_THE_COMMAND: [Fault; 5] = [Fault::Store, Fault::Peer, Fault::Term, Fault::Epoch, Fault::Key];
 
-/// The region of these scenes: `b` to `m`.
+/// Returns a setup whose region covers `b` to `m`.
 fn bounded() -> Setup {
     let mut setup = Setup::new(3);
     (setup.region.start_key, setup.region.end_key) = (text("b"), text("m"));
     setup
 }
 
-/// The command with these faults, at a peer of this term.
+/// Returns a command with these `faults`, for a peer in `term`.
 fn faulty(faults: &[Fault], term: u64, (good, outside): (&Request, &Request)) -> RaftCmdRequest {
     let mut command = command(&[if faults.contains(&Fault::Key) { outside.clone() } else { good.clone() }]);
     let header = command.header.get_or_insert_default();
@@ -59,7 +59,7 @@ fn faulty(faults: &[Fault], term: u64, (good, outside): (&Request, &Request)) ->
     command
 }
 
-/// What the client is told of a fault, but for the words.
+/// Returns the expected error for `fault`, without its message.
 fn told_of(fault: Fault, region: &Region, key: &str) -> errorpb::Error {
     let mut told = errorpb::Error::default();
     match fault {
@@ -87,12 +87,12 @@ fn told_of(fault: Fault, region: &Region, key: &str) -> errorpb::Error {
 
 const IN_ORDER: Promise = Promise::new(
     "2b-store.md#propose",
-    "whatever is wrong with a command, it is refused before it is proposed; the client hears of the first fault in the order of \
-     `pre_propose_raft_command`, with all that the error has a field for",
-    "a command that was meant for somebody else is carried out, or the client looks for its mistake in the wrong place",
+    "an invalid command is rejected before it is proposed, with a fully populated error for the first \
+     defect in the order of `pre_propose_raft_command`",
+    "a command for another peer would be executed, or the client would react to the wrong error",
 );
 
-/// Each fault alone, and each pair, for each kind of request, at a leader and at a follower.
+/// Tries each defect alone and in pairs, for each request type, on a leader and on a follower.
 pub fn every_fault_is_refused() -> Check {
     let requests = [
         (put("c", "1"), put("z", "1"), "z"),
@@ -126,33 +126,33 @@ fn check_refusal(store: &mut Store, faults: Vec<Fault>, requests: (&Request, &Re
     ensure!(
         IN_ORDER,
         told == expected && !error.message.is_empty(),
-        "wrong with the command are {faults:?}; the client heard {error:?}"
+        "the command's defects are {faults:?}; the client got {error:?}"
     );
     let told = response.header.as_ref().map_or(0, |header| header.current_term);
-    ensure!(IN_ORDER, told == term, "the peer is in term {term}; the refusal says that it is in term {told}");
+    ensure!(IN_ORDER, told == term, "the peer is in term {term}, but the rejection carries term {told}");
     Ok(())
 }
 
 const BY_RAFT: Promise = Promise::new(
     "2b-store.md#propose",
-    "a command that Raft does not take is answered at once",
-    "its callback waits for an entry that nobody has proposed, and the client for its timeout",
+    "a command whose proposal Raft drops gets an immediate error",
+    "its callback would wait for an entry that was never proposed, and the client would time out",
 );
 
-/// Checks that a command was proposed, or else answered, and says whether it was answered.
+/// Checks that a command was either proposed or rejected. Returns whether it was rejected.
 fn settled(store: &Store, last_before: u64, ask: &Ask, when: &str) -> Check<bool> {
     let proposed = store.last_index() > last_before;
     let answered = ask.response().is_some_and(|response| error_of(&response).is_some());
     ensure!(
         BY_RAFT,
         proposed || answered,
-        "{when}; the log has not grown, and the client heard {}",
+        "{when}; the log has not grown, and the client got {}",
         ask.describe()
     );
     Ok(answered)
 }
 
-/// A peer that does not lead, a leader with more than it may have under way, and one that is handing over.
+/// Proposes on a follower, on a leader with too many uncommitted bytes, and during a leader transfer.
 pub fn refused_by_raft_is_answered() -> Check {
     let mut peer = Halves::new()?;
     for leader in [0, TWO] {
@@ -167,7 +167,7 @@ pub fn refused_by_raft_is_answered() -> Check {
         ensure!(
             BY_RAFT,
             told == Some(leader),
-            "this peer does not lead, {leader} does (0: nobody); the client heard {}",
+            "this peer is not the leader, and should name {leader} (0: none); the client got {}",
             ask.describe()
         );
     }
@@ -180,23 +180,24 @@ pub fn refused_by_raft_is_answered() -> Check {
     let last = store.last_index();
     let second = store.is_asked(command(&[put("b", &value)]));
     store.runs()?;
-    let when = "of 1000 bytes that may be under way, 700 are; a command brings 700 more";
+    let when = "700 of at most 1000 bytes are uncommitted, and a command adds 700 more";
     if settled(&store, last, &second, when)? {
         let error = second.response().and_then(|response| error_of(&response).cloned()).unwrap_or_default();
         let why = error.server_is_busy.map_or(String::new(), |busy| busy.reason);
         ensure!(
             BY_RAFT,
             !why.is_empty(),
-            "{when}; the client is to try again later, and to hear why; it heard {}",
+            "{when}; the response should be ServerIsBusy with a reason; the client got {}",
             second.describe()
         );
     }
     store.replicates()?;
-    ensure!(BY_RAFT, first.succeeded(), "the command before it heard {}", first.describe());
+    ensure!(BY_RAFT, first.succeeded(), "the command before it got {}", first.describe());
     while_handing_over()
 }
 
-/// A leader that was asked to hand over takes no commands. How it does that is built in part 3a: until then there is nothing to see.
+/// Checks that a leader rejects commands during a leader transfer. Passes trivially until part 3a implements
+/// transfers.
 fn while_handing_over() -> Check {
     let mut store = Setup::new(3).serving()?;
     let asked = panics::catch(|| {
@@ -206,18 +207,19 @@ fn while_handing_over() -> Check {
     if asked.is_err() {
         return Ok(());
     }
-    story::note(format!("leadership is being handed to {TWO}"));
+    story::note(format!("a leader transfer to {TWO} is in progress"));
     for key in ["a", "b"] {
         let last = store.last_index();
         let ask = store.is_asked(command(&[put(key, "1")]));
         store.runs()?;
-        if settled(&store, last, &ask, "the leader hands over, and a command comes")? {
+        if settled(&store, last, &ask, "a command arrives during a leader transfer")? {
             let told = ask.response().and_then(|response| error_of(&response).cloned()).unwrap_or_default();
             let expected = errorpb::NotLeader { region_id: REGION, leader: None };
             ensure!(
                 BY_RAFT,
                 told.not_leader == Some(expected),
-                "the leader hands over, and nobody else leads yet; a client is to look again, and heard {}",
+                "during a leader transfer the response should be NotLeader without a leader; the client \
+                 got {}",
                 ask.describe()
             );
         }
@@ -227,11 +229,11 @@ fn while_handing_over() -> Check {
 
 const NEIGHBOURS: Promise = Promise::new(
     "2b-store.md#propose",
-    "a command that is refused changes nothing for those that come in the same round",
-    "one client's mistake costs others their writes, or their answers",
+    "a rejected command does not affect the other commands of its round",
+    "one client's mistake would cost other clients their writes or responses",
 );
 
-/// Good and refused commands by turns, in one round.
+/// Alternates valid and invalid commands in one round.
 pub fn refused_commands_leave_the_others_alone() -> Check {
     let mut setup = bounded();
     setup.config.raft_entry_bytes_max = 5_000;
@@ -251,10 +253,10 @@ pub fn refused_commands_leave_the_others_alone() -> Check {
     store.replicates()?;
     for (n, ask) in refused.iter().enumerate() {
         let told = ask.response().is_some_and(|response| error_of(&response).is_some());
-        ensure!(NEIGHBOURS, told, "refused command {n} of the round heard {}", ask.describe());
+        ensure!(NEIGHBOURS, told, "rejected command {n} of the round got {}", ask.describe());
     }
     for (n, ask) in good.iter().enumerate() {
-        ensure!(NEIGHBOURS, ask.succeeded(), "good command {n} of the round heard {}", ask.describe());
+        ensure!(NEIGHBOURS, ask.succeeded(), "good command {n} of the round got {}", ask.describe());
     }
     let expected: Vec<(&str, &str)> = expected.iter().map(|key| (key.as_str(), "1")).collect();
     let expected = pairs(&[&expected[..], &[("last", "1")]].concat());

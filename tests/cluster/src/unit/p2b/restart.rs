@@ -1,4 +1,4 @@
-//! Restarts, power cuts and failing disks of a whole store.
+//! Tests of a whole store under restarts, power losses and disk failures.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +13,11 @@ use crate::unit::{Check, Promise, ensure, story};
 
 const SERVES: Promise = Promise::new(
     "2b-store.md#restart",
-    "a store that starts again has everything that was acknowledged, and goes on",
-    "clients lose what they were promised",
+    "a restarted store has every acknowledged write, and resumes serving",
+    "clients would lose acknowledged writes",
 );
 
-/// Twice in a row, without a loss.
+/// Restarts a store three times without losing unsynced writes.
 pub fn store_goes_on_after_a_restart() -> Check {
     let mut store = Setup::new(1).serving()?;
     let mut expected = BTreeMap::new();
@@ -26,7 +26,7 @@ pub fn store_goes_on_after_a_restart() -> Check {
             let (key, value) = (format!("k{n}"), format!("{round}.{n}"));
             let ask = store.is_asked(command(&[put(&key, &value), delete_cf("", "gone"), put("gone", "1")]));
             store.runs()?;
-            ensure!(SERVES, ask.succeeded(), "in life {round} a put heard {}", ask.describe());
+            ensure!(SERVES, ask.succeeded(), "in run {round} of the store, a put got {}", ask.describe());
             expected.insert(key, value);
             expected.insert("gone".to_owned(), "1".to_owned());
         }
@@ -41,11 +41,12 @@ pub fn store_goes_on_after_a_restart() -> Check {
 
 const LASTS: Promise = Promise::new(
     "2b-store.md#restart",
-    "what was acknowledged survives a power cut at any moment, whatever the two databases lose of what was not synced",
+    "acknowledged writes survive a power loss at any moment, whichever unsynced writes the two databases \
+     lose",
     "an acknowledged write is lost",
 );
 
-/// A script of a lone leader: the commands, each answered before the next.
+/// Sends four commands to a single-peer leader, running the store after each.
 fn script(store: &mut Store) -> Check<Vec<Ask>> {
     let mut asks = Vec::new();
     for n in 1..=4 {
@@ -55,7 +56,8 @@ fn script(store: &mut Store) -> Check<Vec<Ask>> {
     Ok(asks)
 }
 
-/// The power goes after every single write and sync of the script, with every combination of what is kept.
+/// Injects a power loss after each write and sync of `script`, with every combination of surviving unsynced
+/// writes.
 pub fn acknowledged_writes_survive_power_cuts() -> Check {
     let mut whole = Setup::new(1).serving()?;
     whole.disks.power.forget();
@@ -65,9 +67,9 @@ pub fn acknowledged_writes_survive_power_cuts() -> Check {
         let mut store = Setup::new(1).serving()?;
         store.disks.power.forget();
         store.disks.power.cut_after(cut);
-        story::note(format!("the power goes after {cut} writes and syncs"));
+        story::note(format!("power fails after {cut} writes and syncs"));
         let asks = script(&mut store)?;
-        // What a store without power still says, nobody hears; each answer carries the data of its moment.
+        // Responses sent after the power loss never reach a client, so they do not count.
         let acknowledged = answered_alive(&asks);
         for raft in Tail::ALL {
             for kv in Tail::ALL {
@@ -80,8 +82,8 @@ pub fn acknowledged_writes_survive_power_cuts() -> Check {
                     LASTS,
                     last >= acknowledged
                         && (1..=4).all(|n| found.contains_key(&format!("k{n}")) == (n <= last)),
-                    "{acknowledged} puts were acknowledged, then the power went (raftdb {raft:?}, kvdb {kv:?}); the \
-                     data is {found:?}"
+                    "{acknowledged} puts were acknowledged before the power loss (raftdb {raft:?}, kvdb \
+                     {kv:?}); the data is {found:?}"
                 );
             }
         }
@@ -95,11 +97,12 @@ fn answered_alive(asks: &[Ask]) -> usize {
 
 const BEHIND: Promise = Promise::new(
     "2b-store.md#restart",
-    "a follower that has lost the tail of its data gets it back from its log as soon as a leader tells what is committed",
-    "its data would have a hole",
+    "a follower that lost unsynced data reapplies it from its log as soon as a leader reports the commit \
+     index",
+    "its data would lack committed writes",
 );
 
-/// All of kvdb's tail is gone.
+/// Restarts a follower that has lost all, or all but the first, of its unsynced kvdb batches.
 pub fn follower_replays_its_log() -> Check {
     for kv in [Tail::Lost, Tail::First] {
         let mut store = Setup::new(3).follower()?;
@@ -124,11 +127,11 @@ pub fn follower_replays_its_log() -> Check {
 
 const FAIL_STOP: Promise = Promise::new(
     "2b-store.md#ready",
-    "after a write or a sync has failed, no message and no answer leaves the store any more",
-    "nobody knows what is on the disk: whatever the store still says may be a lie",
+    "after a failed write or sync, the store sends no more messages or responses",
+    "the contents of the disk are unknown, so anything that the store reports may be false",
 );
 
-/// The disk of one database fails at its next call, or at one of those after.
+/// Fails either database's disk at each of its next four operations.
 pub fn failing_disk_silences_the_store() -> Check {
     for db in [Db::Raft, Db::Kv] {
         for after in 0..4 {
@@ -149,14 +152,14 @@ pub fn failing_disk_silences_the_store() -> Check {
             let late = asks.iter().find(|ask| ask.was_late());
             if let Some(late) = late {
                 return Err(FAIL_STOP
-                    .broken(format!("{db:?}'s disk failed; then a client heard {}", late.describe())));
+                    .broken(format!("{db:?}'s disk failed; then a client got {}", late.describe())));
             }
         }
     }
     Ok(())
 }
 
-/// The same for a follower: it acknowledges nothing, and votes for nobody.
+/// Fails a follower's raftdb, and checks that the follower then sends no acknowledgement or vote.
 pub fn failing_disk_silences_a_follower() -> Check {
     for after in 0..3 {
         let mut store = Setup::new(3).follower()?;

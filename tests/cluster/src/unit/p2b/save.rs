@@ -1,4 +1,4 @@
-//! `PeerStorage::save_ready_state`: one `Ready` as part of a round.
+//! Tests of `PeerStorage::save_ready_state`, which adds one `Ready` to a round's writes.
 
 use kv::raftstore::peer_storage::RoundWrites;
 use raft::Storage as _;
@@ -11,26 +11,26 @@ use crate::unit::{Check, Promise, ensure};
 const HARD_STATE: Promise = Promise::new(
     "2b-store.md#save",
     "term, vote and commit index are written when they change, with entries or without",
-    "after a restart the peer votes again in the same term, for somebody else: two leaders",
+    "after a restart the peer could vote for another candidate in the same term, which allows two leaders",
 );
 
-/// A vote, without any entry.
+/// Saves terms and votes without any entry.
 pub fn vote_is_saved() -> Check {
     let mut desk = Desk::new()?;
-    // Together, and each alone.
+    // Change term and vote together, and each alone.
     let states = [hard(8, TWO, 5), hard(9, 0, 5), hard(9, THREE, 5), hard(9, THREE, 5), hard(12, ME, 5)];
     for state in states {
         desk.saves(&ready(Some(state), Vec::new()))?;
         let found = hard_state(&desk.reopens(Tail::Lost, Tail::Lost)?.disks.raft.image());
-        ensure!(HARD_STATE, found == state, "{state:?} was saved; after a power cut there is {found:?}");
+        ensure!(HARD_STATE, found == state, "{state:?} was saved; after a power loss there is {found:?}");
         let told = desk.storage.call(|storage| storage.initial_state().map(|state| state.hard_state));
-        let told = told.map_err(|error| HARD_STATE.broken(format!("initial_state() says: {error}")))?;
+        let told = told.map_err(|error| HARD_STATE.broken(format!("initial_state() failed: {error}")))?;
         ensure!(HARD_STATE, told == state, "{state:?} was saved; initial_state() says {told:?}");
     }
     Ok(())
 }
 
-/// The same for a peer that has neither log nor region yet.
+/// Saves the vote of an uninitialized peer, which has neither a log nor region metadata.
 pub fn vote_of_a_new_peer_is_saved() -> Check {
     let mut desk = Desk::created_by_a_message()?;
     let state = hard(6, TWO, 0);
@@ -39,7 +39,7 @@ pub fn vote_of_a_new_peer_is_saved() -> Check {
     ensure!(
         HARD_STATE,
         found == state,
-        "it has no log and no region; {state:?} was saved; after a power cut there is {found:?}"
+        "an uninitialized peer saved {state:?}, but after a power loss its hard state is {found:?}"
     );
     Ok(())
 }
@@ -50,7 +50,7 @@ const COMMIT: Promise = Promise::new(
     "a restarted peer would not know what is committed before a leader tells it again",
 );
 
-/// Without a sync, so only the death of the process is survived for certain.
+/// Saves only a commit index. That needs no sync, so the test restarts without losing unsynced writes.
 pub fn commit_alone_is_saved() -> Check {
     let mut desk = Desk::new()?;
     desk.saves(&ready(Some(hard(6, TWO, 5)), entries(6, &[6, 6])))?;
@@ -68,7 +68,7 @@ const BOTH: Promise = Promise::new(
     "a new leader's first message brings both, and half of it would be lost",
 );
 
-/// Entries and a hard state that commits some of them.
+/// Saves entries together with a hard state that commits some of them.
 pub fn entries_and_hard_state_are_saved() -> Check {
     let mut desk = Desk::new()?;
     let all = entries(6, &[6, 6, 7, 7]);
@@ -76,19 +76,19 @@ pub fn entries_and_hard_state_are_saved() -> Check {
     desk.saves(&ready(Some(state), all.clone()))?;
     desk.holds(&BOTH, &all, "after entries and a hard state in one Ready")?;
     let reopened = desk.reopens(Tail::Lost, Tail::Lost)?;
-    reopened.holds(&BOTH, &all, "after a power cut")?;
+    reopened.holds(&BOTH, &all, "after a power loss")?;
     let found = hard_state(&reopened.disks.raft.image());
-    ensure!(BOTH, found == state, "{state:?} was saved with 4 entries; after a power cut there is {found:?}");
+    ensure!(BOTH, found == state, "{state:?} was saved with 4 entries; after a power loss there is {found:?}");
     Ok(())
 }
 
 const SYNC: Promise = Promise::new(
     "2b-store.md#save",
     "if a Ready must be synced, the round is synced, whatever else is in the round",
-    "a power cut takes back what was promised to others",
+    "a power loss would undo votes and acknowledgements that other peers rely on",
 );
 
-/// Whatever it is that the `Ready` brings.
+/// Checks that a sync is requested for a hard state, for entries, and for both.
 pub fn sync_is_asked_for() -> Check {
     let readys = [
         ready(Some(hard(8, TWO, 5)), Vec::new()),
@@ -104,7 +104,7 @@ pub fn sync_is_asked_for() -> Check {
     Ok(())
 }
 
-/// A round has several peers; the last one has nothing to be synced.
+/// Saves three peers in one round, of which the last needs no sync.
 pub fn sync_is_never_taken_back() -> Check {
     let mut round = RoundWrites::default();
     let (mut one, mut two, mut three) = (Desk::new()?, Desk::new()?, Desk::new()?);
@@ -121,11 +121,11 @@ pub fn sync_is_never_taken_back() -> Check {
 
 const ROUND: Promise = Promise::new(
     "2b-store.md#save",
-    "save_ready_state adds to the round's writes, and takes nothing away that other peers have put there",
+    "save_ready_state adds to the round's writes, and keeps those of other peers",
     "peers of one store would lose each other's votes",
 );
 
-/// Two peers of different regions would be more honest; the keys tell them apart all the same.
+/// Saves a `Ready` into a round that already holds writes, which stand in for those of another peer.
 pub fn writes_of_other_peers_stay() -> Check {
     let mut desk = Desk::new()?;
     let mut round = RoundWrites::default();

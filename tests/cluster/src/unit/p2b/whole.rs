@@ -1,4 +1,4 @@
-//! A store as it is run: with the default way of reading, with more than one region, and under load.
+//! Tests of a store under production conditions: read index, several regions, and load.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Promise, ensure};
 
-/// Reads that a quorum's word makes safe; then the same at a leader that was deposed meanwhile.
+/// Sends reads that a quorum confirms, and then a read to a leader that is deposed before the confirmation.
 pub fn confirmed_reads_are_served() -> Check {
     let mut setup = Setup::new(3);
     setup.config.read_mode = ReadMode::Index;
@@ -28,24 +28,25 @@ pub fn confirmed_reads_are_served() -> Check {
         let value = n.to_string();
         let write = store.is_asked(command(&[put("a", &value)]));
         store.replicates()?;
-        ensure!(BY_INDEX, write.succeeded(), "put {n} heard {}", write.describe());
+        ensure!(BY_INDEX, write.succeeded(), "put {n} got {}", write.describe());
         let reads = [store.is_asked(command(&[get("a")])), store.is_asked(command(&[snap()]))];
         store.runs()?;
         let silent = reads.iter().all(|read| read.answer().is_none());
-        ensure!(BY_INDEX, silent, "no follower has answered since the reads came; they heard something");
+        ensure!(BY_INDEX, silent, "no follower has responded since the reads arrived, but a read already got a response");
         store.replicates()?;
         let found = reads[0].response().and_then(|response| response.responses.into_iter().next());
         let found = found.and_then(|response| response.get).map(|get| get.value);
         ensure!(
             BY_INDEX,
             found.as_ref().is_some_and(|found| *found == value),
-            "a is {value}, and all followers have answered; the read heard {}",
+            "a is {value}, and all followers have responded; the read got {}",
             reads[0].describe()
         );
         let view = matches!(reads[1].answer(), Some(Answer::Said(result, _)) if result.snapshot.is_some());
-        ensure!(BY_INDEX, view, "all followers have answered; a Snap heard {}", reads[1].describe());
+        ensure!(BY_INDEX, view, "all followers have responded; a Snap got {}", reads[1].describe());
     }
-    // The second read comes while a quorum is asked for the first. One follower answers, and nothing else happens.
+    // The second read arrives while the first is being confirmed. Only one follower responds, and no tick
+    // passes.
     let reads = [1, 2].map(|_| {
         let read = store.is_asked(command(&[get("a")]));
         store.runs().map(|()| read)
@@ -56,7 +57,7 @@ pub fn confirmed_reads_are_served() -> Check {
         ensure!(
             BY_INDEX,
             read.succeeded(),
-            "two of three have answered all; read {n} of 2 heard {}",
+            "two of three peers have confirmed the reads; read {n} of 2 got {}",
             read.describe()
         );
     }
@@ -69,7 +70,7 @@ pub fn confirmed_reads_are_served() -> Check {
     ensure!(
         BY_INDEX,
         refused,
-        "another peer leads since the read came; the client heard {}",
+        "another peer became leader after the read arrived; the client got {}",
         read.describe()
     );
     by_quorum::reads_are_confirmed_in_turn()?;
@@ -80,11 +81,11 @@ pub fn confirmed_reads_are_served() -> Check {
 
 const ROLE: Promise = Promise::new(
     "2b-store.md#ready",
-    "whoever asks this store for a region hears at once who leads it, as soon as a Ready has told",
+    "the store's metadata names a region's new leader as soon as a Ready reports it",
     "clients wait for a leader that has long been replaced, and writes queue up where they can never succeed",
 );
 
-/// A follower, a leader, a follower of somebody else.
+/// Moves a peer from follower to leader to follower, and checks the store's metadata and events.
 pub fn new_leaders_are_known() -> Check {
     let mut store = Setup::new(3).follower()?;
     let leads = |store: &Store| -> Option<u64> {
@@ -116,19 +117,19 @@ pub fn new_leaders_are_known() -> Check {
     };
     let events = store.events();
     for event in [changed(term - 1, Role::Leader, ME), changed(term, Role::Follower, THREE)] {
-        ensure!(ROLE, events.contains(&event), "{event:?} was not told; told were {events:?}");
+        ensure!(ROLE, events.contains(&event), "the store did not report {event:?}; it reported {events:?}");
     }
     leaders_look_after_their_regions()
 }
 
 const JOBS: Promise = Promise::new(
     "2b-store.md#ready",
-    "a new leader begins with its periodic jobs: it looks how large its region is, and, if that is configured, whether all replicas \
-     hold the same",
-    "regions grow without an end, and nobody notices that a replica is wrong",
+    "a new leader starts its periodic jobs: the split check and, if configured, the consistency check",
+    "regions would grow without limit, and a diverged replica would go unnoticed",
 );
 
-/// Some ticks, with and without comparing replicas. Who is alone leads without having been seen as a candidate.
+/// Ticks a leader with and without consistency checks. A single peer becomes leader without ever being
+/// reported as a candidate.
 fn leaders_look_after_their_regions() -> Check {
     for (peers, every, compares) in [(3, 0, false), (3, 1, true), (1, 1, true)] {
         let mut setup = Setup::new(peers);
@@ -152,19 +153,20 @@ fn leaders_look_after_their_regions() -> Check {
         store.is_asked(command(&[put("b", "1")]));
         store.replicates()?;
         let bytes = store.status().map_or(0, |status| status.approximate_bytes);
-        ensure!(JOBS, bytes >= 1_000, "a leader holds 1000 bytes, and has had time to look; it says {bytes}");
+        ensure!(JOBS, bytes >= 1_000, "the region holds 1000 bytes and the split check has had time to run, but the size estimate is \
+             {bytes}");
     }
     Ok(())
 }
 
 const APART: Promise = Promise::new(
     "2b-store.md#apply",
-    "regions of one store share its rounds and its databases, and nothing else: what becomes of a command of one changes nothing \
-     for another",
+    "regions on one store share its rounds and databases, but a command's outcome in one region never \
+     affects another",
     "with a second region, writes that were acknowledged vanish, or come back after a restart",
 );
 
-/// Commands for two regions in the same rounds, some of them refused; then a power cut, with every combination of what is kept.
+/// Sends valid and invalid commands for two regions in the same rounds, and then injects a power loss.
 pub fn regions_share_a_store() -> Check {
     let mut setup = Setup::new(1);
     setup.region.end_key = text("m");
@@ -186,13 +188,13 @@ pub fn regions_share_a_store() -> Check {
             ensure!(
                 APART,
                 refused,
-                "a key of the other region was put ({what}); the client heard {}",
+                "a key of the other region was put ({what}); the client got {}",
                 ask.describe()
             );
         }
     }
     for ask in &good {
-        ensure!(APART, ask.succeeded(), "a put of its own region heard {}", ask.describe());
+        ensure!(APART, ask.succeeded(), "a put of its own region got {}", ask.describe());
     }
     let expected: BTreeMap<String, String> = (1..=4)
         .flat_map(|n| [(format!("a{n}"), "v".to_owned()), (format!("x{n}"), "v".to_owned())])
@@ -205,7 +207,7 @@ pub fn regions_share_a_store() -> Check {
         reborn.wins()?;
         reborn.ticks(30)?;
         let found = data(&reborn.data(), Cf::Default);
-        ensure!(APART, found == expected, "after a power cut (kvdb's tail {kv:?}) the data is {found:?}");
+        ensure!(APART, found == expected, "after a power loss (kvdb's tail {kv:?}) the data is {found:?}");
     }
     Ok(())
 }
@@ -213,10 +215,10 @@ pub fn regions_share_a_store() -> Check {
 const MAJORITY: Promise = Promise::new(
     "2b-store.md#propose",
     "a majority that is connected serves its clients, however far one follower has fallen behind",
-    "the failure of one store, which replication is there for, stops all of them",
+    "the failure of one store would stop all of them, which defeats replication",
 );
 
-/// Peer 103 hears nothing, while the other follower answers everything.
+/// Serves 300 commands while peer 103 is unreachable and peer 102 responds to everything.
 pub fn majority_serves_while_a_follower_is_away() -> Check {
     let mut store = Setup::new(3).serving()?;
     for n in 1..=300 {
@@ -226,7 +228,7 @@ pub fn majority_serves_while_a_follower_is_away() -> Check {
         ensure!(
             MAJORITY,
             ask.succeeded(),
-            "two of three peers are well, the third lacks {n} entries; the client heard {}",
+            "two of three peers are healthy, and the third lacks {n} entries; the client got {}",
             ask.describe()
         );
     }
@@ -235,11 +237,12 @@ pub fn majority_serves_while_a_follower_is_away() -> Check {
 
 const GOES_ON: Promise = Promise::new(
     "2b-store.md#ready",
-    "what is committed is applied and answered without waiting for a tick, however much comes at once",
-    "Raft hands out only so much that it has not heard to be applied: a burst of writes stands still until something else happens",
+    "committed entries are applied and acknowledged without waiting for a tick, however many arrive at once",
+    "Raft limits the bytes that it returns but has not seen applied, so a burst of writes would stall \
+     until another event",
 );
 
-/// More at once than Raft hands out before it hears what is applied, and no tick.
+/// Sends bursts of writes that exceed Raft's limit on unapplied bytes, without a tick.
 pub fn a_burst_is_applied_at_once() -> Check {
     let mut setup = Setup::new(1);
     setup.config.raft_unapplied_bytes_max = 2 << 20;
@@ -251,7 +254,7 @@ pub fn a_burst_is_applied_at_once() -> Check {
         ensure!(
             GOES_ON,
             ask.succeeded(),
-            "12 puts of 400 KiB came at once, 2 MiB may be handed out and not reported; put {n} heard {}",
+            "12 puts of 400 KiB arrived at once, with a limit of 2 MiB of unapplied entries; put {n} got {}",
             ask.describe()
         );
     }
@@ -261,24 +264,26 @@ pub fn a_burst_is_applied_at_once() -> Check {
     ensure!(
         GOES_ON,
         late.is_none(),
-        "1500 short puts came at once; one of them heard {}",
+        "1500 short puts came at once; one of them got {}",
         late.map_or(String::new(), Ask::describe)
     );
-    // Raft hands the short one out alone, which is too little to be reported: only the peer knows that there is more.
+    // Raft returns the short entry alone, which is too small to trigger a report. Only the peer knows that
+    // more is pending.
     store.ticks(1)?;
     let [_, long] = [1, 3 << 20].map(|bytes| store.is_asked(command(&[put("k", &"v".repeat(bytes))])));
     store.runs()?;
-    ensure!(GOES_ON, long.succeeded(), "a short put came with one of 3 MiB, which heard {}", long.describe());
+    ensure!(GOES_ON, long.succeeded(), "a short put came with one of 3 MiB, which got {}", long.describe());
     Ok(())
 }
 
 const TURNS: Promise = Promise::new(
     "2b-store.md#write",
-    "what a command writes is counted (`count_written`): a region that has written its share of a round leaves the rest for the next",
+    "a command's writes are counted (`count_written`), and a region that has used its share of a round \
+     defers the rest to the next round",
     "one region with much to write keeps all others of its store waiting",
 );
 
-/// Four commits wait at the apply side, each with more than a round's share.
+/// Queues four commits at the apply FSM, each larger than a region's share of a round.
 pub fn a_region_takes_turns() -> Check {
     let mut setup = Setup::new(3);
     setup.config.apply_round_bytes_max = 1_000;
@@ -300,17 +305,17 @@ pub fn a_region_takes_turns() -> Check {
     );
     store.runs()?;
     let applied = apply_state(&store.data()).applied_index;
-    ensure!(TURNS, applied == 9, "then it has all the time it wants, and has applied up to {applied}");
+    ensure!(TURNS, applied == 9, "after the store has become idle, the applied index should be 9, but is {applied}");
     Ok(())
 }
 
 const PROPORTION: Promise = Promise::new(
     "2b-store.md#costs",
     "work is in proportion: for each entry, a store writes and syncs a few times, and sends each message once",
-    "a store that does everything twice has half of the throughput, and nobody can say why",
+    "a store that does everything twice has half the throughput",
 );
 
-/// What a store did for some entries, and what is far too much.
+/// Checks that a store's writes, syncs and messages for `entries` entries stay within generous limits.
 fn check_proportion(store: &Store, entries: usize, sent: usize, who: &str) -> Check {
     let mut done: BTreeMap<&str, usize> = BTreeMap::new();
     for deed in store.disks.power.deeds() {
@@ -326,7 +331,7 @@ fn check_proportion(store: &Store, entries: usize, sent: usize, who: &str) -> Ch
         *done.entry(what).or_default() += 1;
     }
     done.insert("messages", sent);
-    // Several times what it takes.
+    // The limits per entry, several times what the reference needs.
     let most = [
         ("bytes in raftdb", 1_000),
         ("writes of raftdb", 6),
@@ -346,7 +351,7 @@ fn check_proportion(store: &Store, entries: usize, sent: usize, who: &str) -> Ch
     Ok(())
 }
 
-/// Entries one by one, at a leader and at a follower.
+/// Measures the work for 60 single entries, on a leader and on a follower.
 pub fn work_is_in_proportion() -> Check {
     const ENTRIES: usize = 60;
     let mut leader = Setup::new(3).serving()?;
@@ -366,7 +371,7 @@ pub fn work_is_in_proportion() -> Check {
         follower.runs()?;
         sent += follower.sends().len();
     }
-    // One answer for each append; the rest is for cores that say more than they have to.
+    // One response per append is enough; the margin is for Raft cores that send extra messages.
     ensure!(
         PROPORTION,
         2 * sent < 3 * ENTRIES,

@@ -1,4 +1,4 @@
-//! Put, delete and delete range, by column family.
+//! Tests of put, delete and range deletion in each column family.
 
 use kv::engine::Cf;
 use proto::raft_cmdpb::{CmdType, Request};
@@ -9,14 +9,14 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Fail, Promise, ensure};
 
-/// Has a lone leader carry out a command, and checks that the responses are of the kinds of the requests.
+/// Executes a command on a single-peer leader, and checks that the response types match the requests.
 fn carries_out(store: &mut Store, promise: &Promise, requests: &[Request]) -> Check {
     let ask = store.is_asked(command(requests));
     store.runs()?;
     let Some(response) = ask.response() else {
-        return Err(promise.broken(format!("the client heard {}", ask.describe())));
+        return Err(promise.broken(format!("the client got {}", ask.describe())));
     };
-    ensure!(promise, error_of(&response).is_none(), "the client heard {}", describe(&response));
+    ensure!(promise, error_of(&response).is_none(), "the client got {}", describe(&response));
     let asked: Vec<CmdType> = requests.iter().map(Request::cmd_type).collect();
     let told: Vec<CmdType> = response.responses.iter().map(|one| one.cmd_type()).collect();
     ensure!(promise, asked == told, "the requests were {asked:?}; the responses are {told:?}");
@@ -41,7 +41,7 @@ const PUT: Promise = Promise::new(
     "part 4 keeps locks, values and commits of one key in three families",
 );
 
-/// The same key in three families.
+/// Puts the same key in three column families.
 pub fn put_goes_to_its_family() -> Check {
     let mut store = Setup::new(1).serving()?;
     let puts = [("default", "d"), ("lock", "l"), ("write", "w")];
@@ -60,11 +60,11 @@ pub fn put_goes_to_its_family() -> Check {
 
 const DELETE: Promise = Promise::new(
     "2b-store.md#write",
-    "a delete takes the key out of the column family that it names, and leaves the others alone",
-    "what was deleted is still there, or what was not is gone",
+    "a delete removes the key from the column family that it names, and from no other",
+    "a deleted key would remain, or another would disappear",
 );
 
-/// One family after the other.
+/// Deletes a key from one column family at a time.
 pub fn delete_goes_to_its_family() -> Check {
     let mut store = Setup::new(1).serving()?;
     let all = [("default", Cf::Default), ("lock", Cf::Lock), ("write", Cf::Write)];
@@ -84,11 +84,11 @@ pub fn delete_goes_to_its_family() -> Check {
 
 const ALL: Promise = Promise::new(
     "2b-store.md#write",
-    "all requests of a command are carried out, in their order",
-    "a client that sends a batch finds a part of it",
+    "all requests of a command are executed in order",
+    "only a part of a client's batch would take effect",
 );
 
-/// Puts and deletes of two keys.
+/// Sends commands that mix puts and deletes of the same keys.
 pub fn all_requests_are_carried_out() -> Check {
     let mut store = Setup::new(1).serving()?;
     carries_out(&mut store, &ALL, &[put("a", "1"), put("b", "1"), put("c", "1")])?;
@@ -102,19 +102,19 @@ pub fn all_requests_are_carried_out() -> Check {
 
 const RANGE: Promise = Promise::new(
     "2b-store.md#write",
-    "a range deletion takes out the keys from its start up to, and not including, its end, those that were put just \
-     before it too",
-    "keys survive their deletion, or go with others'",
+    "a range deletion removes the keys from its start (inclusive) to its end (exclusive), including keys \
+     that were put just before it",
+    "keys would survive their deletion, or keys outside the range would be deleted",
 );
 
-/// A range, of keys that are there, and that come in the same command.
+/// Deletes a range that holds both existing keys and keys put by the same command.
 pub fn delete_range_deletes_the_range() -> Check {
     let mut store = Setup::new(1).serving()?;
     carries_out(&mut store, &RANGE, &[put("a", "1"), put("b", "1"), put("c", "1"), put("d", "1")])?;
     carries_out(&mut store, &RANGE, &[put_cf("lock", "b", "1")])?;
     let ask = store.is_asked(command(&[put("bb", "1")]));
     carries_out(&mut store, &RANGE, &[put("bbb", "1"), delete_range_cf("", "b", "d"), put("cc", "1")])?;
-    ensure!(RANGE, ask.succeeded(), "the put of bb heard {}", ask.describe());
+    ensure!(RANGE, ask.succeeded(), "the put of bb got {}", ask.describe());
     let after = "a, b, bb, bbb, c and d were put, then b..d deleted, then cc put";
     holds(&store, &RANGE, Cf::Default, &[("a", "1"), ("cc", "1"), ("d", "1")], after)?;
     holds(&store, &RANGE, Cf::Lock, &[("b", "1")], "b..d was deleted in default")?;

@@ -1,4 +1,4 @@
-//! Compacting the log: when, how far, and in which order entries go.
+//! Tests of log compaction: when it happens, how far it goes, and the order of its writes.
 
 use std::ops::Bound;
 use std::sync::{Arc, Mutex};
@@ -27,12 +27,14 @@ use crate::witness::call;
 
 const WHEN: Promise = Promise::new(
     "2c-store.md#compact",
-    "half of the log goes behind everybody's back when it is over a limit, what all hold when that is over the threshold, \
-     and else nothing; never beyond what is free, and never all of it",
-    "the disk fills, or followers need a snapshot for every pause, or entries go that nobody has applied",
+    "a log over a limit is compacted by at least half, even past lagging followers; a log over the \
+     threshold is compacted as far as all peers hold it; compaction never passes the last free index and \
+     never removes the whole log",
+    "the disk would fill, followers would need a snapshot after every pause, or unapplied entries would be \
+     deleted",
 );
 
-/// Extents of a log, and what is to be done.
+/// Tests `compact_index` with a table of log extents and expected results.
 pub fn when_and_how_far_by_the_table() -> Check {
     let config = RaftStoreConfig {
         raft_log_gc_threshold: 10,
@@ -41,7 +43,7 @@ pub fn when_and_how_far_by_the_table() -> Check {
         ..RaftStoreConfig::default()
     };
     let some = Some;
-    // First entry, held by all, applied, last free, bytes; up to where.
+    // Columns: (first index, replicated index, applied index, last free index, bytes), expected result.
     let table = [
         ((6, 6, 6, 6, 0), None),
         ((6, 16, 16, 16, 0), None),
@@ -67,7 +69,7 @@ pub fn when_and_how_far_by_the_table() -> Check {
         ((106, 120, 300, 300, 0), some(202)),
         ((206, 217, 300, 300, 0), some(216)),
         ((206, 216, 300, 300, 0), None),
-        // A snapshot is under way.
+        // A snapshot in progress lowers the last free index.
         ((6, 0, 300, 100, 0), some(99)),
         ((6, 0, 300, 100, 9_000), some(99)),
         ((6, 90, 300, 100, 9_000), some(99)),
@@ -92,7 +94,8 @@ pub fn when_and_how_far_by_the_table() -> Check {
     Ok(())
 }
 
-/// A follower with entries 6 to `last` of term 6 and commands behind them, all committed.
+/// Returns a follower with the committed entries 6 to `last` of term 6, followed by a `CompactLog` for each
+/// (index, term) in `commands`.
 fn follower(last: u64, commands: &[(u64, u64)]) -> Check<Store> {
     let mut store = Setup::new(3).follower()?;
     let mut all = entries(6, &vec![6; last as usize - 5]);
@@ -107,12 +110,12 @@ fn follower(last: u64, commands: &[(u64, u64)]) -> Check<Store> {
 
 const EVERYWHERE: Promise = Promise::new(
     "2c-store.md#compact",
-    "every peer that applies CompactLog moves its truncated state to the index and term of the command; then entries up to \
-     there go from disk, and no others",
-    "the log grows for ever, or the next append is refused for a term that nobody knows",
+    "every peer that applies CompactLog sets its truncated state to the command's index and term; exactly \
+     the entries up to that index are then deleted from disk",
+    "the log would grow forever, or the next append would be rejected because a term is unknown",
 );
 
-/// One command, and the state, the log and the disk after it.
+/// Applies one `CompactLog`, and checks the truncated state, Raft's first index and the disk.
 pub fn compact_log_truncates() -> Check {
     let store = follower(12, &[(9, 6)])?;
     let state = apply_state(&store.data());
@@ -125,7 +128,7 @@ pub fn compact_log_truncates() -> Check {
     ensure!(
         EVERYWHERE,
         state.applied_index == 13,
-        "entry 13 is applied; on disk it says {}",
+        "entry 13 is committed, but the applied index on disk is {}",
         state.applied_index
     );
     let on_disk = log(&store.disks.raft.image());
@@ -146,7 +149,7 @@ pub fn compact_log_truncates() -> Check {
         ensure!(
             EVERYWHERE,
             found == pairs(&[("k", "14@6")]),
-            "after a power cut and entry 14 the data is {found:?}"
+            "after a power loss and entry 14 the data is {found:?}"
         );
     }
     let mut leader = Setup::new(1).serving()?;
@@ -154,28 +157,28 @@ pub fn compact_log_truncates() -> Check {
     leader.runs()?;
     let told = ask.response().and_then(|response| response.header).map_or(0, |header| header.current_term);
     let term = leader.term();
-    ensure!(ANSWERED, told == term, "in term {term}, the answer to CompactLog says that it is term {told}");
+    ensure!(ANSWERED, told == term, "the peer is in term {term}, but the response to CompactLog carries term {told}");
     let ask = leader.is_asked(compact_log(leader.last_index() + 10, term));
     leader.runs()?;
     let is_refused = ask.response().is_some() && !ask.succeeded();
-    ensure!(ANSWERED, is_refused, "CompactLog of entries that are not applied heard {}", ask.describe());
+    ensure!(ANSWERED, is_refused, "CompactLog of entries that are not applied got {}", ask.describe());
     Ok(())
 }
 
 const ANSWERED: Promise = Promise::new(
     "2b-store.md#apply",
-    "an answer tells whether the command was refused, and in which term it was given, that to an administrative command too",
-    "whoever asked cannot tell an old leader's word from a new one's",
+    "a response, including that to an admin command, reports any error and the peer's current term",
+    "the client could not distinguish an old leader's response from a new one's",
 );
 
 const FORWARD: Promise = Promise::new(
     "2c-store.md#compact",
-    "the truncated index never moves back, nor beyond what is applied, and never without a term: such a command changes \
-     nothing",
+    "a CompactLog has no effect if it would move the truncated index backwards or past the applied index, \
+     or if it has no term",
     "a peer claims entries that are deleted, or loses entries that it has not applied",
 );
 
-/// Commands that come too late, or cannot be.
+/// Applies outdated and invalid `CompactLog` commands.
 pub fn truncated_index_never_moves_back() -> Check {
     for late in [(7, 6), (9, 6), (5, 5), (1, 5), (40, 6), (11, 0)] {
         let store = follower(12, &[(9, 6), late])?;
@@ -217,11 +220,12 @@ pub fn truncated_index_never_moves_back() -> Check {
 
 const SYNCED: Promise = Promise::new(
     "2c-store.md#compact",
-    "an entry is deleted only after kvdb has been synced with all that the entry, and the truncated state, have changed",
-    "the log is kvdb's redo log: a power cut takes the data back, and the entries are gone",
+    "an entry is deleted only after kvdb has synced both the entry's changes and the truncated state that \
+     covers it",
+    "the log is kvdb's redo log: a power loss would undo the changes, and the entries could not be replayed",
 );
 
-/// Reads along what is written and synced, in order.
+/// Checks the order of the store's writes and syncs.
 pub fn kvdb_is_synced_before_entries_go() -> Check {
     let store = follower(12, &[(9, 6)])?;
     let (mut written, mut synced) = (RaftApplyState::default(), RaftApplyState::default());
@@ -260,11 +264,11 @@ fn deleted_entries(batch: &WriteBatch) -> Vec<u64> {
 
 const REMEMBERS: Promise = Promise::new(
     "2c-store.md#compact",
-    "with the entries it is written, in the same batch, up to where they are deleted",
-    "the next deletion begins at 1 again, and reads its way through all that was ever deleted",
+    "the batch that deletes entries also records the index up to which they are deleted",
+    "the next deletion would start at index 1 again, and scan everything that was ever deleted",
 );
 
-/// The deleted index, in the batch that deletes the last entry.
+/// Checks that each deleting batch records a deleted index that covers it.
 pub fn deleted_index_is_kept() -> Check {
     let store = follower(12, &[(9, 6)])?;
     let mut told = 0;
@@ -280,7 +284,7 @@ pub fn deleted_index_is_kept() -> Check {
     Ok(())
 }
 
-/// Who hears nothing.
+/// An observer that ignores all events.
 pub(super) struct Deaf;
 
 impl Observer for Deaf {
@@ -292,10 +296,11 @@ impl Observer for Deaf {
 const WORKER: Promise = Promise::new(
     "2c-store.md#compact",
     "the worker deletes the entries below its task's end, but none that the truncated state in kvdb does not cover",
-    "a task that comes late, or is wrong, takes entries that are still needed",
+    "a late or wrong task would delete entries that are still needed",
 );
 
-/// A kvdb that the apply side writes to right behind a sync: that more of the log may go, which is not durable yet.
+/// A kvdb that receives a write right after a sync, as if the apply FSM had advanced the truncated index.
+/// That write is not yet durable.
 struct Busy {
     kv: Arc<SimEngine>,
     next: Mutex<Option<WriteBatch>>,
@@ -336,7 +341,7 @@ fn put_truncated(batch: &mut WriteBatch, index: u64) {
     );
 }
 
-/// A worker gets tasks with these ends. Returns whether it stops the store.
+/// Runs a log GC worker on tasks with these end indexes. Returns whether it stopped the store.
 fn worker_runs(engines: Engines, ends: &[u64]) -> bool {
     call(|| {
         let fatal = Arc::new(Fatal::new(Arc::new(Deaf)));
@@ -346,7 +351,7 @@ fn worker_runs(engines: Engines, ends: &[u64]) -> bool {
     })
 }
 
-/// The worker at work while the log is truncated further; then the power goes.
+/// Advances the truncated index while the worker runs, and then injects a power loss.
 fn log_is_truncated_meanwhile() -> Check {
     let disks = Disks::new();
     let (mut raft, mut kv, mut next) = (WriteBatch::new(), WriteBatch::new(), WriteBatch::new());
@@ -356,7 +361,7 @@ fn log_is_truncated_meanwhile() -> Check {
     put_truncated(&mut kv, 10);
     put_truncated(&mut next, 15);
     let written = disks.raft.write(raft).and_then(|()| disks.kv.write(kv));
-    written.expect("this power is not cut");
+    written.expect("this test injects no power loss here");
     let busy = Busy { kv: disks.kv.clone(), next: Mutex::new(Some(next)) };
     let engines = Engines { kv: Arc::new(busy), ..disks.engines() };
     worker_runs(engines, &[16]);
@@ -366,32 +371,32 @@ fn log_is_truncated_meanwhile() -> Check {
     ensure!(
         WORKER,
         first <= covered + 1,
-        "the log was truncated at 10, and at 15 while the worker was at work; then the power went: the log begins at {first}, \
-         and the truncated index is {covered}"
+        "the log was truncated at 10, and at 15 while the worker was running; after a power loss the log \
+         begins at {first}, but the truncated index is {covered}"
     );
     Ok(())
 }
 
 const UNREADABLE: Promise = Promise::new(
     "2c-store.md#compact",
-    "the worker stops the store if it cannot read what kvdb says of a region",
-    "the region's log fills the disk, and nobody is told why",
+    "the log GC worker stops the store if it cannot read a region's state from kvdb",
+    "the region's log would fill the disk without any error being reported",
 );
 
-/// kvdb's disk has failed, and the worker is the first to ask it.
+/// Fails kvdb's disk so that the log GC worker is the first to notice.
 fn unreadable_states_stop_the_store() -> Check {
     let disks = Disks::new();
     let mut kv = WriteBatch::new();
     put_truncated(&mut kv, 10);
-    disks.kv.write(kv).expect("this power is not cut");
+    disks.kv.write(kv).expect("this test injects no power loss here");
     disks.power.fail_after(Db::Kv, 0);
     disks.kv.sync().expect_err("this disk fails");
     let is_stopped = worker_runs(disks.engines(), &[11]);
-    ensure!(UNREADABLE, is_stopped, "kvdb cannot be read; the worker had a task, and the store goes on");
+    ensure!(UNREADABLE, is_stopped, "the log GC worker could not read kvdb, but did not stop the store");
     Ok(())
 }
 
-/// The worker alone, with tasks that want more and less than is truncated.
+/// Runs the log GC worker with tasks that end before, at and after the truncated index.
 pub fn worker_deletes_no_more_than_it_may() -> Check {
     log_is_truncated_meanwhile()?;
     unreadable_states_stop_the_store()?;
@@ -414,7 +419,7 @@ pub fn worker_deletes_no_more_than_it_may() -> Check {
         };
         kv.put_msg(Cf::Raft, keys::apply_state_key(REGION), &state);
         let written = disks.raft.write(raft).and_then(|()| disks.kv.write(kv));
-        written.expect("this power is not cut");
+        written.expect("this test injects no power loss here");
         worker_runs(disks.engines(), &ends);
         let left = log(&disks.raft.image());
         let right = left.first().is_some_and(|entry| entry.index == kept_from)
@@ -425,8 +430,8 @@ pub fn worker_deletes_no_more_than_it_may() -> Check {
         ensure!(
             WORKER,
             right,
-            "a log of 6 to {last}, truncated at {covered}, tasks up to (not including) {ends:?}: left are {} entries, \
-             from {from} to {to}",
+            "the log is 6 to {last}, truncated at {covered}, and the tasks end (exclusive) at {ends:?}; {} \
+             entries remain, from {from} to {to}",
             left.len()
         );
     }
@@ -435,11 +440,11 @@ pub fn worker_deletes_no_more_than_it_may() -> Check {
 
 const BY_ITSELF: Promise = Promise::new(
     "2c-store.md#compact",
-    "a leader whose followers have everything compacts its log by itself, in the end",
+    "a leader whose followers are up to date eventually compacts its log on its own",
     "the disk fills",
 );
 
-/// Puts, ticks, and followers that keep up.
+/// Writes and ticks on a leader whose followers keep up.
 pub fn leader_compacts_by_itself() -> Check {
     let mut setup = Setup::new(3);
     setup.config.raft_log_gc_ticks = 2;
@@ -458,8 +463,8 @@ pub fn leader_compacts_by_itself() -> Check {
     ensure!(
         BY_ITSELF,
         index > 8 && left.iter().all(|entry| entry.index > index),
-        "13 entries, all followers have them, threshold 5, a look every 2 ticks, 12 ticks: truncated is {index}, raftdb \
-         holds {}",
+        "all followers have all 13 entries, the threshold is 5, and the check runs every 2 ticks; after 12 \
+         ticks the truncated index is {index}, and raftdb holds {}",
         ids(&left)
     );
     Ok(())

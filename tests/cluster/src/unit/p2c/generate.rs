@@ -1,4 +1,4 @@
-//! Making a snapshot: asked for once, made of exactly one moment, and of use when it is sent.
+//! Tests of snapshot generation: one task at a time, a consistent state, and no stale snapshots.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Promise, ensure, story};
 
-/// A peer with a log of 6 to 20, all applied, truncated at 15.
+/// Returns a peer whose log 6 to 20 is fully applied and truncated at 15.
 fn peer() -> Check<Desk> {
     let mut desk = Desk::new()?;
     desk.saves(&ready(Some(hard(6, 0, 20)), entries(6, &[6; 15])))?;
@@ -30,37 +30,37 @@ fn peer() -> Check<Desk> {
 
 const ONE: Promise = Promise::new(
     "2c-store.md#generate",
-    "the first question for a snapshot starts one, and says that there is none yet; so do all further ones while it is being \
-     made, and they start nothing",
-    "each question throws away what the last one has started, and there never is one",
+    "the first call to snapshot() starts a generation task and reports that no snapshot is available; \
+     later calls report the same and start no task until that one ends",
+    "each call would discard the previous task, and no snapshot would ever be finished",
 );
 
-/// Five questions, and then the answer.
+/// Calls `snapshot()` five times, and then delivers the generated snapshot.
 pub fn snapshot_is_asked_for_once() -> Check {
     let mut desk = peer()?;
     let early = desk.snapshot().is_some();
-    ensure!(ONE, !early, "snapshot() gave one at the first question");
+    ensure!(ONE, !early, "snapshot() returned a snapshot on the first call");
     let Some(task) = desk.started() else {
-        return Err(ONE.broken("snapshot() was asked, and take_gen_snap_task() has nothing".to_owned()));
+        return Err(ONE.broken("snapshot() was called, but take_gen_snap_task() returns no task".to_owned()));
     };
     let region_id = task.call(|task| task.region_id);
     ensure!(ONE, region_id == REGION, "the task is for region {region_id}");
     for n in 2..=5 {
         let early = desk.snapshot().is_some();
-        ensure!(ONE, !early, "nothing is made yet, and snapshot() gave one");
+        ensure!(ONE, !early, "snapshot() returned a snapshot before one was generated");
         let more = desk.started().is_some();
-        ensure!(ONE, !more, "one is being made; question {n} started another");
+        ensure!(ONE, !more, "a snapshot is being generated, but call {n} started another task");
     }
     let snapshot = described(&region(3), 18, 6);
     let heard = task.call(|task| task.notifier.try_send(snapshot.clone()).is_ok());
-    ensure!(ONE, heard, "the snapshot is made, and nobody listens any more");
+    ensure!(ONE, heard, "the snapshot was generated, but the storage has dropped the task's receiver");
     let given = desk.snapshot();
-    ensure!(ONE, given == Some(snapshot), "a snapshot at 18 was made; snapshot() gave {given:?}");
+    ensure!(ONE, given == Some(snapshot), "a snapshot at 18 was made; snapshot() returned {given:?}");
     let kept = desk.storage.call(|storage| storage.snapshot_floor());
     ensure!(
         ONE,
         kept.is_none(),
-        "none is being made any more; the log is still kept for one from {kept:?} on"
+        "no snapshot is being generated, but snapshot_floor() still retains the log from {kept:?}"
     );
     Ok(())
 }
@@ -68,24 +68,24 @@ pub fn snapshot_is_asked_for_once() -> Check {
 const AGAIN: Promise = Promise::new(
     "2c-store.md#generate",
     "if an attempt fails, another is started when Raft asks again",
-    "this peer never sends a snapshot again, and a follower waits for ever",
+    "this peer never sends a snapshot again, and a follower waits forever",
 );
 
-/// The worker drops the task, again and again.
+/// Drops the generation task 30 times in a row, as a failing worker would.
 pub fn failed_attempt_is_repeated() -> Check {
     let mut desk = peer()?;
     for attempt in 1..=30 {
-        // It may notice at one question, and start anew at the next.
+        // The storage may notice the failure in one call, and start a new task in the next.
         let mut task = None;
         for _ in 0..3 {
             let early = desk.snapshot().is_some();
-            ensure!(AGAIN, !early, "nothing was made, and snapshot() gave one");
+            ensure!(AGAIN, !early, "snapshot() returned a snapshot although none was generated");
             task = task.or_else(|| desk.started());
         }
         ensure!(
             AGAIN,
             task.is_some(),
-            "{} attempts failed; asked three times more, nothing was started",
+            "after {} failed attempts, three more calls to snapshot() started no task",
             attempt - 1
         );
         story::note(format!("attempt {attempt} fails"));
@@ -95,27 +95,29 @@ pub fn failed_attempt_is_repeated() -> Check {
 
 const IN_TURN: Promise = Promise::new(
     "2c-store.md#generate",
-    "once a snapshot was given, the next question starts a new one; while a snapshot is being installed, none is started",
-    "the second follower that lags gets a snapshot of the past, or none, or a peer forgets that it waits for its own data",
+    "after a snapshot is returned, the next call starts a new task; no task is started while a snapshot is \
+     being installed",
+    "a second lagging follower would get a stale snapshot or none, or the peer would forget that it is \
+     installing one",
 );
 
-/// One snapshot after the other; and questions to a peer that is installing one itself.
+/// Generates several snapshots in turn, and then requests one from a peer that is installing a snapshot.
 pub fn snapshots_are_made_in_turn() -> Check {
     let mut desk = peer()?;
     for index in 17..=19 {
         let early = desk.snapshot();
-        ensure!(IN_TURN, early.is_none(), "nothing is made yet; snapshot() gave {early:?}");
+        ensure!(IN_TURN, early.is_none(), "nothing is made yet; snapshot() returned {early:?}");
         let Some(task) = desk.started() else {
-            return Err(IN_TURN.broken(format!("{} were given; asked again, none was started", index - 17)));
+            return Err(IN_TURN.broken(format!("after {} snapshots were returned, the next call started no task", index - 17)));
         };
         let snapshot = described(&region(3), index, 6);
         let heard = task.call(|task| task.notifier.try_send(snapshot.clone()).is_ok());
-        ensure!(IN_TURN, heard, "a snapshot at {index} is made, and nobody listens any more");
+        ensure!(IN_TURN, heard, "a snapshot at {index} was generated, but the storage has dropped the task's receiver");
         let given = desk.snapshot();
         ensure!(
             IN_TURN,
             given == Some(snapshot),
-            "a snapshot at {index} was made; snapshot() gave {given:?}"
+            "a snapshot at {index} was made; snapshot() returned {given:?}"
         );
     }
     let mut news = ready(Some(hard(8, 0, 30)), Vec::new());
@@ -128,18 +130,19 @@ pub fn snapshots_are_made_in_turn() -> Check {
     ensure!(
         IN_TURN,
         !given && !started && waits,
-        "its data is not in place; snapshot() gave one: {given}; one was started: {started}; it still waits: {waits}"
+        "the peer is installing a snapshot; snapshot() returned one: {given}; a task was started: \
+         {started}; the peer is still installing: {waits}"
     );
     Ok(())
 }
 
 const OF_USE: Promise = Promise::new(
     "2c-store.md#generate",
-    "a snapshot is given to Raft only if the log goes on behind it, and if it was made by the present members",
-    "a follower installs it, and then asks for entries that are gone, or does not find itself in it",
+    "a snapshot is returned to Raft only if the log continues right after it and its conf_ver is current",
+    "a follower would install it and then need compacted entries, or not be a member in it",
 );
 
-/// Snapshots at several places of a log that is truncated at 15.
+/// Delivers snapshots at several indexes to a peer whose log is truncated at 15.
 pub fn old_snapshot_is_not_sent() -> Check {
     let mut old_members = region(3);
     old_members.region_epoch.get_or_insert_default().conf_ver = 0;
@@ -148,15 +151,15 @@ pub fn old_snapshot_is_not_sent() -> Check {
         ("at 14", described(&region(3), 14, 6), false),
         ("at 15", described(&region(3), 15, 6), true),
         ("at 20", described(&region(3), 20, 6), true),
-        ("at 18, of earlier members", described(&old_members, 18, 6), false),
+        ("at 18 with an old conf_ver", described(&old_members, 18, 6), false),
     ];
     for (name, snapshot, of_use) in cases {
         let mut desk = peer()?;
         let nothing = desk.snapshot().is_none();
         let Some(task) = desk.started() else {
-            return Err(ONE.broken(format!("asked; nothing was started (and snapshot() failed: {nothing})")));
+            return Err(ONE.broken(format!("snapshot() started no task (it returned no snapshot: {nothing})")));
         };
-        // Nobody may listen any more: that is as good as refusing it.
+        // The receiver may already be dropped, which counts as rejecting the snapshot.
         task.call(|task| _ = task.notifier.try_send(snapshot));
         drop(task);
         let given = desk.snapshot().is_some();
@@ -170,16 +173,16 @@ pub fn old_snapshot_is_not_sent() -> Check {
             for _ in 0..2 {
                 again |= desk.snapshot().is_none() && desk.started().is_some();
             }
-            ensure!(AGAIN, again, "a snapshot {name} was of no use, and another was not started");
+            ensure!(AGAIN, again, "a snapshot {name} was stale, but no new task was started");
         }
     }
     Ok(())
 }
 
-/// A leader, what it has written, and a follower, 103, that is too far behind.
+/// A fixture with a leader, the history of its data, and a follower (103) that lags behind the compacted log.
 struct Scene {
     store: Store,
-    /// What the data was as of each index, and the term of the entry.
+    /// The entry's term and the resulting data, by log index.
     history: BTreeMap<u64, (u64, Data)>,
     now: Data,
 }
@@ -187,7 +190,7 @@ struct Scene {
 const SENDS: Promise = Promise::new(
     "2c-store.md#generate",
     "a follower whose next entry is compacted is sent a snapshot",
-    "it waits for ever",
+    "the follower would never catch up",
 );
 
 impl Scene {
@@ -208,12 +211,12 @@ impl Scene {
         Ok(scene)
     }
 
-    /// What the data is as of the last entry.
+    /// Records the expected data as of the last log entry.
     fn note(&mut self) {
         self.history.insert(self.store.last_index(), (self.store.term(), self.now.clone()));
     }
 
-    /// The leader proposes a put; nobody has answered yet.
+    /// Proposes a put on the leader, without any follower responding.
     fn puts(&mut self, cf: &'static str, key: &str, value: &str) {
         self.store.is_asked(command(&[put_cf(cf, key, value)]));
         self.store.raft_round();
@@ -221,12 +224,12 @@ impl Scene {
         self.note();
     }
 
-    /// 103 is heard of again, and nothing else.
+    /// Delivers a heartbeat response from peer 103.
     fn three_answers(&self) {
         self.store.hears(msg::heartbeat_ok(THREE, ME, self.store.term()));
     }
 
-    /// Lets time pass until 103 is sent a snapshot. 102 answers everything, 103 answers heartbeats.
+    /// Ticks until peer 103 is sent a snapshot. Peer 102 responds to everything, and 103 only to heartbeats.
     fn until_snapshot(&mut self) -> Check<Message> {
         for _ in 0..40 {
             self.store.runs()?;
@@ -246,45 +249,45 @@ impl Scene {
         ))
     }
 
-    /// Checks that a snapshot message, and its file, are of one moment.
+    /// Checks that a snapshot's metadata and file both match the state at its index.
     fn is_of_one_moment(&self, message: &Message) -> Check {
         let snapshot = message.snapshot.clone().unwrap_or_default();
         let at = snapshot.metadata.clone().unwrap_or_default();
         let Some((term, data)) = self.history.get(&at.index) else {
-            return Err(MOMENT.broken(format!("it is of index {}, where nothing was applied last", at.index)));
+            return Err(MOMENT.broken(format!("the snapshot has index {}, which was never the applied index", at.index)));
         };
         ensure!(
             MOMENT,
             at.term == *term,
-            "it is of index {}, entry of term {term}, and says term {}",
+            "the snapshot has index {}, whose entry has term {term}, but carries term {}",
             at.index,
             at.term
         );
         let file = file_of(&self.store, &snapshot)
-            .map_err(|error| MOMENT.broken(format!("its file cannot be read: {error}")))?;
+            .map_err(|error| MOMENT.broken(format!("the snapshot's file cannot be read: {error}")))?;
         ensure!(
             MOMENT,
             file == *data,
-            "it is of index {}; its file holds {file:?}, the data was {data:?}",
+            "the snapshot has index {}; its file holds {file:?}, but the data at that index was {data:?}",
             at.index
         );
         let told = RaftSnapshotData::decode(&snapshot.data[..]).ok().and_then(|data| data.region);
-        ensure!(MOMENT, told == Some(region(3)), "it is of the region {told:?}");
+        ensure!(MOMENT, told == Some(region(3)), "the snapshot has the wrong region: {told:?}");
         let mut voters = at.conf_state.unwrap_or_default().voters;
         voters.sort_unstable();
-        ensure!(MOMENT, voters == [ME, TWO, THREE], "its members are {voters:?}");
+        ensure!(MOMENT, voters == [ME, TWO, THREE], "the snapshot has the wrong voters: {voters:?}");
         Ok(())
     }
 }
 
 const MOMENT: Promise = Promise::new(
     "2c-store.md#generate",
-    "a snapshot describes exactly the entry at its index: its term, its region, and the data as of it, nothing less and \
-     nothing more",
-    "entries are missing at the follower for ever, or applied a second time",
+    "a snapshot holds exactly the term, region and data as of the entry at its index",
+    "entries are missing at the follower forever, or applied a second time",
 );
 
-/// The wish for a snapshot and the commit of an entry reach the apply side together; the file is written much later.
+/// Sends a snapshot request and a committed entry to the apply FSM together, and writes the file only after
+/// more entries are applied.
 pub fn snapshot_is_of_one_moment() -> Check {
     let mut scene = Scene::new()?;
     scene.puts("default", "k", "5");
@@ -294,9 +297,9 @@ pub fn snapshot_is_of_one_moment() -> Check {
         .filter(|sent| sent.to == TWO)
         .filter_map(answer_of)
         .for_each(|answer| scene.store.hears(answer));
-    story::note("102 acknowledges a put, and 103 is heard of again, in one round".to_owned());
+    story::note("in one round, peer 102 acknowledges a put and peer 103 responds to a heartbeat".to_owned());
     scene.three_answers();
-    // The snapshot worker has its turn last: by then more is applied.
+    // Hold back the snapshot worker until more entries are applied.
     scene.store.runs_but(|job| matches!(job, kv::raftstore::system::Job::Snapshot))?;
     scene.store.is_asked(command(&[delete_cf("", "k"), put("later", "1")]));
     scene.store.raft_round();
@@ -313,7 +316,7 @@ pub fn snapshot_is_of_one_moment() -> Check {
     scene.is_of_one_moment(&message)
 }
 
-/// A leader that has applied nothing of its own term yet.
+/// Requests a snapshot from a leader that has not yet applied an entry of its own term.
 pub fn snapshot_bears_the_term_of_its_entry() -> Check {
     let mut scene = Scene::new()?;
     let term = scene.store.term();
@@ -344,11 +347,11 @@ pub fn snapshot_bears_the_term_of_its_entry() -> Check {
 
 const REPORTED: Promise = Promise::new(
     "2c-store.md#generate",
-    "a snapshot that got lost on the way is sent again, once that is reported",
-    "the leader waits for an answer that nobody will give",
+    "a snapshot is sent again after the transport reports that it was lost",
+    "the leader would wait forever for a response",
 );
 
-/// The transport reports a failure.
+/// Reports a snapshot transfer as failed, and waits for it to be resent.
 pub fn lost_snapshot_is_sent_again() -> Check {
     let mut scene = Scene::new()?;
     scene.until_snapshot()?;

@@ -1,4 +1,4 @@
-//! Installing a snapshot in a store: the data, the file, the apply side, and what a power cut leaves of it.
+//! Tests of snapshot installation in a store: the data, the file, the apply FSM, and crash recovery.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::unit::fixture::words::{
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
-/// A follower that has applied 6 to 9: `a` and `old` in two families.
+/// Returns a follower that has applied entries 6 to 9, which put old values in two column families.
 fn follower() -> Check<Store> {
     let mut store = Setup::new(3).follower()?;
     let log = [
@@ -41,7 +41,7 @@ fn follower() -> Check<Store> {
     Ok(store)
 }
 
-/// A snapshot at 30@6, of more data than one block of the file holds.
+/// Returns a snapshot at index 30, term 6, whose file has more than one block.
 fn snapshot() -> Made {
     let value = "v".repeat(2_000);
     let keys: Vec<String> = (0..80).map(|n| format!("k{n:02}")).collect();
@@ -50,13 +50,13 @@ fn snapshot() -> Made {
     made(&region(3), 30, 6, &data)
 }
 
-/// The first difference between two sets of data, in words.
+/// Describes the first difference between two sets of data, if any.
 fn difference(found: &Data, expected: &Data) -> Option<String> {
     let missing = expected.iter().find(|(key, value)| found.get(*key) != Some(value));
     let extra = found.keys().find(|key| !expected.contains_key(*key));
     match (missing, extra) {
         (Some((key, _)), _) => Some(format!("{}/{} is missing, or has an old value", key.0, key.1)),
-        (None, Some(key)) => Some(format!("{}/{} is there, and should not", key.0, key.1)),
+        (None, Some(key)) => Some(format!("{}/{} exists, but should not", key.0, key.1)),
         (None, None) => None,
     }
 }
@@ -70,35 +70,36 @@ fn holds(store: &Store, promise: &Promise, expected: &Data, when: &str) -> Check
 
 const REPLACED: Promise = Promise::new(
     "2c-store.md#install",
-    "a snapshot replaces all data of the region: what was there goes, and all that is in the file comes",
+    "a snapshot replaces all data of the region: the old data is deleted, and all data in the file is \
+     written",
     "keys that were deleted since come back, or others are missing",
 );
 
-/// Data in all families, old and new.
+/// Installs a snapshot over existing data, and checks all column families.
 pub fn snapshot_replaces_the_data() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
     snapshot.arrives(&store, 6);
     store.runs()?;
     holds(&store, &REPLACED, &snapshot.data, "after the snapshot")?;
     let reborn = store.reborn(Tail::Lost, Tail::Lost)?;
-    holds(&reborn, &REPLACED, &snapshot.data, "after the snapshot and a power cut")?;
+    holds(&reborn, &REPLACED, &snapshot.data, "after the snapshot and a power loss")?;
     let applied = (store.applied(), apply_state(&store.data()).applied_index);
     ensure!(
         REPLACED,
         applied == (30, 30),
-        "a snapshot at 30; the peer and the disk say that {applied:?} is applied"
+        "after a snapshot at 30, the applied indexes of the peer and on disk are {applied:?}"
     );
     Ok(())
 }
 
 const CLEAN: Promise = Promise::new(
     "2c-store.md#install",
-    "once the data is in place the region is Normal, and what was only needed for the installation is gone: the copy of the \
-     Raft state in kvdb, and the file",
-    "the next snapshot's crash finds the states of this one, or the disk fills with files",
+    "once the data is installed, the region is Normal, and both the copy of the Raft state in kvdb and the \
+     snapshot file are deleted",
+    "recovery during a later snapshot would find this one's state, or old files would fill the disk",
 );
 
-/// kvdb and the files afterwards.
+/// Checks kvdb and the snapshot files after an installation.
 pub fn nothing_is_left_behind() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
     snapshot.arrives(&store, 6);
@@ -108,27 +109,29 @@ pub fn nothing_is_left_behind() -> Check {
     ensure!(
         CLEAN,
         state == Some(PeerState::Normal),
-        "the data is in place; kvdb says that the region is {state:?}"
+        "the data is installed; the region's state in kvdb is {state:?}"
     );
     let copy = states::load_snapshot_raft_state(&kv, REGION).ok().flatten();
     ensure!(
         CLEAN,
         copy.is_none(),
-        "the data is in place; kvdb still holds the copy of the Raft state, {copy:?}"
+        "the data is installed; kvdb still holds the copy of the Raft state, {copy:?}"
     );
     let files = call(|| store.files.list().unwrap_or_default());
-    ensure!(CLEAN, files.is_empty(), "the data is in place; the files {files:?} are still there");
-    // The worker is told again: there is nothing left to do.
+    ensure!(CLEAN, files.is_empty(), "the data is installed; the files {files:?} are still there");
+    // A repeated installation task must find nothing to do.
     let (ended, is_stopped) = installs(&store, store.disks.engines(), &Arc::default());
     ensure!(
         CLEAN,
         ended == task::JobStatus::Finished && !is_stopped,
-        "the region is Normal, and its worker was told once more to install a snapshot: {ended:?}"
+        "the region is Normal, so a repeated installation task should finish without stopping the store; \
+         it ended as {ended:?}"
     );
     region_is_known_as_it_is_now()
 }
 
-/// A worker beside the store's own is told to install its snapshot: how the job ends, and whether the worker stops the store.
+/// Runs an installation `job` on a separate region worker. Returns the job's status, and whether the worker
+/// stopped the store.
 fn installs(store: &Store, engines: Engines, job: &Arc<task::Job>) -> (task::JobStatus, bool) {
     store.call(|store| {
         let (snaps, router) = (store.snap_manager().clone(), Arc::new(store.router()));
@@ -141,11 +144,12 @@ fn installs(store: &Store, engines: Engines, job: &Arc<task::Job>) -> (task::Job
 
 const KNOWN: Promise = Promise::new(
     "2c-store.md#install",
-    "with a snapshot everybody on the store knows the region as it is in there, and nobody what size it had before",
-    "clients are sent away with an old map, or a region that has grown meanwhile is not split",
+    "installing a snapshot updates the region in the store's metadata, and discards the old size estimate",
+    "clients would be rejected with a stale region, or a region that has grown would not be split",
 );
 
-/// A leader that knows its region's size is deposed, gets a snapshot of a later version of the region, and leads again.
+/// Deposes a leader that has a size estimate, installs a snapshot of a later region version, and elects it
+/// again.
 fn region_is_known_as_it_is_now() -> Check {
     let mut setup = Setup::new(3);
     setup.config.split_check_ticks = 1;
@@ -163,7 +167,8 @@ fn region_is_known_as_it_is_now() -> Check {
     ensure!(
         KNOWN,
         bytes == 0 || bytes >= 10_000,
-        "a snapshot of 10000 bytes came (0: nobody has looked); the peer says that it holds {bytes}"
+        "after a snapshot of 10000 bytes, the size estimate should be 0 (unknown) or at least 10000, but \
+         is {bytes}"
     );
     store.wins()?;
     let known = store.call(|store| store.local_reader().writable_region(REGION, later.region_epoch));
@@ -174,11 +179,12 @@ fn region_is_known_as_it_is_now() -> Check {
 
 const WAITS: Promise = Promise::new(
     "2c-store.md#install",
-    "while the data is being replaced, nothing is applied; afterwards the peer goes on from the snapshot's index",
+    "no entry is applied while the data is being replaced; afterwards the peer continues from the \
+     snapshot's index",
     "new entries are applied to half of the data, and overwritten by the rest of it",
 );
 
-/// Entries behind the snapshot arrive while the worker has not done its part, and after it.
+/// Sends entries that follow the snapshot, both before and after the region worker has installed it.
 pub fn peer_waits_for_its_data() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
     snapshot.arrives(&store, 6);
@@ -188,7 +194,7 @@ pub fn peer_waits_for_its_data() -> Check {
     ensure!(
         WAITS,
         state == Some(PeerState::Applying),
-        "the data is not in place; kvdb says the region is {state:?}"
+        "the data is not installed; the region's state in kvdb is {state:?}"
     );
     store.is_sent(6, (30, 6), &[put_entry(31, 6, "late", "1")], 31);
     store.runs_but(worker)?;
@@ -197,9 +203,9 @@ pub fn peer_waits_for_its_data() -> Check {
         store.runs_but(worker)?;
     }
     let early = data_of(&store.data()).contains_key(&("default", "late".to_owned()));
-    ensure!(WAITS, !early, "the data is not in place, and entry 31 is applied already");
+    ensure!(WAITS, !early, "the data is not installed, and entry 31 is applied already");
     store.runs()?;
-    // The first may have been dropped while the peer was busy.
+    // Resend entry 31, which the peer may have dropped during the installation.
     for (prev, entry) in [(30, put_entry(31, 6, "late", "1")), (31, put_entry(32, 6, "later", "1"))] {
         store.is_sent(6, (prev, 6), std::slice::from_ref(&entry), entry.index);
         store.runs()?;
@@ -211,22 +217,23 @@ pub fn peer_waits_for_its_data() -> Check {
     holds(&store, &WAITS, &expected, "a snapshot at 30, then entries 31 and 32")?;
     store.wakes()?;
     let status = store.status().map(|status| status.raft).unwrap_or_default();
-    ensure!(WAITS, status.applied == 32, "entry 32 is applied; Raft was told of {}", status.applied);
+    ensure!(WAITS, status.applied == 32, "entry 32 is applied, but Raft's applied index is {}", status.applied);
     let sent = store.sends();
     let answered = sent
         .iter()
         .any(|sent| sent.msg_type() == MessageType::MsgAppendResponse && !sent.reject && sent.index == 32);
-    ensure!(WAITS, answered, "the leader heard {}", msg::describe_all(&sent));
+    ensure!(WAITS, answered, "the follower should acknowledge entry 32, but sent {}", msg::describe_all(&sent));
     store.has_not_lied()
 }
 
 const GOES_ON: Promise = Promise::new(
     "2c-store.md#install",
-    "once the data is in place Raft is told that the snapshot is applied, and the leader hears that it arrived",
-    "Raft waits for somebody to say so, and hands out nothing",
+    "once the data is installed, Raft is told that the snapshot is applied, and the leader gets an \
+     acknowledgement",
+    "Raft would wait for the notification, and return no more committed entries",
 );
 
-/// Nothing else happens after the snapshot.
+/// Installs a snapshot with no further messages or ticks.
 pub fn raft_is_told_that_it_is_applied() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
     store.sends();
@@ -236,7 +243,7 @@ pub fn raft_is_told_that_it_is_applied() -> Check {
     ensure!(
         GOES_ON,
         status.applied == 30,
-        "the snapshot at 30 is in place; Raft was told of {}",
+        "the snapshot at 30 is installed, but Raft's applied index is {}",
         status.applied
     );
     let sent = store.sends();
@@ -246,7 +253,7 @@ pub fn raft_is_told_that_it_is_applied() -> Check {
     ensure!(
         GOES_ON,
         answered,
-        "the snapshot at 30 is in place; the leader heard {}",
+        "the follower should acknowledge the snapshot at 30, but sent {}",
         msg::describe_all(&sent)
     );
     Ok(())
@@ -254,11 +261,11 @@ pub fn raft_is_told_that_it_is_applied() -> Check {
 
 const ORDER: Promise = Promise::new(
     "2c-store.md#install",
-    "before raftdb forgets the old log, kvdb is written and synced, and says Applying",
-    "the power goes between the two: the log is gone, and kvdb does not know why",
+    "kvdb is written and synced with the state Applying before raftdb deletes the old log",
+    "a power loss between the two would leave the log deleted and no record of the snapshot in kvdb",
 );
 
-/// Reads along what is written and synced.
+/// Checks the order of the store's writes and syncs.
 pub fn kvdb_is_durable_before_the_log_goes() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
     store.disks.power.forget();
@@ -293,11 +300,13 @@ pub fn kvdb_is_durable_before_the_log_goes() -> Check {
 
 const DAMAGED: Promise = Promise::new(
     "2c-store.md#install",
-    "if the file of a snapshot is gone or damaged when its data is put in place, the store stops, and the region stays *Applying*",
+    "if the snapshot file is missing or corrupt during the installation, the store stops and the region \
+     stays *Applying*",
     "the peer has acknowledged the snapshot, and would serve half of its data",
 );
 
-/// The file is cut off, changed, and taken away, after it has arrived whole; or it is whole, and kvdb is damaged.
+/// Truncates, corrupts or deletes a fully received snapshot file. Then tests an intact file with unreadable
+/// states.
 pub fn damaged_file_stops_the_store() -> Check {
     for damage in ["cut off", "changed", "gone"] {
         let mut store = follower()?;
@@ -318,12 +327,12 @@ pub fn damaged_file_stops_the_store() -> Check {
         store.sends();
         store.runs()?;
         let (stopped, kv) = (store.why_it_stopped(), store.data());
-        ensure!(DAMAGED, stopped.is_some(), "its snapshot's file is {damage}, and the store goes on");
+        ensure!(DAMAGED, stopped.is_some(), "the snapshot file is {damage}, but the store keeps running");
         let state = states::load_region_state(&kv, REGION).ok().flatten().map(|state| state.state());
         ensure!(
             DAMAGED,
             state == Some(PeerState::Applying),
-            "its snapshot's file is {damage}; kvdb says that the region is {state:?}"
+            "its snapshot's file is {damage}; the region's state in kvdb is {state:?}"
         );
     }
     damaged_state_stops_the_store()
@@ -331,8 +340,8 @@ pub fn damaged_file_stops_the_store() -> Check {
 
 const UNREADABLE: Promise = Promise::new(
     "2c-store.md#install",
-    "a store that cannot read its own states stops: when a snapshot comes, and when its data is to be put in place",
-    "the peer stands still without a word, or goes on at the snapshot's index with the data of before",
+    "a store stops if it cannot read its own states, both when a snapshot arrives and when it is installed",
+    "the peer would hang silently, or continue at the snapshot's index with the old data",
 );
 
 fn damaged_state_stops_the_store() -> Check {
@@ -342,29 +351,29 @@ fn damaged_state_stops_the_store() -> Check {
     store.disks.raft.sync().expect_err("this disk fails");
     story::note("raftdb's disk has failed, and the store has not noticed it yet".to_owned());
     store.runs()?;
-    ensure!(UNREADABLE, store.why_it_stopped().is_some(), "a snapshot came, and the store goes on");
+    ensure!(UNREADABLE, store.why_it_stopped().is_some(), "a snapshot arrived while raftdb was unreadable, but the store keeps running");
 
     let mut store = follower()?;
     snapshot().arrives(&store, 6);
     store.runs_but(|job| matches!(job, Job::Region))?;
     let mut batch = WriteBatch::new();
     batch.put(Cf::Raft, keys::region_state_key(REGION), vec![0xff_u8; 8]);
-    store.disks.kv.write(batch).expect("this power is not cut");
-    story::note("what kvdb says of the region is damaged".to_owned());
+    store.disks.kv.write(batch).expect("this test injects no power loss here");
+    story::note("the region's state in kvdb is corrupt".to_owned());
     store.runs()?;
     let stopped = store.why_it_stopped();
-    ensure!(UNREADABLE, stopped.is_some(), "its snapshot's turn has come, and the store goes on");
+    ensure!(UNREADABLE, stopped.is_some(), "the worker could not read the region's state, but the store keeps running");
     Ok(())
 }
 
 const ANYWHERE: Promise = Promise::new(
     "2c-store.md#install",
-    "wherever the power goes, and whatever each database loses of what was not synced, the store starts again, and comes to \
-     the same data",
-    "a store is lost for good; or, worse, serves half of its data",
+    "after a power loss at any point, whichever unsynced writes each database loses, the store restarts \
+     and ends up with the same data",
+    "the store would be lost permanently or, worse, serve partial data",
 );
 
-/// A kvdb whose first write has somebody ask for the end of a job.
+/// A kvdb that cancels an installation job when it is written to.
 struct Impatient {
     kv: Arc<SimEngine>,
     job: Arc<task::Job>,
@@ -395,7 +404,8 @@ impl Engine for Impatient {
     }
 }
 
-/// The peer is to go while its data is being replaced. Before it has gone, the store starts again.
+/// Cancels an installation midway, as destroying the peer would, and restarts the store before the peer is
+/// destroyed.
 fn cancelled_installation_is_done_again(snapshot: &Made) -> Check {
     let mut store = follower()?;
     snapshot.arrives(&store, 6);
@@ -409,7 +419,8 @@ fn cancelled_installation_is_done_again(snapshot: &Made) -> Check {
     holds(&reborn, &ANYWHERE, &snapshot.data, "the installation was cancelled, and the store started again")
 }
 
-/// The power goes after every write and sync of an installation; and the store starts again after one that was cancelled.
+/// Injects a power loss after each write and sync of an installation, and restarts after a cancelled
+/// installation.
 pub fn power_cut_anywhere_in_an_installation() -> Check {
     let snapshot = snapshot();
     cancelled_installation_is_done_again(&snapshot)?;
@@ -425,7 +436,7 @@ pub fn power_cut_anywhere_in_an_installation() -> Check {
         store.sends();
         store.disks.power.forget();
         store.disks.power.cut_after(cut);
-        story::note(format!("the power goes after {cut} of {calls} writes and syncs"));
+        story::note(format!("power fails after {cut} of {calls} writes and syncs"));
         snapshot.arrives(&store, 6);
         store.runs()?;
         let sent = store.sends();
@@ -441,7 +452,7 @@ pub fn power_cut_anywhere_in_an_installation() -> Check {
             ensure!(
                 ANYWHERE,
                 stopped.is_none(),
-                "it starts, and stops at once: {}",
+                "the store stops right after the restart: {}",
                 stopped.unwrap_or_default()
             );
             if reborn.applied() < 30 {
@@ -451,7 +462,7 @@ pub fn power_cut_anywhere_in_an_installation() -> Check {
             }
             reborn.is_sent(6, (30, 6), &[put_entry(31, 6, "late", "1")], 31);
             reborn.runs()?;
-            let when = format!("power cut after {cut} of {calls} calls, raftdb {raft:?}, kvdb {kv:?}");
+            let when = format!("power loss after {cut} of {calls} calls, raftdb {raft:?}, kvdb {kv:?}");
             holds(&reborn, &ANYWHERE, &expected, &when)?;
         }
     }

@@ -1,4 +1,4 @@
-//! What is left behind, and what is known of it: deleted entries, forgotten regions, the length of a log.
+//! Tests of cleanup and accounting: deleted entries, cleared region metadata, and the size of the log.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -22,12 +22,12 @@ use crate::unit::fixture::words::{
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
-/// A region's log and states on disk, as the tests of this file want them.
+/// A description of a region's log and states, from which a test populates the disks.
 struct Held {
     region_id: u64,
-    /// Deleted up to here.
+    /// The index up to which entries are already deleted.
     deleted: u64,
-    /// Truncated up to here; `None` if kvdb knows nothing of the region any more.
+    /// The truncated index, or `None` if kvdb has no state for the region.
     truncated: Option<u64>,
     last: u64,
 }
@@ -52,10 +52,10 @@ fn hold(disks: &Disks, held: &Held) {
         kv.put_msg(Cf::Raft, keys::snapshot_raft_state_key(region_id), &copy);
     }
     let written = disks.raft.write(raft).and_then(|()| disks.kv.write(kv));
-    written.and_then(|()| disks.raft.sync()).and_then(|()| disks.kv.sync()).expect("this power is not cut");
+    written.and_then(|()| disks.raft.sync()).and_then(|()| disks.kv.sync()).expect("this test injects no power loss here");
 }
 
-/// First and last entry of a region on disk, and how many there are.
+/// Returns the first index, the last index and the number of a region's entries on disk.
 fn extent(image: &Image, region_id: u64) -> (u64, u64, u64) {
     let indexes = image.pairs(Cf::Raft).filter_map(|(key, _)| keys::decode_raft_log_key(key));
     let indexes: Vec<u64> = indexes.filter(|(of, _)| *of == region_id).map(|(_, index)| index).collect();
@@ -67,10 +67,10 @@ const FORGOTTEN: Promise = Promise::new(
     "2c-store.md#install",
     "`clear_meta` deletes everything that the two databases know about a region, and nothing else: region state, apply state and \
      the copy of the Raft state; log, Raft state and deleted index",
-    "what stays is taken for the state of the next peer that the region has here",
+    "leftovers would be mistaken for the state of the region's next peer on this store",
 );
 
-/// A region with a log that begins late, between two others.
+/// Clears the metadata of a region with a compacted log, between two other regions.
 pub fn forgotten_region_leaves_nothing() -> Check {
     let disks = Disks::new();
     for region_id in [6, REGION, 8] {
@@ -93,21 +93,21 @@ pub fn forgotten_region_leaves_nothing() -> Check {
     let before = [disks.raft.image(), disks.kv.image()];
     let mut writes = RoundWrites::default();
     let writes = call(|| clear_meta(&disks.engines(), REGION, &mut writes).map(|()| writes))
-        .map_err(|error| FORGOTTEN.broken(format!("it says: {error}")))?;
+        .map_err(|error| FORGOTTEN.broken(format!("clear_meta failed: {error}")))?;
     let written = disks.raft.write(writes.raft).and_then(|()| disks.kv.write(writes.kv));
-    written.expect("this power is not cut");
+    written.expect("this test injects no power loss here");
     for (name, before, after) in
         [("raftdb", &before[0], disks.raft.image()), ("kvdb", &before[1], disks.kv.image())]
     {
         let left = of_region(&after, REGION);
-        ensure!(FORGOTTEN, left == 0, "region {REGION} is forgotten; {name} still holds {left} of its keys");
+        ensure!(FORGOTTEN, left == 0, "region {REGION} was cleared, but {name} still holds {left} of its keys");
         let (had, has) = (all(before).len() - of_region(before, REGION), all(&after).len());
         ensure!(FORGOTTEN, had == has, "{name} held {had} keys of others, and now {has}: {:?}", all(&after));
     }
     Ok(())
 }
 
-/// Keeps what a worker tells.
+/// An observer that records a worker's events.
 #[derive(Default)]
 struct Told(Mutex<Vec<StoreEvent>>);
 
@@ -119,7 +119,7 @@ impl Observer for Told {
     fn on_peer(&self, _: PeerStatus) {}
 }
 
-/// Has the worker do these tasks together, and returns what it told.
+/// Runs the log GC worker on one batch of (region, end index) tasks, and returns its events.
 fn deletes(disks: &Disks, ends: &[(u64, u64)]) -> Vec<StoreEvent> {
     let told = Arc::new(Told::default());
     let fatal = Arc::new(Fatal::new(told.clone()));
@@ -132,12 +132,13 @@ fn deletes(disks: &Disks, ends: &[(u64, u64)]) -> Vec<StoreEvent> {
 
 const STOPPED: Promise = Promise::new(
     "2c-store.md#compact",
-    "the worker does the tasks of all regions with few syncs of kvdb, and may be stopped between any two writes: what it says is \
-     deleted is deleted, what is needed is there, and the same tasks finish the rest",
-    "entries that nobody will ever look for again fill the disk, or one region's trouble leaves all others' logs as they are",
+    "the log GC worker handles the tasks of all regions with few syncs of kvdb, and can be stopped between \
+     any two writes: entries recorded as deleted are gone, needed entries remain, and repeating the tasks \
+     finishes the job",
+    "leaked entries would fill the disk, or a problem in one region would block log GC in all others",
 );
 
-/// Regions with little, much and nothing to delete, and one that is gone.
+/// Regions with few, many and no entries to delete, and one that has been destroyed.
 const MANY: [Held; 4] = [
     Held { region_id: 6, deleted: 5, truncated: Some(9), last: 20 },
     Held { region_id: REGION, deleted: 5, truncated: Some(2_500), last: 2_510 },
@@ -145,7 +146,7 @@ const MANY: [Held; 4] = [
     Held { region_id: 9, deleted: 5, truncated: None, last: 20 },
 ];
 
-/// Twenty regions have something to delete at the same time.
+/// Checks that deleting entries of twenty regions at once needs only a few syncs.
 fn syncs_are_shared() -> Check {
     let disks = Disks::new();
     let ends: Vec<(u64, u64)> = (1..=20).map(|region_id| (region_id, 10)).collect();
@@ -163,9 +164,9 @@ fn syncs_are_shared() -> Check {
     Ok(())
 }
 
-/// The power goes after every write and sync of the worker, with all that each database may keep.
+/// Injects a power loss after the worker's writes and syncs, with each choice of surviving raftdb writes.
 pub fn worker_may_be_stopped_anywhere() -> Check {
-    /// Places at which the power goes.
+    /// The approximate maximum number of power loss points to try.
     const CUTS_MAX: usize = 100;
     let ends = [(9, 15), (6, 10), (REGION, 2_501), (8, 10), (6, 7)];
     let disks = Disks::new();
@@ -177,7 +178,8 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
     ensure!(
         STOPPED,
         told.len() == 2 && expected.iter().all(|event| told.contains(event)),
-        "entries of the regions 6 and {REGION} were to be deleted, up to 9 and 2500; the worker told {told:?}"
+        "the worker should report compacting region 6 up to 9 and region {REGION} up to 2500; it reported \
+         {told:?}"
     );
     syncs_are_shared()?;
     let sizes = disks.power.deeds().into_iter().map(|deed| match deed {
@@ -190,7 +192,7 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
         largest <= 2_000,
         "2500 entries were to be deleted; {largest} changes were in one batch"
     );
-    // Whoever deletes a few entries at a time makes thousands of calls: then some of them will do.
+    // A worker that deletes a few entries at a time makes thousands of calls, so sample them.
     let calls = disks.power.calls();
     for cut in (0..=calls).step_by(calls / CUTS_MAX + 1) {
         for tail in Tail::ALL {
@@ -198,7 +200,7 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
             MANY.iter().for_each(|held| hold(&disks, held));
             disks.power.forget();
             disks.power.cut_after(cut);
-            story::note(format!("the power goes after {cut} writes and syncs of the worker; tail {tail:?}"));
+            story::note(format!("power fails after {cut} writes and syncs of the worker; tail {tail:?}"));
             deletes(&disks, &ends);
             let disks = disks.after_power_cut(tail, Tail::Lost);
             check_entries(&disks, false)?;
@@ -209,7 +211,8 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
     Ok(())
 }
 
-/// No entry below the deleted index, none missing behind the truncated one; if it is all done, none between them.
+/// Checks that no entry remains at or below the deleted index, and none is missing after the truncated index.
+/// If `is_done`, the two indexes must be equal.
 fn check_entries(disks: &Disks, is_done: bool) -> Check {
     let image = disks.raft.image();
     for Held { region_id, deleted, truncated, last } in MANY {
@@ -221,8 +224,8 @@ fn check_entries(disks: &Disks, is_done: bool) -> Check {
         ensure!(
             STOPPED,
             whole && clean,
-            "region {region_id}: truncated at {needed}, deleted up to {told} by its own word{}; on disk are {count} entries, from \
-             {first} to {end}",
+            "region {region_id} is truncated at {needed} and recorded as deleted up to {told}{}; the disk \
+             holds {count} entries, from {first} to {end}",
             if is_done { ", and the worker has finished" } else { "" }
         );
     }
@@ -231,9 +234,9 @@ fn check_entries(disks: &Disks, is_done: bool) -> Check {
 
 const SIZE: Promise = Promise::new(
     "2c-store.md#compact",
-    "the leader knows about how many bytes its log holds, also after it was compacted: it compacts for its size when that is over \
-     `raft_log_gc_bytes_limit`, and only then",
-    "the disk fills; or the log is cut again and again, and every follower that pauses needs a snapshot",
+    "the leader tracks the approximate size of its log, also across compactions, and compacts by size \
+     exactly when it exceeds `raft_log_gc_bytes_limit`",
+    "the disk would fill, or the log would be compacted so often that every paused follower needs a snapshot",
 );
 
 fn grows(store: &mut Store, puts: usize) -> Check<u64> {
@@ -249,7 +252,8 @@ fn grows(store: &mut Store, puts: usize) -> Check<u64> {
     Ok(truncated(&apply_state(&store.data())).0)
 }
 
-/// Little, much, little, much.
+/// Alternates small and large batches of writes, and checks that only exceeding the limit triggers a
+/// compaction.
 pub fn size_of_the_log_is_known() -> Check {
     let mut setup = Setup::new(3);
     setup.config.raft_log_gc_ticks = 2;
@@ -267,7 +271,7 @@ pub fn size_of_the_log_is_known() -> Check {
         );
         before = now;
     }
-    // Far from its beginning, a log that loses one entry has still lost only one.
+    // At a high index, compacting one entry must still reduce the size estimate by only one entry.
     grows(&mut store, 200)?;
     store.is_asked(compact_log(store.last_index(), store.term()));
     let before = grows(&mut store, 0).and_then(|_| grows(&mut store, 14))? + 1;
@@ -283,11 +287,11 @@ pub fn size_of_the_log_is_known() -> Check {
 
 const BEGINS: Promise = Promise::new(
     "2c-store.md#install",
-    "after a snapshot nothing below it is looked for any more: the deleted index is the snapshot's",
-    "the next compaction deletes its way through every entry that the region has ever had",
+    "installing a snapshot sets the deleted index to the snapshot's index",
+    "the next compaction would try to delete every entry that the region has ever had",
 );
 
-/// A snapshot far ahead, some entries, and a compaction.
+/// Installs a snapshot at a high index, appends some entries, and compacts them.
 pub fn compaction_goes_on_behind_a_snapshot() -> Check {
     let mut store = Setup::new(3).follower()?;
     made(&region(3), 5_000, 6, &[(Cf::Default, "a", "1")]).arrives(&store, 6);
@@ -309,6 +313,6 @@ pub fn compaction_goes_on_behind_a_snapshot() -> Check {
         }
     }
     let count = deleted.len();
-    ensure!(BEGINS, count < 100, "8 entries behind a snapshot at 5000 were to go; {count} keys were deleted");
+    ensure!(BEGINS, count < 100, "8 entries after a snapshot at 5000 should be deleted, but {count} keys were");
     Ok(())
 }

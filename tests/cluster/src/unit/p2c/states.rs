@@ -1,4 +1,5 @@
-//! `PeerStorage::apply_snapshot`: what a snapshot does to a peer's states and log, before any data moves.
+//! Tests of `PeerStorage::apply_snapshot`: how a snapshot changes a peer's states and log before the data is
+//! installed.
 
 use kv::engine::{Cf, Engine as _, WriteBatch};
 use kv::raftstore::meta::{keys, states};
@@ -16,14 +17,14 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Promise, ensure, story};
 
-/// The region as the snapshots of these scenes describe it.
+/// Returns the region that the snapshots in these tests carry.
 fn new_region() -> Region {
     let mut region = region(3);
     region.region_epoch.get_or_insert_default().conf_ver = 4;
     region
 }
 
-/// A peer with a log of 6 to 9, of term 6, of which 7 are committed.
+/// Returns a peer with the entries 6 to 9 of term 6, committed up to 7.
 fn peer() -> Check<Desk> {
     let mut desk = Desk::new()?;
     desk.saves(&ready(Some(hard(6, TWO, 7)), entries(6, &[6, 6, 6, 6])))?;
@@ -31,7 +32,7 @@ fn peer() -> Check<Desk> {
     Ok(desk)
 }
 
-/// A `Ready` with a snapshot at 30@7, and entries of term 8 behind it.
+/// Returns a `Ready` with a snapshot at index 30, term 7, followed by entries with the terms in `behind`.
 fn news(behind: &[u64]) -> Ready {
     let commit = 30 + behind.len() as u64;
     let mut news = ready(Some(hard(8, 0, commit)), entries(31, behind));
@@ -46,30 +47,30 @@ fn state_of(image: &Image) -> (Option<PeerState>, Option<Region>) {
 
 const STATES: Promise = Promise::new(
     "2c-store.md#install",
-    "with a snapshot, one round of writes replaces the old log by the snapshot's place: last, applied and truncated index and \
-     term are the snapshot's, and the region is the snapshot's, and Applying",
+    "one round of writes replaces the old log with the snapshot: the last, applied and truncated index and \
+     the term become the snapshot's, and the region becomes the snapshot's, in state Applying",
     "a restart finds a log, a region and data that do not belong together",
 );
 
-/// What is on disk and in memory after the round.
+/// Checks the states on disk and in memory after the round.
 pub fn snapshot_replaces_the_states() -> Check {
     apply_state_stays_without_a_snapshot()?;
     let mut desk = peer()?;
     desk.saves(&news(&[]))?;
     let (raft, kv) = (desk.disks.raft.image(), desk.disks.kv.image());
     let (state, told) = state_of(&kv);
-    ensure!(STATES, state == Some(PeerState::Applying), "kvdb says that the region is {state:?}");
-    ensure!(STATES, told == Some(new_region()), "kvdb says that the region is {told:?}");
+    ensure!(STATES, state == Some(PeerState::Applying), "the region's state in kvdb is {state:?}");
+    ensure!(STATES, told == Some(new_region()), "the region's state in kvdb is {told:?}");
     let apply = apply_state(&kv);
     let places = (apply.applied_index, truncated(&apply), raft_state(&raft).last_index);
     ensure!(
         STATES,
         places == (30, (30, 7), 30),
-        "a snapshot at 30@7: on disk applied index, truncated place, last index are {places:?}"
+        "after a snapshot at 30@7, the applied index, truncated state and last index on disk are {places:?}"
     );
     ensure!(STATES, hard_state(&raft) == hard(8, 0, 30), "the hard state on disk is {:?}", hard_state(&raft));
     let left = log(&raft);
-    ensure!(STATES, left.is_empty(), "of the old log there is still {}", ids(&left));
+    ensure!(STATES, left.is_empty(), "the old entries {} are still on disk", ids(&left));
     let memory = (desk.first_index()?, desk.last_index()?, desk.term(30)?);
     ensure!(STATES, memory == (31, 30, 7), "first_index(), last_index() and term(30) are {memory:?}");
     let known = desk.storage.call(|storage| storage.region().clone());
@@ -79,24 +80,24 @@ pub fn snapshot_replaces_the_states() -> Check {
     ensure!(
         STATES,
         memory == (31, 30, 7),
-        "after a power cut first_index(), last_index() and term(30) are {memory:?}"
+        "after a power loss first_index(), last_index() and term(30) are {memory:?}"
     );
     Ok(())
 }
 
 const APPLIED: Promise = Promise::new(
     "2c-store.md#install",
-    "without a snapshot, what kvdb says of applied entries is for the apply side alone to write",
+    "except for a snapshot, only the apply FSM writes the apply state in kvdb",
     "the applied index falls back behind the data, and a restart applies entries twice",
 );
 
-/// The apply side has gone on, and the peer has not heard of it yet.
+/// Saves a `Ready` after the apply FSM has advanced the applied index without the peer knowing yet.
 fn apply_state_stays_without_a_snapshot() -> Check {
     let mut desk = peer()?;
     let state = RaftApplyState { applied_index: 7, ..apply_state(&desk.disks.kv.image()) };
     let mut batch = WriteBatch::new();
     batch.put_msg(Cf::Raft, keys::apply_state_key(REGION), &state);
-    desk.disks.kv.write(batch).expect("this power is not cut");
+    desk.disks.kv.write(batch).expect("this test injects no power loss here");
     desk.saves(&ready(Some(hard(6, TWO, 8)), Vec::new()))?;
     let applied = apply_state(&desk.disks.kv.image()).applied_index;
     ensure!(
@@ -109,11 +110,11 @@ fn apply_state_stays_without_a_snapshot() -> Check {
 
 const NO_PEER: Promise = Promise::new(
     "2c-store.md#install",
-    "a peer that a message has created gets its region, and its log, from its first snapshot",
+    "an uninitialized peer gets its region and log position from its first snapshot",
     "a new peer could never join",
 );
 
-/// The same for a peer that had nothing.
+/// Saves a snapshot on an uninitialized peer.
 pub fn new_peer_gets_its_states() -> Check {
     let mut desk = Desk::created_by_a_message()?;
     desk.saves(&ready(Some(hard(8, TWO, 0)), Vec::new()))?;
@@ -126,43 +127,43 @@ pub fn new_peer_gets_its_states() -> Check {
     ensure!(
         NO_PEER,
         (state, told.clone()) == (Some(PeerState::Applying), Some(new_region())),
-        "{state:?} {told:?}"
+        "the region should be the snapshot's, in state Applying; kvdb holds {state:?} {told:?}"
     );
     Ok(())
 }
 
 const TASK: Promise = Promise::new(
     "2c-store.md#install",
-    "once the states are down, the region worker is told to put the data in place, and until it has, the peer is applying; \
-     after a restart too",
-    "the peer goes on with half of its data, or waits for ever",
+    "once the states are persisted, and again after a restart, the region worker is asked to install the \
+     data, and the peer counts as applying until it has",
+    "the peer goes on with half of its data, or waits forever",
 );
 
-/// The task, the wait, and the end of it.
+/// Checks when the installation task is scheduled, and that the peer waits until it ends.
 pub fn data_is_asked_for() -> Check {
     let mut desk = peer()?;
     let (ctx, writes) = desk.collects(&news(&[]))?;
     let early = desk.tasks.installation().is_some();
-    ensure!(TASK, !early, "the states are not down yet, and the worker is told to put the data in place");
+    ensure!(TASK, !early, "the installation task was scheduled before the states were persisted");
     desk.writes(writes);
     desk.finishes(ctx);
     let again = desk.reopens(Tail::Lost, Tail::Lost)?;
-    for (name, mut desk) in [("after the round", desk), ("after a power cut", again)] {
+    for (name, mut desk) in [("after the round", desk), ("after a power loss", again)] {
         let Some(job) = desk.tasks.installation() else {
-            return Err(TASK.broken(format!("{name}, the worker has not been told to put the data in place")));
+            return Err(TASK.broken(format!("{name}, no installation task was scheduled")));
         };
         let waits = desk.storage.call_mut(|storage| storage.check_applying_snap())
             && desk.storage.call(|storage| storage.is_applying_snapshot());
-        ensure!(TASK, waits, "{name}, the data is not in place, and the peer does not wait for it");
+        ensure!(TASK, waits, "{name}, the data is not installed, and the peer does not wait for it");
         job.call(|job| job.start());
         ensure!(
             TASK,
             desk.storage.call_mut(|storage| storage.check_applying_snap()),
-            "{name}, the worker is at it, and the peer does not wait"
+            "{name}, the installation is running, but the peer does not wait for it"
         );
         job.call(|job| job.end(kv::raftstore::peer_storage::JobStatus::Finished));
         let waits = desk.storage.call_mut(|storage| storage.check_applying_snap());
-        ensure!(TASK, !waits, "{name}, the data is in place, and the peer still waits");
+        ensure!(TASK, !waits, "{name}, the data is installed, and the peer still waits");
     }
     Ok(())
 }
@@ -170,10 +171,10 @@ pub fn data_is_asked_for() -> Check {
 const BEHIND: Promise = Promise::new(
     "2c-store.md#install",
     "entries that come in the same Ready as the snapshot follow it in the log",
-    "they are acknowledged, and gone",
+    "they would be acknowledged and then lost",
 );
 
-/// Two and none of the entries, also where the old log had entries at the same places.
+/// Saves a snapshot with two following entries, also where the old log had entries at the same indexes.
 pub fn entries_follow_the_snapshot() -> Check {
     for old_log in [4, 40] {
         let mut desk = Desk::new()?;
@@ -189,7 +190,7 @@ pub fn entries_follow_the_snapshot() -> Check {
             ids(&on_disk)
         );
         let again = desk.reopens(Tail::Lost, Tail::Lost)?;
-        again.holds(&BEHIND, &expected, "after a power cut")?;
+        again.holds(&BEHIND, &expected, "after a power loss")?;
         ensure!(BEHIND, hard_state(&again.disks.raft.image()) == hard(8, 0, 32), "commit index 32 is lost");
     }
     Ok(())
@@ -197,12 +198,12 @@ pub fn entries_follow_the_snapshot() -> Check {
 
 const CUT: Promise = Promise::new(
     "2c-store.md#install",
-    "wherever the power goes between the writes of the two databases, the next start finds the old peer whole, or the \
-     snapshot, and everything that is needed to go on with it",
+    "after a power loss between any two writes, a restart finds either the complete old peer or the \
+     snapshot with everything needed to resume it",
     "the store can never start again",
 );
 
-/// How far the round has got when the power goes.
+/// The points in a round at which power can fail.
 const STEPS: [&str; 5] = [
     "before any write",
     "after the write of kvdb",
@@ -211,7 +212,8 @@ const STEPS: [&str; 5] = [
     "after the sync of raftdb",
 ];
 
-/// Every step, with every combination of what is kept, with and without entries behind the snapshot.
+/// Injects a power loss at each point, with every combination of surviving writes, with and without entries
+/// after the snapshot.
 pub fn power_cut_between_the_databases() -> Check {
     for behind in [&[][..], &[8, 8]] {
         for (step, name) in STEPS.iter().enumerate() {
@@ -219,10 +221,10 @@ pub fn power_cut_between_the_databases() -> Check {
                 for kv in Tail::ALL {
                     let mut desk = peer()?;
                     let (_, writes) = desk.collects(&news(behind))?;
-                    story::note(format!("the power goes {name}"));
+                    story::note(format!("power fails {name}"));
                     write_to(&desk, writes, step);
                     let again = desk.reopens(raft, kv)?;
-                    let name = format!("power cut {name}, raftdb's tail {raft:?}, kvdb's {kv:?}");
+                    let name = format!("power loss {name}, raftdb's tail {raft:?}, kvdb's {kv:?}");
                     is_whole(&again, step, &name)?;
                 }
             }
@@ -232,7 +234,7 @@ pub fn power_cut_between_the_databases() -> Check {
 }
 
 fn write_to(desk: &Desk, writes: RoundWrites, step: usize) {
-    let fine = "this power is not cut";
+    let fine = "this test injects no power loss here";
     if step >= 1 {
         desk.disks.kv.write(writes.kv).expect(fine);
     }
@@ -251,30 +253,30 @@ fn is_whole(desk: &Desk, step: usize, name: &str) -> Check {
     let places =
         (desk.first_index()?, desk.last_index()?, desk.storage.call(|storage| storage.applied_index()));
     let hard_state = hard_state(&desk.disks.raft.image());
-    ensure!(CUT, hard_state.term >= 6, "{name}: it knew term 6, and now term {}", hard_state.term);
+    ensure!(CUT, hard_state.term >= 6, "{name}: the term went back from 6 to {}", hard_state.term);
     if desk.storage.call(|storage| storage.is_applying_snapshot()) {
         let right = (places.0, places.2) == (31, 30) && places.1 >= 30;
         ensure!(
             CUT,
             right,
-            "{name}: it goes on with the snapshot; first, last, applied index are {places:?}"
+            "{name}: the peer resumes the snapshot, but its first, last and applied index are {places:?}"
         );
         ensure!(
             CUT,
             hard_state.term >= 7,
-            "{name}: the log ends at 30@7, and it knows term {} only",
+            "{name}: the log ends at 30@7, but the hard state has term {}",
             hard_state.term
         );
         ensure!(CUT, desk.term(30)? == 7, "{name}: the snapshot was at 30@7; term(30) is {}", desk.term(30)?);
         let left = log(&desk.disks.raft.image());
         let stale: Vec<u64> = left.iter().map(|entry| entry.index).filter(|index| *index <= 30).collect();
-        ensure!(CUT, stale.is_empty(), "{name}: of the old log there are still {stale:?}");
+        ensure!(CUT, stale.is_empty(), "{name}: the old entries {stale:?} are still on disk");
     } else {
-        ensure!(CUT, step < 2, "{name}: kvdb was synced, and the snapshot is forgotten");
+        ensure!(CUT, step < 2, "{name}: kvdb was synced, but the snapshot is lost");
         ensure!(
             CUT,
             places == (6, 9, 5),
-            "{name}: it is the old peer; first, last, applied index are {places:?}"
+            "{name}: the peer has its old state, but its first, last and applied index are {places:?}"
         );
         desk.holds(&CUT, &entries(6, &[6, 6, 6, 6]), name)?;
     }
@@ -284,11 +286,11 @@ fn is_whole(desk: &Desk, step: usize, name: &str) -> Check {
 
 const WRONG: Promise = Promise::new(
     "2c-store.md#install",
-    "a snapshot of another region, or of none, is refused, and changes nothing",
-    "the peer becomes one of a region that is not its own",
+    "a snapshot of another region, or without a region, is rejected and changes nothing",
+    "the peer would turn into a peer of another region",
 );
 
-/// Two snapshots that cannot be.
+/// Saves two invalid snapshots.
 pub fn snapshot_of_another_region_is_refused() -> Check {
     let mut other = new_region();
     other.id = 8;
@@ -299,14 +301,14 @@ pub fn snapshot_of_another_region_is_refused() -> Check {
         let mut news = news(&[]);
         news.snapshot = Some(snapshot);
         let taken = desk.collects(&news).is_ok();
-        ensure!(WRONG, !taken, "the peer is of region {REGION}; a snapshot {name} was taken");
+        ensure!(WRONG, !taken, "the peer belongs to region {REGION}, but accepted a snapshot {name}");
         desk.holds(&WRONG, &entries(6, &[6, 6, 6, 6]), "after that")?;
     }
     let data = |cf| desk_is_clean(cf);
     Cf::DATA.into_iter().try_for_each(data)
 }
 
-/// States never go among the data.
+/// Checks that saving a snapshot writes no state into the data column family `cf`.
 fn desk_is_clean(cf: Cf) -> Check {
     let mut desk = peer()?;
     desk.saves(&news(&[]))?;

@@ -1,4 +1,4 @@
-//! A split that comes late: the new region has spoken to this store before.
+//! Tests of a split that is applied after the store has already received messages for the new region.
 
 use kv::engine::{Cf, Engine as _, WriteBatch};
 use kv::raftstore::meta::keys;
@@ -13,24 +13,26 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Promise, ensure, story};
 
-/// The region that comes into being in these scenes, from `m` on.
+/// The id of the region that the split creates. It holds the keys from `m` on.
 const NEW: u64 = 8;
 
 const ALREADY: Promise = Promise::new(
     "3b-regions.md#split",
-    "a message may have created a peer of the new region before the split is applied: if it is the one that the split creates, it gets \
-     the region; if it is a later one, nobody is born here, and it waits for its snapshot",
-    "the store loses half of the keys; or a peer that was removed comes back, and takes the place of the one that was added",
+    "a message may create a peer of the new region before the split is applied; if it has the id that the \
+     split assigns, the split initializes it; if it has a later id, the split creates no peer, and the \
+     existing one waits for a snapshot",
+    "the store would lose half of the keys, or a removed peer would come back and replace the one that was \
+     added",
 );
 
-/// A new store whose first word comes from the leader of the new region, to its peer with this id. Then it gets the old region, as it
-/// was before the split.
+/// Returns an empty store that first receives a message for peer `id` of the new region, and then a snapshot
+/// of the old region from before the split.
 fn store_with_newcomer(id: u64) -> Check<Store> {
     let mut setup = Setup::new(3);
     setup.is_empty = true;
     let mut store = setup.start()?;
     let (from, to) = (Peer::voter(NEW * 100 + 2, 2), Peer::voter(id, 1));
-    story::note(format!("the leader of region {NEW}, \"m\"..\"\", speaks to its new peer {id}"));
+    story::note(format!("the leader of region {NEW} (\"m\"..\"\") sends a message to its new peer {id}"));
     store.receives(RaftMessage {
         region_id: NEW,
         from_peer: Some(from),
@@ -48,16 +50,16 @@ fn store_with_newcomer(id: u64) -> Check<Store> {
     Ok(store)
 }
 
-/// The very peer that the split creates, and the one that has taken its place since.
+/// Tests both cases: the existing peer is the one that the split creates, or a later replacement.
 pub(super) fn peer_that_is_here_already() -> Check {
     for (id, is_born) in [(NEW * 100 + 1, true), (NEW * 100 + 51, false)] {
         let mut store = store_with_newcomer(id)?;
         store.is_sent(6, (30, 6), &[entry(31, 6, &split(&[("m", NEW)], 3, false))], 31);
         store.runs()?;
-        let what = format!("region {REGION} is split at m, and peer {id} of region {NEW} was here already");
+        let what = format!("region {REGION} is split at m while peer {id} of region {NEW} already exists");
         let state = region_on(&store.data(), NEW).map(|(state, _)| state);
         let expected = is_born.then_some(PeerState::Normal);
-        ensure!(ALREADY, state == expected, "{what}: kvdb says that it is {state:?}, not {expected:?}");
+        ensure!(ALREADY, state == expected, "{what}: the new region's state in kvdb is {state:?}, not {expected:?}");
         let mut left = pairs(&[("a", "1"), ("p", "1")]);
         if !is_born {
             left.remove("p");
@@ -66,30 +68,31 @@ pub(super) fn peer_that_is_here_already() -> Check {
         ensure!(ALREADY, holds == left, "{what}: the data is {holds:?}, not {left:?}");
         let mut regions = store.regions();
         regions.sort_unstable();
-        ensure!(ALREADY, regions == [REGION, NEW], "{what}: there are peers of {regions:?}");
+        ensure!(ALREADY, regions == [REGION, NEW], "{what}: the store has peers of the regions {regions:?}");
     }
     unreadable_past_stops_the_store()
 }
 
 const UNREADABLE: Promise = Promise::new(
     "3b-regions.md#split",
-    "a store that cannot read whether it has had the new region before stops: an error of the engine is no refusal",
-    "the other replicas split the region, and this one goes on with all of its keys",
+    "a store stops if it cannot read the new region's earlier state; an engine error must not be treated \
+     as a rejected split",
+    "the other replicas would split the region while this one keeps all its keys",
 );
 
 fn unreadable_past_stops_the_store() -> Check {
     let mut store = Setup::new(3).follower()?;
-    story::note(format!("what kvdb says of region {NEW} is damaged"));
+    story::note(format!("the state of region {NEW} in kvdb is corrupt"));
     let mut damage = WriteBatch::new();
     damage.put(Cf::Raft, keys::region_state_key(NEW), text("no state"));
-    store.disks.kv.write(damage).expect("the disk is well");
+    store.disks.kv.write(damage).expect("no disk fault is injected here");
     store.is_sent(6, (INIT, 5), &[entry(6, 6, &split(&[("m", NEW)], 3, false))], 6);
     store.runs()?;
-    ensure!(UNREADABLE, store.why_it_stopped().is_some(), "region {NEW} is split off, and the store goes on");
+    ensure!(UNREADABLE, store.why_it_stopped().is_some(), "the split creates region {NEW}, whose state is corrupt, but the store keeps running");
     Ok(())
 }
 
-/// A follower of region 7 that has applied a split.
+/// Returns a follower of region 7 that has applied a split.
 pub(super) fn split_follower() -> Check<Store> {
     let mut store = Setup::new(3).follower()?;
     store.is_sent(6, (5, 5), &[put_entry(6, 6, "p", "1"), entry(7, 6, &split(&[("m", NEW)], 3, false))], 7);
@@ -97,7 +100,8 @@ pub(super) fn split_follower() -> Check<Store> {
     Ok(store)
 }
 
-/// After the split, a snapshot of the old region comes: with all keys, as before it, and with those that the region has kept.
+/// Checks that a snapshot of the old region is installed after a split only if its range does not overlap the
+/// new region.
 pub(super) fn snapshot_takes_no_keys_of_others(promise: &Promise) -> Check {
     for (end, expected) in [("", &[("p", "1")][..]), ("m", &[("a", "2"), ("p", "1")])] {
         let mut store = split_follower()?;
@@ -109,7 +113,8 @@ pub(super) fn snapshot_takes_no_keys_of_others(promise: &Promise) -> Check {
         ensure!(
             promise,
             found == pairs(expected),
-            "region {NEW} holds p; a snapshot of region {REGION} came, ..{end:?}, and the data is {found:?}"
+            "region {NEW} holds p; after a snapshot of region {REGION} with the range ..{end:?}, the data \
+             is {found:?}"
         );
     }
     Ok(())

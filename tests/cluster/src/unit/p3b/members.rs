@@ -1,4 +1,4 @@
-//! Members come and go: from the command to the region that is kept.
+//! Tests of membership changes, from the proposal to the persisted region.
 
 use kv::engine::Cf;
 use kv::raftstore::context::{Commands as _, StoreEvent};
@@ -19,10 +19,10 @@ use crate::unit::fixture::words::{
 use crate::unit::p2b::propose::refused;
 use crate::unit::{Check, Promise, ensure};
 
-/// A peer that is to come.
+/// The peer that the tests add.
 const FOUR: Peer = Peer::voter(104, 4);
 
-/// The region of all scenes after it has come.
+/// Returns the region under test after peer 104 has been added.
 fn region_with_four() -> Region {
     let mut changed = region(3);
     changed.peers.push(FOUR);
@@ -32,18 +32,18 @@ fn region_with_four() -> Region {
 
 const ITS_KIND: Promise = Promise::new(
     "3b-regions.md#members",
-    "a membership change enters the log as one that Raft knows: an entry of type EntryConfChange, a ConfChange with kind and Raft id, \
-     and the command, as it came, in its context",
-    "Raft lets two changes through at once, or nobody finds the command when the entry is applied",
+    "a membership change is proposed as an EntryConfChange entry whose ConfChange holds the change type, \
+     the peer id, and the unchanged command as its context",
+    "Raft would allow two changes at once, or the command could not be recovered when the entry is applied",
 );
 
-/// Looks into the entries of all kinds of changes.
+/// Inspects the log entry of each type of membership change.
 pub fn change_has_an_entry_of_its_kind() -> Check {
     let learner = |id| Peer::learner(id, FOUR.store_id);
     for (kind, peer) in [
         (AddNode, FOUR),
         (AddLearnerNode, learner(FOUR.id)),
-        // The next id is a voter's.
+        // The id just below that of a voter, which exposes off-by-one errors.
         (AddLearnerNode, learner(ME - 1)),
         (RemoveNode, region(3).peers[2]),
     ] {
@@ -62,22 +62,23 @@ pub fn change_has_an_entry_of_its_kind() -> Check {
         let change = ConfChange::decode(&last.data[..])
             .map_err(|error| ITS_KIND.broken(format!("the entry holds no ConfChange: {error}")))?;
         let named = (change.change_type(), change.node_id);
-        ensure!(ITS_KIND, named == (kind, peer.id), "{kind:?} of peer {}; the entry says {named:?}", peer.id);
+        ensure!(ITS_KIND, named == (kind, peer.id), "the command is {kind:?} of peer {}, but the entry holds {named:?}", peer.id);
         let inside = RaftCmdRequest::decode(&change.context[..]);
-        ensure!(ITS_KIND, inside == Ok(request), "in its context is {inside:?}");
+        ensure!(ITS_KIND, inside == Ok(request), "the context of the ConfChange is {inside:?}, not the command");
         let early = ask.answer();
-        ensure!(ITS_KIND, early.is_none(), "nobody holds it yet, and the client heard {}", ask.describe());
+        ensure!(ITS_KIND, early.is_none(), "no follower has the entry yet, but the client got {}", ask.describe());
     }
     Ok(())
 }
 
 const ANSWERED: Promise = Promise::new(
     "3b-regions.md#members",
-    "every membership change is answered once: a refusal at once, without an entry; a success when it is applied",
-    "the scheduler waits for its timeout, and then asks again for what is done already",
+    "every membership change gets one response: a rejection immediately and without a log entry, or \
+     success when it is applied",
+    "the scheduler would time out and then request a change that is already done",
 );
 
-/// What is refused for its members, and for another change that is on its way.
+/// Requests invalid changes, and a change while another one is in progress.
 pub fn refused_changes_are_answered() -> Check {
     let mut store = Setup::new(3).serving()?;
     for (change_type, peer) in [
@@ -95,14 +96,14 @@ pub fn refused_changes_are_answered() -> Check {
     ensure!(
         ANSWERED,
         is_busy,
-        "another change is on its way: the client is to come back later, and heard {}",
+        "another change is in progress, so the response should be ServerIsBusy; the client got {}",
         describe(&response)
     );
     store.replicates()?;
     ensure!(
         ANSWERED,
         first.succeeded(),
-        "the first change is committed; its client heard {}",
+        "the first change is committed; its client got {}",
         first.describe()
     );
     a_leader_of_two_hands_over_first()?;
@@ -110,7 +111,8 @@ pub fn refused_changes_are_answered() -> Check {
     learners_catch_up_before_they_vote()
 }
 
-/// It is asked to remove itself, also with a learner beside the two; then another one of two is asked to remove the other.
+/// Asks the leader of two voters to remove itself, with and without an extra learner, and then to remove the
+/// other voter.
 fn a_leader_of_two_hands_over_first() -> Check {
     for peers in [2, 3] {
         let mut setup = Setup::new(peers);
@@ -126,26 +128,28 @@ fn a_leader_of_two_hands_over_first() -> Check {
         ensure!(
             ANSWERED,
             is_busy && heirs.first() == Some(&TWO),
-            "a leader cannot leave one other voter alone, and hands over to it first; the client heard {}, and told to campaign were \
-             {heirs:?}",
+            "the leader of two voters must transfer leadership instead of removing itself; the client got \
+             {}, and MsgTimeoutNow was sent to {heirs:?}",
             describe(&response)
         );
     }
     let mut store = Setup::new(2).serving()?;
     let ask = store.is_asked(change_peer(RemoveNode, Peer::voter(TWO, 2)));
     store.replicates()?;
-    ensure!(ANSWERED, ask.succeeded(), "a leader can go on alone; the client heard {}", ask.describe());
+    ensure!(ANSWERED, ask.succeeded(), "the leader of two voters may remove the other one; the client got {}", ask.describe());
     Ok(())
 }
 
 const KEEPS_UP: Promise = Promise::new(
     "3b-regions.md#members",
-    "a change is refused for now if no majority of the new members would have what the log does not hold any more; only who is alone may \
-     always get a second member",
-    "the region commits nothing until a snapshot has arrived; and if its leader fails before that, never again",
+    "a change is rejected for now unless a majority of the new members can catch up from the log without a \
+     snapshot; a single peer may always add a second one",
+    "the region would commit nothing until a snapshot arrives, and would be stuck forever if its leader \
+     failed first",
 );
 
-/// Peer 102 is to go, while 103 has not said what it holds, and when it has: just enough. Then a region of one is to grow.
+/// Removes peer 102 before and after peer 103 has reported a sufficient log. Then adds a peer to a one-peer
+/// region.
 fn most_must_keep_up() -> Check {
     let mut store = Setup::new(3).leader()?;
     store.replicates_to(&[TWO])?;
@@ -155,7 +159,7 @@ fn most_must_keep_up() -> Check {
     ensure!(
         KEEPS_UP,
         is_busy,
-        "{TWO} is to go, and {THREE} may hold nothing: the client is to come back later, and heard {}",
+        "removing {TWO} while {THREE} may have no log should return ServerIsBusy; the client got {}",
         describe(&response)
     );
     store.hears(msg::append_ok(THREE, ME, store.term(), INIT));
@@ -165,20 +169,20 @@ fn most_must_keep_up() -> Check {
     ensure!(
         KEEPS_UP,
         ask.succeeded(),
-        "{TWO} is to go, and {THREE} needs nothing but what is in the log; the client heard {}",
+        "removing {TWO} should succeed, because {THREE} can catch up from the log; the client got {}",
         ask.describe()
     );
     let mut store = Setup::new(1).serving()?;
     let ask = store.is_asked(change_peer(AddNode, Peer::voter(TWO, 2)));
     store.runs()?;
-    ensure!(KEEPS_UP, ask.succeeded(), "{ME} is alone, and {TWO} is to come; it heard {}", ask.describe());
+    ensure!(KEEPS_UP, ask.succeeded(), "the only peer {ME} should be able to add {TWO}; the client got {}", ask.describe());
     Ok(())
 }
 
 const CATCHES_UP: Promise = Promise::new(
     "3b-regions.md#members",
-    "a learner that is far behind gets no vote for now; other changes do not wait for it",
-    "the majority grows by one who cannot answer yet, and the next failure stops the region",
+    "a learner that lags far behind is not promoted yet; other changes do not wait for it",
+    "the quorum would grow by a peer that cannot acknowledge yet, and the next failure would stop the region",
 );
 
 /// Learner 104 has missed a write that the voters applied some ticks ago.
@@ -200,7 +204,7 @@ fn learners_catch_up_before_they_vote() -> Check {
         let mut store = behind()?;
         let ask = store.is_asked(change_peer(kind, peer));
         store.replicates_to(&[TWO, THREE])?;
-        ensure!(CATCHES_UP, ask.succeeded(), "{kind:?} of {}; the client heard {}", peer.id, ask.describe());
+        ensure!(CATCHES_UP, ask.succeeded(), "{kind:?} of {}; the client got {}", peer.id, ask.describe());
     }
     let mut store = behind()?;
     refused(&mut store, &CATCHES_UP, change_peer(AddNode, FOUR))?;
@@ -211,7 +215,7 @@ fn learners_catch_up_before_they_vote() -> Check {
     ensure!(
         CATCHES_UP,
         ask.succeeded(),
-        "104 has caught up, and is to vote; the client heard {}",
+        "learner 104 has caught up and should be promoted; the client got {}",
         ask.describe()
     );
     Ok(())
@@ -219,41 +223,43 @@ fn learners_catch_up_before_they_vote() -> Check {
 
 const KNOWN: Promise = Promise::new(
     "3b-regions.md#members",
-    "once a change is applied, everybody knows the new region: the client that asked for it, the disk, durably, this store, and who comes \
-     with old members",
-    "after a power cut a peer is a member that was removed, or the store sends clients away from the right region",
+    "once a change is applied, the new region is in the response, durable on disk, in the store's \
+     metadata, and in the error for a request with the old conf_ver",
+    "a removed peer would be a member again after a power loss, or the store would turn clients away from \
+     the right region",
 );
 
-/// The answer, the disk after a power cut, the store's own map, and a client that is late.
+/// Checks the new region in the response, on disk after a power loss, in the store's metadata, and in the
+/// error for a stale client.
 pub fn everybody_knows_the_new_region() -> Check {
     let mut store = Setup::new(3).serving()?;
     let ask = store.is_asked(change_peer(AddNode, FOUR));
     store.replicates()?;
     let answer = ask.response().and_then(|response| response.admin_response);
     let kind = answer.as_ref().map(AdminResponse::cmd_type);
-    ensure!(KNOWN, kind == Some(AdminCmdType::ChangePeer), "the answer is one to a command of type {kind:?}");
+    ensure!(KNOWN, kind == Some(AdminCmdType::ChangePeer), "the admin response has type {kind:?}, not ChangePeer");
     let told = answer.and_then(|answer| answer.change_peer).and_then(|change| change.region);
-    is_with_four("the client was told", told)?;
+    is_with_four("the response holds", told)?;
     let safe = region_on(&store.disks.kv.safe_image(), REGION);
-    is_with_four("after a power cut kvdb would hold", safe.map(|(_, region)| region))?;
+    is_with_four("after a power loss kvdb would hold", safe.map(|(_, region)| region))?;
     let known = store.call(|store| store.local_reader().writable_region(REGION, None)).ok().flatten();
-    is_with_four("the store knows", known.map(|region| Region::clone(&region)))?;
+    is_with_four("the store's metadata holds", known.map(|region| Region::clone(&region)))?;
     let late = refused(&mut store, &KNOWN, change_peer(AddNode, Peer::voter(105, 5)))?;
     let late = error_of(&late).and_then(|error| error.epoch_not_match.clone());
     is_with_four(
-        "who knows old members was told",
+        "the error for the old conf_ver holds",
         late.and_then(|told| told.current_regions.first().cloned()),
     )
 }
 
 fn is_with_four(who: &str, told: Option<Region>) -> Check {
-    let Some(mut told) = told else { return Err(KNOWN.broken(format!("{who}: nothing of the region"))) };
+    let Some(mut told) = told else { return Err(KNOWN.broken(format!("{who} no region"))) };
     told.peers.sort_by_key(|peer| peer.id);
     let expected = region_with_four();
     ensure!(
         KNOWN,
         told == expected,
-        "{who}: {}; it is {}",
+        "{who} {}; expected {}",
         describe_region(&told),
         describe_region(&expected)
     );
@@ -262,48 +268,48 @@ fn is_with_four(who: &str, told: Option<Region>) -> Check {
 
 const COUNTED: Promise = Promise::new(
     "3b-regions.md#members",
-    "Raft counts the new members once the change is applied, and its messages find them",
-    "a majority of the old members commits what a majority of the new ones has never heard of",
+    "once the change is applied, Raft counts the new members and its messages reach them",
+    "a majority of the old members would commit entries that a majority of the new members lacks",
 );
 
-/// Three members become four, and one store is not enough any more.
+/// Grows a region from three to four voters, after which one follower is no longer enough for a majority.
 pub fn new_members_count() -> Check {
     let mut store = Setup::new(3).serving()?;
     store.is_asked(change_peer(AddNode, FOUR));
     store.replicates()?;
     store.posts();
     store.is_asked(command(&[put("a", "1")]));
-    // Entries may wait for an answer; then there are heartbeats.
+    // The leader may hold entries back until the new peer responds, but it still sends heartbeats.
     store.ticks(3)?;
     let to_four = store.posts().into_iter().filter_map(|sent| sent.to_peer).find(|peer| peer.id == FOUR.id);
     ensure!(
         COUNTED,
         to_four == Some(FOUR),
-        "a value is put: of its messages one goes to {to_four:?}, not to 104@4"
+        "after a put, the leader should send a message to peer 104 on store 4; found {to_four:?}"
     );
     let second = store.is_asked(command(&[put("a", "2")]));
     store.replicates_to(&[TWO])?;
     ensure!(
         COUNTED,
         second.answer().is_none(),
-        "two of four members hold a value; the client heard {}",
+        "only two of four members hold the entry, but the client got {}",
         second.describe()
     );
     let third = store.is_asked(command(&[put("a", "3")]));
-    // What got lost may be sent again only when a heartbeat is answered.
+    // Lost entries may be resent only after a heartbeat response.
     store.ticks(3)?;
     store.replicates()?;
     ensure!(
         COUNTED,
         second.succeeded() && third.succeeded(),
-        "three of four do; the clients heard {} and {}",
+        "three of four members hold the entries; the clients got {} and {}",
         second.describe(),
         third.describe()
     );
     Ok(())
 }
 
-/// Four members become three, and one store is enough.
+/// Shrinks a region from four to three voters, after which one follower is enough for a majority.
 pub fn removed_members_do_not_count() -> Check {
     let mut store = Setup::new(4).serving()?;
     let first = store.is_asked(command(&[put("a", "1")]));
@@ -311,26 +317,26 @@ pub fn removed_members_do_not_count() -> Check {
     ensure!(
         COUNTED,
         first.answer().is_none(),
-        "two of four hold a value; the client heard {}",
+        "only two of four members hold the entry, but the client got {}",
         first.describe()
     );
     let removal = store.is_asked(change_peer(RemoveNode, FOUR));
     store.ticks(3)?;
     store.replicates()?;
-    ensure!(COUNTED, removal.succeeded(), "peer 104 is to go; the client heard {}", removal.describe());
+    ensure!(COUNTED, removal.succeeded(), "removing peer 104 should succeed; the client got {}", removal.describe());
     let second = store.is_asked(command(&[put("a", "2")]));
     store.replicates_to(&[TWO])?;
-    ensure!(COUNTED, second.succeeded(), "two of three hold a value; the client heard {}", second.describe());
+    ensure!(COUNTED, second.succeeded(), "two of three members hold the entry; the client got {}", second.describe());
     Ok(())
 }
 
 const NOT_THERE: Promise = Promise::new(
     "3b-regions.md#members",
-    "no client is sent to a peer that was removed",
-    "it goes from a store that knows nothing of the region to one that sends it back",
+    "a client is never redirected to a removed peer",
+    "the client would bounce between a store that does not have the region and one that redirects it there",
 );
 
-/// The leader is removed, and this follower has applied it before there is a new one.
+/// Applies the leader's removal on a follower before a new leader is elected.
 pub fn nobody_is_sent_to_a_removed_peer() -> Check {
     let mut store = Setup::new(3).follower()?;
     let removal = change_entry(6, 6, &change_peer(RemoveNode, Peer::voter(TWO, 2)));
@@ -341,18 +347,18 @@ pub fn nobody_is_sent_to_a_removed_peer() -> Check {
     ensure!(
         NOT_THERE,
         leader.is_none_or(|leader| leader.id != TWO),
-        "peer {TWO} has left the region; the client was sent to {leader:?}"
+        "peer {TWO} has left the region, but the client was redirected to {leader:?}"
     );
     Ok(())
 }
 
 const TOO_LATE: Promise = Promise::new(
     "3b-regions.md#members",
-    "a change that was proposed for other members than there are now changes nothing",
-    "two schedulers, or one that asks twice, make a region of members that nobody wanted",
+    "a change that was proposed with an outdated conf_ver has no effect",
+    "two schedulers, or one that retries, would produce a membership that neither intended",
 );
 
-/// Two changes in the log, both meant for the first three members.
+/// Applies two changes that were both proposed for the original three members.
 pub fn change_for_other_members_changes_nothing() -> Check {
     let mut store = Setup::new(3).follower()?;
     let five = Peer::voter(105, 5);
@@ -368,31 +374,32 @@ pub fn change_for_other_members_changes_nothing() -> Check {
     ensure!(
         TOO_LATE,
         is_alone && now.region_epoch == region_with_four().region_epoch,
-        "104 was added, and then 105 by somebody who did not know; the region is {}",
+        "104 was added, and adding 105 with the old conf_ver should have no effect; the region is {}",
         describe_region(&now)
     );
     let put = data(&store.data(), Cf::Default);
-    ensure!(TOO_LATE, put.contains_key("a"), "the entry behind them was not applied");
+    ensure!(TOO_LATE, put.contains_key("a"), "the entry after the two changes was not applied");
     Ok(())
 }
 
 const GONE: Promise = Promise::new(
     "3b-regions.md#members",
-    "a peer that has applied its own removal ends: its log, its states and its data go, a tombstone stays, and it does not come back",
-    "a ghost campaigns for ever, or a later peer of the region finds what it has left",
+    "a peer that has applied its own removal is destroyed: its log, states and data are deleted, a \
+     tombstone remains, and it does not come back",
+    "the removed peer would campaign forever, or a later peer of the region would find its leftovers",
 );
 
 fn is_gone(store: &Store, when: &str) -> Check {
     let state = region_on(&store.data(), REGION).map(|(state, _)| state);
-    ensure!(GONE, state == Some(PeerState::Tombstone), "{when}, kvdb says that the region is {state:?}");
-    ensure!(GONE, store.regions().is_empty(), "{when}, it still has peers of {:?}", store.regions());
+    ensure!(GONE, state == Some(PeerState::Tombstone), "{when}, the region's state in kvdb is {state:?}");
+    ensure!(GONE, store.regions().is_empty(), "{when}, the store still has peers of the regions {:?}", store.regions());
     let (log, data) = (log(&store.disks.raft.image()), data(&store.data(), Cf::Default));
     ensure!(GONE, log.is_empty(), "{when}, raftdb still holds {} entries", log.len());
     ensure!(GONE, data.is_empty(), "{when}, kvdb still holds the keys {:?}", data.keys());
     Ok(())
 }
 
-/// Its removal comes between two writes.
+/// Applies the peer's own removal between two writes.
 pub fn removed_peer_ends() -> Check {
     let mut store = Setup::new(3).follower()?;
     let removal = change_entry(7, 6, &change_peer(RemoveNode, Peer::voter(ME, 1)));
@@ -401,15 +408,15 @@ pub fn removed_peer_ends() -> Check {
     is_gone(&store, &format!("peer {ME} was removed"))?;
     let told = store.events();
     let destroyed = told.iter().any(|event| matches!(event, StoreEvent::PeerDestroyed { .. }));
-    ensure!(GONE, destroyed, "nobody was told");
+    ensure!(GONE, destroyed, "the store reported no PeerDestroyed event");
     let mut reborn = store.restarts(Tail::Lost, Tail::Lost)?;
     reborn.ticks(30)?;
     is_gone(&reborn, "after a restart")?;
-    ensure!(GONE, reborn.sends().is_empty(), "after a restart it speaks");
+    ensure!(GONE, reborn.sends().is_empty(), "the removed peer sends messages after a restart");
     Ok(())
 }
 
-/// A learner gets to vote: the others hold as much as before, and its vote counts.
+/// Promotes a learner, and checks that its acknowledgements count only afterwards.
 pub fn learner_counts_once_it_votes() -> Check {
     let mut setup = Setup::new(3);
     setup.region.peers[2] = Peer::learner(THREE, 3);
@@ -419,7 +426,7 @@ pub fn learner_counts_once_it_votes() -> Check {
     ensure!(
         COUNTED,
         before.answer().is_none(),
-        "one of two voters holds a value; the client heard {}",
+        "only one of two voters holds the entry, but the client got {}",
         before.describe()
     );
     let promotion = store.is_asked(change_peer(AddNode, Peer::voter(THREE, 3)));
@@ -428,7 +435,7 @@ pub fn learner_counts_once_it_votes() -> Check {
     ensure!(
         COUNTED,
         promotion.succeeded(),
-        "the learner is to vote; the client heard {}",
+        "promoting the learner should succeed; the client got {}",
         promotion.describe()
     );
     let after = store.is_asked(command(&[put("a", "2")]));
@@ -436,13 +443,13 @@ pub fn learner_counts_once_it_votes() -> Check {
     ensure!(
         COUNTED,
         after.succeeded(),
-        "two of three voters hold a value; the client heard {}",
+        "two of three voters hold the entry; the client got {}",
         after.describe()
     );
     Ok(())
 }
 
-/// A follower applies the change, hears nothing more, and campaigns.
+/// Lets a follower apply the change and then time out, and checks that it asks the new member for a vote.
 pub fn new_members_are_asked_for_votes() -> Check {
     let mut store = Setup::new(3).follower()?;
     store.is_sent(6, (5, 5), &[change_entry(6, 6, &change_peer(AddNode, FOUR))], 6);
@@ -450,6 +457,6 @@ pub fn new_members_are_asked_for_votes() -> Check {
     store.ticks(40)?;
     let asked: Vec<u64> =
         store.posts().into_iter().filter_map(|sent| sent.to_peer).map(|peer| peer.id).collect();
-    ensure!(COUNTED, asked.contains(&FOUR.id), "peer 104 is a member; asked for their votes were {asked:?}");
+    ensure!(COUNTED, asked.contains(&FOUR.id), "peer 104 is a member, but votes were requested only from {asked:?}");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Part 3b, many regions: members that change, regions that split, and who speaks for a region.
+//! Unit tests of part 3b: membership changes, splits, leader transfers, and messages from removed peers.
 
 mod late;
 pub mod members;

@@ -1,4 +1,4 @@
-//! One region becomes several, on one store.
+//! Tests of region splits on a single store.
 
 use std::sync::{Arc, Mutex};
 
@@ -24,10 +24,10 @@ use crate::unit::p2b::propose::refused;
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
-/// The region that comes into being in these scenes, from `m` on.
+/// The id of the region that the split creates.
 const NEW: u64 = 8;
 
-/// A store that is alone with its region, and some data.
+/// Returns a store that holds the only peer of its region, and some data.
 fn alone() -> Check<Store> {
     let mut store = Setup::new(1).serving()?;
     for key in ["a", "p"] {
@@ -37,7 +37,7 @@ fn alone() -> Check<Store> {
     Ok(store)
 }
 
-/// The two regions after it was split at `m`: the left one first.
+/// Returns the two regions that result from a split at `m`, the left one first.
 fn halves(right_derive: bool, peers: u64) -> [Region; 2] {
     let epoch = RegionEpoch { version: 2, ..region(1).region_epoch.unwrap_or_default() };
     let new: Vec<Peer> = (1..=peers).map(|n| Peer::voter(NEW * 100 + n, n)).collect();
@@ -59,11 +59,11 @@ fn asks(store: &mut Store, region: &Region, request: RaftCmdRequest) -> Check<As
 
 const SERVE: Promise = Promise::new(
     "3b-regions.md#split",
-    "after a split both regions are on disk, and both serve: each its own keys, with the data that was there before",
-    "half of the keys are gone until somebody notices",
+    "after a split both regions are on disk, and each serves its own keys with the existing data",
+    "half of the keys would be unavailable",
 );
 
-/// The old region keeps the left half, or the right one.
+/// Splits with the old region keeping the left half, and then the right half.
 pub fn both_halves_serve() -> Check {
     for right_derive in [false, true] {
         let mut store = alone()?;
@@ -75,7 +75,7 @@ pub fn both_halves_serve() -> Check {
         ensure!(
             SERVE,
             kind == Some(AdminCmdType::BatchSplit),
-            "the answer is one to a command of type {kind:?}"
+            "the admin response has type {kind:?}, not BatchSplit"
         );
         let told = answer.and_then(|answer| answer.splits).map(|splits| splits.regions).unwrap_or_default();
         let told: Vec<String> = told.iter().map(describe_region).collect();
@@ -83,7 +83,7 @@ pub fn both_halves_serve() -> Check {
         ensure!(
             SERVE,
             told == parts,
-            "it was split in {parts:?}; the client heard {}: {told:?}",
+            "the response should list the regions {parts:?}; the client got {}: {told:?}",
             ask.describe()
         );
         for (half, old, new, other) in [(&expected[0], "a", "b", "q"), (&expected[1], "p", "q", "b")] {
@@ -91,7 +91,7 @@ pub fn both_halves_serve() -> Check {
             ensure!(
                 SERVE,
                 on_disk.as_ref().is_some_and(|(state, region)| *state == PeerState::Normal && region == half),
-                "kvdb says of region {}: {:?}",
+                "the state of region {} in kvdb is {:?}",
                 half.id,
                 on_disk.map(|(state, region)| (state, describe_region(&region)))
             );
@@ -103,7 +103,7 @@ pub fn both_halves_serve() -> Check {
             ensure!(
                 SERVE,
                 wrong,
-                "a put of {other}, which is not its own, to region {}: it is not refused",
+                "a put of {other} to region {} was not rejected with KeyNotInRegion",
                 half.id
             );
             let read = asks(&mut store, half, command(&[get(old)]))?;
@@ -120,7 +120,7 @@ pub fn both_halves_serve() -> Check {
     all_of_four_serve()
 }
 
-/// Three cuts at once.
+/// Splits a region at three keys at once.
 fn all_of_four_serve() -> Check {
     let mut store = alone()?;
     store.is_asked(split(&[("g", NEW), ("m", NEW + 1), ("t", NEW + 2)], 1, false));
@@ -129,7 +129,7 @@ fn all_of_four_serve() -> Check {
         let found = region_on(&store.data(), id);
         let Some((PeerState::Normal, region)) = found else {
             return Err(SERVE
-                .broken(format!("the region was cut at g, m and t; of region {id}, kvdb says {found:?}")));
+                .broken(format!("the region was split at g, m and t, but the state of region {id} in kvdb is {found:?}")));
         };
         let write = asks(&mut store, &region, command(&[put(key, "2")]))?;
         ensure!(
@@ -145,37 +145,38 @@ fn all_of_four_serve() -> Check {
 
 const REFUSED: Promise = Promise::new(
     "3b-regions.md#split",
-    "a split that cannot be is refused at once, and answered once: nothing enters the log",
-    "every peer finds out by itself that it is nonsense, and the client hears twice, or never",
+    "an invalid split is rejected immediately, with one response and no log entry",
+    "every peer would have to reject it when applying it, and the client could get two responses or none",
 );
 
-/// Keys outside of the region, and ids for too few peers.
+/// Requests splits at keys outside the region, and with too few peer ids.
 pub fn refused_splits_are_answered() -> Check {
     let mut setup = Setup::new(3);
     (setup.region.start_key, setup.region.end_key) = (text("b"), text("y"));
     let mut store = setup.serving()?;
     for (key, peers) in [("a", 3), ("b", 3), ("y", 3), ("z", 3), ("m", 2)] {
         story::note(format!(
-            "region {REGION}, b..y, of 3 peers, is to be cut at {key}, with ids for {peers}"
+            "region {REGION} (b..y, 3 peers) is asked to split at {key}, with {peers} new peer ids"
         ));
         refused(&mut store, &REFUSED, split(&[(key, NEW)], peers, false))?;
     }
     let fine = store.is_asked(split(&[("m", NEW)], 3, false));
     store.replicates()?;
-    ensure!(REFUSED, fine.succeeded(), "one that makes sense; the client heard {}", fine.describe());
+    ensure!(REFUSED, fine.succeeded(), "a valid split should succeed; the client got {}", fine.describe());
     Ok(())
 }
 
 const EPOCH: Promise = Promise::new(
     "3b-regions.md#split",
-    "a command that stands behind a split in the log, and was meant for the region before it, is refused when it is applied",
-    "it writes a key that belongs to another region by then: on some stores the other one's log says something else",
+    "a command that follows a split in the log but carries the epoch from before it is rejected when it is \
+     applied",
+    "it would write a key that now belongs to another region, and that region's replicas would diverge",
 );
 
-/// Both come in the same round: a write to either half, or a look at all data.
+/// Proposes a split and, in the same round, a write to either half or a snapshot read.
 pub fn commands_behind_a_split_are_refused() -> Check {
     for (what, request) in
-        [("a was put", put("a", "late")), ("p was put", put("p", "late")), ("all data was asked for", snap())]
+        [("a was put", put("a", "late")), ("p was put", put("p", "late")), ("a snapshot was requested", snap())]
     {
         let mut store = alone()?;
         store.is_asked(split(&[("m", NEW)], 1, false));
@@ -186,7 +187,8 @@ pub fn commands_behind_a_split_are_refused() -> Check {
         ensure!(
             EPOCH,
             told,
-            "{what} behind the split, with the old version; the client heard {}",
+            "{what} after the split, with the old version, so the response should be EpochNotMatch; the \
+             client got {}",
             late.describe()
         );
         let holds = data(&store.data(), Cf::Default);
@@ -197,11 +199,13 @@ pub fn commands_behind_a_split_are_refused() -> Check {
 
 const BOTH: Promise = Promise::new(
     "3b-regions.md#split",
-    "everybody on the store knows at once who holds which keys: a client with the old map is told of both regions",
-    "it learns of one half, and asks the scheduler for the other one, which may not know it yet",
+    "the store's metadata reflects a split immediately: the error for a request with the old epoch lists \
+     both regions",
+    "the client would learn of one half and ask the scheduler for the other, which the scheduler may not \
+     know yet",
 );
 
-/// A client that has slept.
+/// Sends a request with the epoch from before the split.
 pub fn old_maps_are_corrected() -> Check {
     for right_derive in [false, true] {
         let mut store = alone()?;
@@ -214,7 +218,7 @@ pub fn old_maps_are_corrected() -> Check {
         ensure!(
             BOTH,
             told == parts,
-            "the regions are {parts:?}; a client with the old map heard of {told:?}"
+            "the regions are {parts:?}, but the error for the old epoch lists {told:?}"
         );
     }
     Ok(())
@@ -222,15 +226,16 @@ pub fn old_maps_are_corrected() -> Check {
 
 const FREE: Promise = Promise::new(
     "3b-regions.md#split",
-    "after a split each region holds its own keys on the store, and no others: nobody else gets them, until it is gone",
-    "a peer is created in the middle of another region, or never, since keys count as taken that nobody has",
+    "after a split each region reserves exactly its own range on the store, until its peer is destroyed",
+    "a peer would be created inside another region's range, or never be created because a free range \
+     counts as taken",
 );
 
-/// What a leader on store 2 says to a peer of its region on store 1 that it knows nothing of.
+/// Returns the first heartbeat from a leader on store 2 to a peer on store 1 that does not exist yet.
 fn first_words(region_id: u64, start: &str, end: &str) -> RaftMessage {
     let (from, to) = (Peer::voter(region_id * 100 + 2, 2), Peer::voter(region_id * 100 + 1, 1));
     story::note(format!(
-        "the leader of region {region_id}, \"{start}\"..\"{end}\", speaks to its new peer {}",
+        "the leader of region {region_id} (\"{start}\"..\"{end}\") sends a message to its new peer {}",
         to.id
     ));
     RaftMessage {
@@ -245,7 +250,8 @@ fn first_words(region_id: u64, start: &str, end: &str) -> RaftMessage {
     }
 }
 
-/// Region 9 wants the keys of the new region: while that is there, and when it has gone.
+/// Sends messages for region 9, which overlaps the new region, before and after the new region's peer is
+/// destroyed.
 pub fn each_region_holds_its_keys() -> Check {
     let mut store = split_follower()?;
     store.receives(first_words(9, "n", "o"));
@@ -256,7 +262,8 @@ pub fn each_region_holds_its_keys() -> Check {
     ensure!(
         FREE,
         regions == [REGION, NEW],
-        "{REGION} holds ..m, {NEW} the rest; on the store are peers of {regions:?}"
+        "region {REGION} holds ..m and region {NEW} the rest, so no other peer may be created; the store \
+         has peers of {regions:?}"
     );
     let (from, to) = (Peer::voter(NEW * 100 + 2, 2), Peer::voter(NEW * 100 + 1, 1));
     story::note(format!("peer {} is told that it was removed from region {NEW}", to.id));
@@ -276,19 +283,20 @@ pub fn each_region_holds_its_keys() -> Check {
     ensure!(
         FREE,
         regions == [REGION, 9],
-        "region {NEW} is gone, and 9 may have its keys; there are peers of {regions:?}"
+        "region {NEW} was destroyed, so region 9 may take its keys; the store has peers of {regions:?}"
     );
     snapshot_takes_no_keys_of_others(&FREE)
 }
 
 const STAYS_GONE: Promise = Promise::new(
     "3b-regions.md#split",
-    "a new region whose peer on this store has come and gone already is not born here: its tombstone stays, and what the split leaves in \
-     its range is cleared away",
-    "a peer comes back that has forgotten whom it voted for; or a later one finds old data in its range",
+    "a split does not create a peer that was already created and destroyed on this store: its tombstone \
+     stays, and the data in its range is deleted",
+    "a peer would come back without its vote, or a later peer would find stale data in its range",
 );
 
-/// The store was slow: of two regions that have split off elsewhere, one or both came here by a snapshot, and left again.
+/// Applies a split late, after one or both of the new regions' peers were created on this store by a snapshot
+/// and destroyed again.
 pub fn peer_that_has_gone_is_not_born_again() -> Check {
     for gone in [&[NEW][..], &[NEW + 1], &[NEW, NEW + 1]] {
         let mut store = Setup::new(3).follower()?;
@@ -302,8 +310,8 @@ pub fn peer_that_has_gone_is_not_born_again() -> Check {
             };
             batch.put_msg(Cf::Raft, keys::region_state_key(*id), &tombstone);
         }
-        store.disks.kv.write(batch).expect("this power is not cut");
-        story::note(format!("the store had peers of the regions {gone:?}, which are gone"));
+        store.disks.kv.write(batch).expect("this test injects no power loss here");
+        story::note(format!("the store has tombstones of the regions {gone:?}"));
         let mut log: Vec<_> = (6..).zip(["a", "p", "x"]).map(|(n, key)| put_entry(n, 6, key, "1")).collect();
         log.push(entry(9, 6, &split(&[("m", NEW), ("t", NEW + 1)], 3, false)));
         store.is_sent(6, (5, 5), &log, 9);
@@ -313,7 +321,8 @@ pub fn peer_that_has_gone_is_not_born_again() -> Check {
             ensure!(
                 STAYS_GONE,
                 state == Some(PeerState::Tombstone),
-                "region {REGION} is split; region {id} is {state:?}"
+                "after the split of region {REGION}, region {id} should still be a tombstone, but is \
+                 {state:?}"
             );
         }
         let parts = [(REGION, ("a", "1")), (NEW, ("p", "1")), (NEW + 1, ("x", "1"))];
@@ -321,12 +330,13 @@ pub fn peer_that_has_gone_is_not_born_again() -> Check {
         let (ids, left): (Vec<u64>, Vec<(&str, &str)>) = here.unzip();
         let mut regions = store.regions();
         regions.sort_unstable();
-        ensure!(STAYS_GONE, regions == ids, "there are peers of {regions:?}, and should be of {ids:?}");
+        ensure!(STAYS_GONE, regions == ids, "the store has peers of the regions {regions:?}, not {ids:?}");
         let holds = data(&store.data(), Cf::Default);
         ensure!(
             STAYS_GONE,
             holds == pairs(&left),
-            "region {REGION} was cut at m and t, and {gone:?} are gone here; the data is {holds:?}"
+            "region {REGION} was split at m and t, and the regions {gone:?} are tombstones here; the data \
+             is {holds:?}"
         );
     }
     Ok(())
@@ -334,11 +344,12 @@ pub fn peer_that_has_gone_is_not_born_again() -> Check {
 
 const ANYWHERE: Promise = Promise::new(
     "3b-regions.md#split",
-    "wherever the power goes, the regions on disk hold each key once, and go on; a split that was answered has happened",
-    "the new region is gone with everything in it, or two regions write the same keys",
+    "after a power loss at any point, the regions on disk cover each key exactly once and keep serving, \
+     and an acknowledged split is not lost",
+    "the new region would be lost with all its data, or two regions would write the same keys",
 );
 
-/// The power goes after every write and sync of a split.
+/// Injects a power loss after each write and sync of a split.
 pub fn power_cut_anywhere_in_a_split() -> Check {
     let mut whole = alone()?;
     whole.disks.power.forget();
@@ -349,23 +360,23 @@ pub fn power_cut_anywhere_in_a_split() -> Check {
         let mut store = alone()?;
         store.disks.power.forget();
         store.disks.power.cut_after(cut);
-        story::note(format!("the power goes after {cut} of {calls} writes and syncs"));
+        story::note(format!("power fails after {cut} of {calls} writes and syncs"));
         let ask = store.is_asked(split(&[("m", NEW)], 1, false));
         store.runs()?;
         let was_answered = ask.succeeded() && !ask.was_late();
         for (raft, kv) in Tail::ALL.into_iter().flat_map(|raft| Tail::ALL.map(|kv| (raft, kv))) {
-            let when = format!("power cut after {cut} of {calls} calls, raftdb {raft:?}, kvdb {kv:?}");
+            let when = format!("power loss after {cut} of {calls} calls, raftdb {raft:?}, kvdb {kv:?}");
             let mut reborn = store.reborn(raft, kv)?;
             reborn.ticks(2)?;
             let stopped = reborn.why_it_stopped();
-            ensure!(ANYWHERE, stopped.is_none(), "{when}: it stops at once: {stopped:?}");
+            ensure!(ANYWHERE, stopped.is_none(), "{when}: the store stops right after the restart: {stopped:?}");
             goes_on(&mut reborn, &when, was_answered)?;
         }
     }
     Ok(())
 }
 
-/// Its regions hold all keys once, and serve.
+/// Checks that the store's regions cover every key exactly once and serve writes.
 fn goes_on(store: &mut Store, when: &str, was_split: bool) -> Check {
     let regions = regions_on(&store.data());
     let told: Vec<String> = regions.iter().map(describe_region).collect();
@@ -373,11 +384,11 @@ fn goes_on(store: &mut Store, when: &str, was_split: bool) -> Check {
     let ends = regions.last().is_some_and(|last| last.end_key.is_empty());
     let fits =
         regions.windows(2).all(|pair| pair[0].end_key == pair[1].start_key && !pair[0].end_key.is_empty());
-    ensure!(ANYWHERE, begins && ends && fits, "{when}: on disk are {told:?}");
+    ensure!(ANYWHERE, begins && ends && fits, "{when}: the regions on disk do not cover every key exactly once: {told:?}");
     ensure!(
         ANYWHERE,
         regions.len() == 2 || !was_split,
-        "{when}: the split was answered, and on disk are {told:?}"
+        "{when}: the split was acknowledged, but the regions on disk are {told:?}"
     );
     for region in &regions {
         let key = if region.end_key.is_empty() { "z" } else { "b" };
@@ -389,7 +400,7 @@ fn goes_on(store: &mut Store, when: &str, was_split: bool) -> Check {
     Ok(())
 }
 
-/// The regions whose peers live, in the order of their keys.
+/// Returns the regions in state `Normal`, in key order.
 fn regions_on(disk: &Image) -> Vec<Region> {
     let states = states::load_region_states(disk).unwrap_or_default();
     let living = states.into_iter().filter(|state| state.state() == PeerState::Normal);
@@ -398,7 +409,7 @@ fn regions_on(disk: &Image) -> Vec<Region> {
     regions
 }
 
-/// Keeps the questions for the scheduler: which region, and its version.
+/// A scheduler stub that records the region id and version of each split request.
 #[derive(Default)]
 struct Asked(Mutex<Vec<(u64, u64)>>);
 
@@ -413,11 +424,12 @@ impl Placement for Asked {
 
 const AGAIN: Promise = Promise::new(
     "3b-regions.md#split",
-    "after a split nobody believes to know how large the region is: it is measured again, and split again if it is still too large",
-    "a region that was cut near its edge stays too large until as much is written again",
+    "a split invalidates the region's size estimate: the region is measured again, and split again if it \
+     is still too large",
+    "a region that was split near its edge would stay too large until much more is written to it",
 );
 
-/// A region of 4000 bytes, of which 2000 are too many, is cut at a quarter.
+/// Splits a quarter off a 4000-byte region whose size limit is 2000 bytes.
 pub fn half_that_is_too_large_is_split_again() -> Check {
     let asked = Arc::new(Asked::default());
     let mut setup = Setup::new(1);
@@ -426,7 +438,7 @@ pub fn half_that_is_too_large_is_split_again() -> Check {
     setup.config.split_check_ticks = 2;
     setup.placement = asked.clone();
     let mut store = setup.serving()?;
-    // It is measured while it is empty.
+    // Let the region be measured while it is empty.
     store.ticks(10)?;
     for n in 10..50 {
         store.is_asked(command(&[put(&format!("k{n}"), &"v".repeat(97))]));
@@ -437,7 +449,8 @@ pub fn half_that_is_too_large_is_split_again() -> Check {
     ensure!(
         AGAIN,
         questions().starts_with(&[(REGION, 1), (REGION, 1)]),
-        "it holds 4000 bytes, and asks until it is split; asked for were splits of {:?}",
+        "the region holds 4000 bytes and should request a split repeatedly; the requests (region, version) \
+         were {:?}",
         questions()
     );
     store.is_asked(split(&[("k20", NEW)], 1, true));
@@ -446,7 +459,8 @@ pub fn half_that_is_too_large_is_split_again() -> Check {
     ensure!(
         AGAIN,
         questions().contains(&(REGION, 2)),
-        "it was split, and still holds 3000 bytes; asked for were splits of (region, version) {:?}",
+        "the region still holds 3000 bytes after its split and should request another; the requests \
+         (region, version) were {:?}",
         questions()
     );
     Ok(())
@@ -454,11 +468,12 @@ pub fn half_that_is_too_large_is_split_again() -> Check {
 
 const EMPTY: Promise = Promise::new(
     "3b-regions.md#split",
-    "a new region begins with the apply state of an empty log, whose first entry follows 5@5, in the same batch as its region state",
-    "its peers disagree on where the log begins, and whoever collects old entries finds nothing to go by",
+    "a new region's initial apply state, for an empty log truncated at 5@5, is written in the same batch \
+     as its region state",
+    "its peers would disagree about where the log begins, and log GC would find no truncated state",
 );
 
-/// On a follower, where nothing has been applied to it yet.
+/// Checks the new region's apply state on a follower, before any entry is applied to it.
 pub fn new_region_begins_with_an_empty_log() -> Check {
     let store = split_follower()?;
     let state = states::load_apply_state(&store.data(), NEW).ok().flatten();

@@ -1,4 +1,4 @@
-//! Who is heard: messages of those who are members, were members, or will be.
+//! Tests of which messages a peer accepts from current, removed and newly added peers.
 
 use proto::eraftpb::ConfChangeType::{AddNode, RemoveNode};
 use proto::eraftpb::{Message, MessageType};
@@ -11,12 +11,12 @@ use crate::unit::fixture::store::{Setup, Store};
 use crate::unit::fixture::words::{ME, REGION, THREE, TWO, change_entry, change_peer, put_entry, region_on};
 use crate::unit::{Check, Promise, ensure, story};
 
-/// The members as of this `conf_ver`.
+/// Returns the epoch with this `conf_ver` and version 1.
 fn members(conf_ver: u64) -> Option<RegionEpoch> {
     Some(RegionEpoch { conf_ver, version: 1 })
 }
 
-/// Leads a region that peer 103 was removed from.
+/// Returns the leader of a region from which peer 103 was removed.
 fn leader_without_three() -> Check<Store> {
     let mut store = Setup::new(3).serving()?;
     store.is_asked(change_peer(RemoveNode, Peer::voter(THREE, 3)));
@@ -27,32 +27,33 @@ fn leader_without_three() -> Check<Store> {
 
 const TOLD: Promise = Promise::new(
     "3b-regions.md#strangers",
-    "a peer that was removed while it was away, and asks for votes, is told that it is a member no more; Raft hears nothing of it",
-    "it deposes healthy leaders for ever, and its store keeps data that nobody looks at",
+    "a removed peer that requests votes gets a tombstone message, and its request does not reach Raft",
+    "the removed peer would keep deposing healthy leaders, and its store would keep stale data",
 );
 
-/// It comes back in a term that is far ahead.
+/// Sends vote requests from a removed peer with a much higher term.
 pub fn removed_peer_is_told() -> Check {
     for kind in [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote] {
         let mut store = leader_without_three()?;
         let term = store.term();
         let vote = Message { msg_type: kind.into(), ..msg::vote(THREE, ME, 50, msg::at(90, 40)) };
-        story::note(format!("peer {THREE}, which was removed, asks: {}", msg::describe(&vote)));
+        story::note(format!("the removed peer {THREE} sends {}", msg::describe(&vote)));
         store.receives(store.envelope(vote));
         store.runs()?;
         let is_led = store.role() == Some(Role::Leader) && store.term() == term;
-        ensure!(TOLD, is_led, "it led term {term}, and is {:?} in term {}", store.role(), store.term());
+        ensure!(TOLD, is_led, "the peer was leader in term {term}, but is now {:?} in term {}", store.role(), store.term());
         let sent = store.posts();
         let told = sent.iter().find(|sent| sent.is_tombstone);
         let to = told.and_then(|told| told.to_peer).map(|peer| (peer.id, peer.store_id));
-        ensure!(TOLD, to == Some((THREE, 3)), "told that they are gone: {to:?}, not ({THREE}, 3)");
+        ensure!(TOLD, to == Some((THREE, 3)), "the tombstone message should go to (peer, store) ({THREE}, 3); found {to:?}");
         let epoch = told.and_then(|told| told.region_epoch).unwrap_or_default();
-        ensure!(TOLD, epoch.conf_ver == 2, "it is gone as of conf_ver 2, and was told {}", epoch.conf_ver);
+        ensure!(TOLD, epoch.conf_ver == 2, "the tombstone message should carry conf_ver 2, but carries {}", epoch.conf_ver);
     }
     followers_tell_as_well()
 }
 
-/// The leader may be the one that it does not reach.
+/// Checks that followers send tombstone messages too, because the removed peer may be unable to reach the
+/// leader.
 fn followers_tell_as_well() -> Check {
     let mut store = Setup::new(3).follower()?;
     let removal = change_entry(6, 6, &change_peer(RemoveNode, Peer::voter(THREE, 3)));
@@ -67,17 +68,17 @@ fn followers_tell_as_well() -> Check {
     store.runs()?;
     let told =
         store.posts().iter().any(|sent| sent.is_tombstone && sent.to_peer == Some(Peer::voter(THREE, 3)));
-    ensure!(TOLD, told, "peer {THREE} was removed, and asks a follower for its vote: it is not told");
+    ensure!(TOLD, told, "the removed peer {THREE} asked a follower for its vote, and got no tombstone message");
     Ok(())
 }
 
 const ECHO: Promise = Promise::new(
     "3b-regions.md#strangers",
-    "whatever else a removed peer says is dropped without a word",
-    "a late answer makes a leader step down, or counts for a majority",
+    "all other messages from a removed peer are dropped without a response",
+    "a late response would make a leader step down, or count towards a majority",
 );
 
-/// Answers, appends and heartbeats of peer 103, some of them of a later term.
+/// Sends responses and heartbeats from the removed peer 103, some with a higher term.
 pub fn late_echoes_are_dropped() -> Check {
     let mut store = leader_without_three()?;
     let term = store.term();
@@ -87,29 +88,29 @@ pub fn late_echoes_are_dropped() -> Check {
         msg::append_reject(THREE, ME, 50, 7, msg::at(5, 5)),
         msg::heartbeat(THREE, ME, 50, 5),
     ] {
-        story::note(format!("peer {THREE}, which was removed, says {}", msg::describe(&message)));
+        story::note(format!("the removed peer {THREE} sends {}", msg::describe(&message)));
         store.receives(store.envelope(message));
         store.runs()?;
         let sent = store.posts();
         let to_three = sent.iter().filter(|sent| sent.to_peer.is_some_and(|peer| peer.id == THREE)).count();
-        ensure!(ECHO, to_three == 0, "it got {to_three} answers");
+        ensure!(ECHO, to_three == 0, "the leader sent {to_three} messages to the removed peer");
         let is_led = store.role() == Some(Role::Leader) && store.term() == term;
-        ensure!(ECHO, is_led, "the leader of term {term} is {:?} in term {}", store.role(), store.term());
+        ensure!(ECHO, is_led, "the leader of term {term} is now {:?} in term {}", store.role(), store.term());
     }
     Ok(())
 }
 
 const NEWER: Promise = Promise::new(
     "3b-regions.md#strangers",
-    "a peer that is told that it is gone ends only if that speaks of newer members than it knows itself",
-    "a word from before it was added takes away a member that everybody counts on",
+    "a tombstone message destroys a peer only if its conf_ver is higher than the peer's own",
+    "a message from before the peer was added would destroy a member that the region relies on",
 );
 
-/// Peer 102 says so, as of older members, of the present ones, and of newer ones.
+/// Sends tombstone messages from peer 102 with an older, an equal and a newer `conf_ver`.
 pub fn old_news_ends_nobody() -> Check {
     for (conf_ver, ends) in [(0, false), (1, false), (2, true), (9, true)] {
         let mut store = Setup::new(3).follower()?;
-        story::note(format!("peer {ME} knows conf_ver 1, and is told that it is gone as of {conf_ver}"));
+        story::note(format!("peer {ME} has conf_ver 1, and receives a tombstone message with conf_ver {conf_ver}"));
         let word = store.envelope(msg::heartbeat(TWO, ME, 6, 5));
         let word = RaftMessage { is_tombstone: true, message: None, region_epoch: members(conf_ver), ..word };
         store.receives(word);
@@ -119,17 +120,17 @@ pub fn old_news_ends_nobody() -> Check {
         ensure!(
             NEWER,
             state == Some(expected),
-            "as of conf_ver {conf_ver}: its region is {state:?}, not {expected:?}"
+            "after a tombstone message with conf_ver {conf_ver}, the region is {state:?}, not {expected:?}"
         );
         ensure!(
             NEWER,
             store.regions().is_empty() == ends,
-            "as of conf_ver {conf_ver}: there are peers of {:?}",
+            "after a tombstone message with conf_ver {conf_ver}, the store has peers of the regions {:?}",
             store.regions()
         );
     }
     let mut store = Setup::new(3).follower()?;
-    story::note(format!("peer {ME} is told so by a member that it has never heard of"));
+    story::note(format!("peer {ME} receives a tombstone message from a member that it does not know"));
     let word = store.envelope(msg::heartbeat(TWO, ME, 6, 5));
     store.receives(RaftMessage {
         from_peer: Some(Peer::voter(104, 4)),
@@ -139,17 +140,18 @@ pub fn old_news_ends_nobody() -> Check {
         ..word
     });
     store.runs()?;
-    ensure!(NEWER, store.regions().is_empty(), "there are peers of {:?}", store.regions());
+    ensure!(NEWER, store.regions().is_empty(), "the peer should be destroyed, but the store has peers of the regions {:?}", store.regions());
     Ok(())
 }
 
 const LATER: Promise = Promise::new(
     "3b-regions.md#strangers",
-    "a message is for one peer: for an earlier one of the region on this store it is dropped; for a later one the present one makes room",
-    "the new peer never comes to life, or takes the promises of the old one for its own",
+    "a message for an earlier peer of the region on this store is dropped; a message for a later peer \
+     destroys the current one",
+    "the new peer would never be created, or would inherit the old peer's vote and log",
 );
 
-/// Peer 101 was removed while it was away, and 201 is to take its place; then 301, before 201 has any data.
+/// Replaces peer 101, which missed its removal, by peer 201, and then replaces the uninitialized 201 by 301.
 pub fn later_peer_takes_the_place() -> Check {
     let mut store = Setup::new(3).follower()?;
     let first_words = |store: &Store, id: u64| {
@@ -158,7 +160,7 @@ pub fn later_peer_takes_the_place() -> Check {
         RaftMessage { to_peer: Some(to), region_epoch: members(3), ..store.envelope(heartbeat) }
     };
     for _ in 0..2 {
-        story::note(format!("peer {TWO} speaks to peer 201 on this store"));
+        story::note(format!("peer {TWO} sends a message to peer 201 on this store"));
         store.receives(first_words(&store, 201));
         store.runs()?;
     }
@@ -166,90 +168,92 @@ pub fn later_peer_takes_the_place() -> Check {
     ensure!(LATER, now == Some(201), "the region's peer here is {now:?}, and should be 201");
     store.sends();
     story::note(format!(
-        "peer {TWO} speaks to peer {ME}, which is not there any more, as the leader of term 50"
+        "peer {TWO}, as the leader of term 50, sends a message to the destroyed peer {ME}"
     ));
     store.receives(store.envelope(msg::heartbeat(TWO, ME, 50, 0)));
     store.runs()?;
     ensure!(
         LATER,
         store.term() < 50 && store.sends().is_empty(),
-        "peer 201 took it for itself: it is in term {}",
+        "peer 201 accepted a message for the old peer: it is in term {}",
         store.term()
     );
-    story::note(format!("peer {TWO} tells peer {ME} that it is gone"));
+    story::note(format!("peer {TWO} sends a tombstone message to peer {ME}"));
     let word = first_words(&store, 201);
     let told = RaftMessage { message: None, is_tombstone: true, region_epoch: members(4), ..word };
     store.receives(RaftMessage { to_peer: Some(Peer::voter(ME, 1)), ..told });
     store.runs()?;
     let now = store.status().map(|status| status.peer.id);
-    ensure!(LATER, now == Some(201), "peer 201 took that for itself, too: the region's peer here is {now:?}");
+    ensure!(LATER, now == Some(201), "peer 201 accepted a tombstone message for the old peer: the region's peer here is {now:?}");
     for _ in 0..2 {
-        story::note(format!("peer {TWO} speaks to peer 301 on this store"));
+        story::note(format!("peer {TWO} sends a message to peer 301 on this store"));
         store.receives(first_words(&store, 301));
         store.runs()?;
     }
     let now = store.status().map(|status| status.peer.id);
     ensure!(LATER, now == Some(301), "peer 201 has no data yet; the region's peer here is {now:?}, not 301");
     story::note(format!(
-        "peer {TWO} tells peer 201 that it is gone, and then peer 301, as of the same members"
+        "peer {TWO} sends tombstone messages with the same conf_ver to peer 201 and then to peer 301"
     ));
     for id in [201, 301] {
         let word = first_words(&store, id);
         store.receives(RaftMessage { message: None, is_tombstone: true, region_epoch: members(5), ..word });
         store.runs()?;
     }
-    ensure!(LATER, store.status().is_none(), "peer 301 stays: what was said to 201 has counted for it");
+    ensure!(LATER, store.status().is_none(), "peer 301 was not destroyed: the message for peer 201 must not affect how it treats its own");
     Ok(())
 }
 
 const UNKNOWN: Promise = Promise::new(
     "3b-regions.md#strangers",
-    "a sender that a peer does not know may have been added since: it is heard, if it speaks of members that are not older",
-    "a peer that is behind refuses the leader that could bring it up to date",
+    "a message from an unknown sender is accepted if its conf_ver is not older, because the sender may \
+     have been added recently",
+    "a lagging peer would reject the leader that could bring it up to date",
 );
 
-/// Peer 104 was added, and leads.
+/// Sends a heartbeat from peer 104, a newly added leader that this peer does not know.
 pub fn new_members_are_heard() -> Check {
     let mut store = Setup::new(3).follower()?;
     let from = Peer::voter(104, 4);
-    story::note("peer 104, which was added, leads term 9, and says so".to_owned());
+    story::note("the newly added peer 104 sends a heartbeat as the leader of term 9".to_owned());
     let heartbeat = store.envelope(msg::heartbeat(from.id, ME, 9, 5));
     store.receives(RaftMessage { from_peer: Some(from), region_epoch: members(2), ..heartbeat });
     store.runs()?;
     let leader = store.status().map(|status| (status.raft.leader_id, status.raft.term));
-    ensure!(UNKNOWN, leader == Some((104, 9)), "leader and term are {leader:?}");
+    ensure!(UNKNOWN, leader == Some((104, 9)), "the leader and term should be (104, 9), but are {leader:?}");
     let answers = store.posts();
     let to = answers.iter().find_map(|sent| sent.to_peer);
-    ensure!(UNKNOWN, to == Some(from), "its answer goes to {to:?}");
+    ensure!(UNKNOWN, to == Some(from), "the response should go to peer 104 on store 4, but goes to {to:?}");
     Ok(())
 }
 
-/// Peer 102 leads, and has not applied the last change itself: this peer has.
+/// Sends entries from leader 102, which has not yet applied a membership change that this peer has applied.
 pub fn members_that_are_behind_are_heard() -> Check {
     let mut store = Setup::new(3).follower()?;
     let added = change_entry(6, 6, &change_peer(AddNode, Peer::voter(104, 4)));
     store.is_sent(6, (5, 5), &[added], 6);
     store.runs()?;
-    // Its envelopes speak of the first members.
+    // The leader's messages still carry the original `conf_ver`.
     store.is_sent(6, (6, 6), &[put_entry(7, 6, "a", "1")], 7);
     store.runs()?;
     let last = store.last_index();
     ensure!(
         UNKNOWN,
         last == 7,
-        "the leader, a member, knows older members; it has sent entry 7, and the log ends at {last}"
+        "the leader, a member with an older conf_ver, sent entry 7, but the log ends at {last}"
     );
     Ok(())
 }
 
 const REVIVED: Promise = Promise::new(
     "3b-regions.md#strangers",
-    "a tombstone says which peer is gone, and as of which members: who speaks to it, or of earlier ones, does not bring it back",
-    "a peer comes back that has forgotten whom it has voted for, and what it has acknowledged",
+    "a tombstone records the removed peer and its conf_ver; a message for that peer, or with an older \
+     conf_ver, does not recreate it",
+    "the peer would come back without its vote and its acknowledged entries",
 );
 
-/// A leader's first words to a new peer come late, and then those to the next one: where a peer was removed by its log, and where it
-/// was told.
+/// Sends late initial messages to a destroyed peer, and then one to its successor. Covers removal both
+/// through the log and by a tombstone message.
 pub fn late_words_revive_nobody() -> Check {
     for (is_told, since, next) in [(false, 2, 3), (true, 9, 9)] {
         let mut store = Setup::new(3).follower()?;
@@ -267,7 +271,7 @@ pub fn late_words_revive_nobody() -> Check {
         }
         store.runs()?;
         for (id, conf_ver, comes) in [(ME, since - 1, false), (ME, since, false), (201, next, true)] {
-            story::note(format!("peer {TWO} speaks to peer {id} on this store, as of conf_ver {conf_ver}"));
+            story::note(format!("peer {TWO} sends a message with conf_ver {conf_ver} to peer {id} on this store"));
             let to = Some(Peer::voter(id, 1));
             let first_words = store.envelope(msg::heartbeat(TWO, id, 6, 0));
             store.receives(RaftMessage { to_peer: to, region_epoch: members(conf_ver), ..first_words });
@@ -276,7 +280,8 @@ pub fn late_words_revive_nobody() -> Check {
             ensure!(
                 REVIVED,
                 is_there == comes,
-                "peer {ME} is gone as of conf_ver {since}; peer {id} has come to life: {is_there}"
+                "peer {ME} was destroyed at conf_ver {since}; whether peer {id} was created is wrongly \
+                 {is_there}"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! What a region is after a change, and which changes there are: functions of values, without any store.
+//! Table-driven tests of the pure functions that compute a region after a membership change or split.
 
 use kv::raftstore::Error;
 use kv::raftstore::command::{ChangePeer, Cut, Split};
@@ -25,7 +25,7 @@ fn region(peers: &[Peer]) -> Region {
     }
 }
 
-/// With its peers in the order of their ids: a region may keep them in any.
+/// Sorts the region's peers by id, because an implementation may keep them in any order.
 fn in_order(mut region: Region) -> Region {
     region.peers.sort_by_key(|peer| peer.id);
     region
@@ -33,25 +33,26 @@ fn in_order(mut region: Region) -> Region {
 
 const CHANGED: Promise = Promise::new(
     "3b-regions.md#members",
-    "a membership change gives the region its new members, each with the role that the change says, and the next `conf_ver`; \
-     nothing else of it changes",
-    "Raft counts other members than the region names, or nobody can tell the new region from the old one",
+    "a membership change updates the region's peers and their roles, increments `conf_ver`, and changes \
+     nothing else",
+    "Raft's configuration would differ from the region's, or the new region could not be distinguished \
+     from the old one",
 );
 
-/// Members come, go, and get to vote.
+/// Adds, removes and promotes peers.
 pub fn members_by_the_table() -> Check {
     let table = [
-        ("a voter comes", AddNode, Peer::voter(50, 2), vec![A, B, C, Peer::voter(50, 2)]),
-        ("a learner comes", AddLearnerNode, Peer::learner(50, 2), vec![A, B, C, Peer::learner(50, 2)]),
+        ("a voter is added", AddNode, Peer::voter(50, 2), vec![A, B, C, Peer::voter(50, 2)]),
+        ("a learner is added", AddLearnerNode, Peer::learner(50, 2), vec![A, B, C, Peer::learner(50, 2)]),
         (
-            "a learner comes, called a voter",
+            "AddLearnerNode is given a peer with the voter role",
             AddLearnerNode,
             Peer::voter(50, 2),
             vec![A, B, C, Peer::learner(50, 2)],
         ),
-        ("a learner gets to vote", AddNode, C, vec![A, B, Peer::voter(40, 6)]),
-        ("a voter goes", RemoveNode, A, vec![B, C]),
-        ("a learner goes", RemoveNode, C, vec![A, B]),
+        ("a learner is promoted", AddNode, C, vec![A, B, Peer::voter(40, 6)]),
+        ("a voter is removed", RemoveNode, A, vec![B, C]),
+        ("a learner is removed", RemoveNode, C, vec![A, B]),
     ];
     for (what, change_type, peer, after) in table {
         let before = region(&[A, B, C]);
@@ -59,7 +60,7 @@ pub fn members_by_the_table() -> Check {
         let mut expected = region(&after);
         expected.region_epoch = Some(RegionEpoch { conf_ver: 31, version: 7 });
         let changed = call(|| changed_region(&before, ChangePeer { change_type, peer }))
-            .map_err(|error| CHANGED.broken(format!("{what}, and it is refused: {error}")))?;
+            .map_err(|error| CHANGED.broken(format!("{what}, but the change is rejected: {error}")))?;
         let (changed, expected) = (in_order(changed), in_order(expected));
         ensure!(
             CHANGED,
@@ -70,53 +71,55 @@ pub fn members_by_the_table() -> Check {
         );
     }
     let left = call(|| changed_region(&region(&[A, C]), ChangePeer { change_type: RemoveNode, peer: C }));
-    ensure!(CHANGED, left.is_ok_and(|left| left.peers == [A]), "a learner leaves a single voter alone");
+    ensure!(CHANGED, left.is_ok_and(|left| left.peers == [A]), "removing a learner from a region with one voter should leave that voter");
     Ok(())
 }
 
 const IMPOSSIBLE: Promise = Promise::new(
     "3b-regions.md#members",
-    "a change that is made already, or cannot be made, is refused: a member that is to be added as what it is, a voter that is to \
-     become a learner, a second peer on a store, an id that another store has; a stranger, or the last voter, that is to go",
-    "a retried command counts twice, two peers of a region share a store's keys, or nobody is left to vote",
+    "a redundant or invalid change is rejected: adding a member in its current role, demoting a voter, \
+     adding a second peer on a store, reusing an id from another store, removing a non-member, or removing \
+     the last voter",
+    "a retried command would count twice, two peers of a region would share a store's keys, or no voter \
+     would be left",
 );
 
-/// Whatever a scheduler with an old map may ask for.
+/// Requests the invalid changes that a scheduler with stale information might send.
 pub fn impossible_changes_by_the_table() -> Check {
     let table = [
-        ("a voter comes twice", AddNode, A),
-        ("a learner comes twice", AddLearnerNode, C),
-        ("a voter is to become a learner", AddLearnerNode, B),
+        ("a voter is added again", AddNode, A),
+        ("a learner is added again", AddLearnerNode, C),
+        ("a voter is demoted to a learner", AddLearnerNode, B),
         ("a second peer on store 3", AddNode, Peer::voter(50, 3)),
         ("a second peer on store 6", AddLearnerNode, Peer::learner(50, 6)),
         ("peer 21 is on store 3, not on 5", AddNode, Peer::voter(21, 5)),
-        ("a stranger is to go", RemoveNode, Peer::voter(50, 2)),
+        ("a non-member is removed", RemoveNode, Peer::voter(50, 2)),
         ("peer 50 is not the one on store 3", RemoveNode, Peer::voter(50, 3)),
         ("peer 21 is on store 3, not on 5", RemoveNode, Peer::voter(21, 5)),
     ];
-    let last_voter = ("the last voter is to go", RemoveNode, A);
+    let last_voter = ("the last voter is removed", RemoveNode, A);
     let cases = table.map(|case| (vec![A, B, C], case)).into_iter().chain([(vec![A, C], last_voter)]);
     for (before, (what, change_type, peer)) in cases {
         story::note(format!("{what}: {change_type:?} {}@{}", peer.id, peer.store_id));
         match call(|| changed_region(&region(&before), ChangePeer { change_type, peer })) {
             Err(Error::Invalid(_)) => {}
-            Err(other) => return Err(IMPOSSIBLE.broken(format!("{what}; the error is {other}"))),
+            Err(other) => return Err(IMPOSSIBLE.broken(format!("{what}: expected Error::Invalid, but got: {other}"))),
             Ok(changed) => {
                 let told = describe_region(&changed);
-                return Err(IMPOSSIBLE.broken(format!("{what}; it is done: {told}")));
+                return Err(IMPOSSIBLE.broken(format!("{what}, but the change is accepted: {told}")));
             }
         }
     }
     Ok(())
 }
 
-/// A cut with ids for so many peers.
+/// Returns a split point at `key` with `peers` new peer ids.
 fn cut(key: &str, region_id: u64, peers: u64) -> Cut {
     let peer_ids = (1..=peers).map(|n| region_id * 10 + n).collect();
     Cut { key: text(key), region_id, peer_ids }
 }
 
-/// The region that comes into being by such a cut.
+/// Returns the expected region `region_id` after a split.
 fn part(region_id: u64, range: (&str, &str), version: u64) -> Region {
     let peers = if region_id == 9 {
         vec![A, B, C]
@@ -135,12 +138,14 @@ fn part(region_id: u64, range: (&str, &str), version: u64) -> Region {
 
 const PARTS: Promise = Promise::new(
     "3b-regions.md#split",
-    "a split gives each part its range, in the order of the keys: one keeps the old region's id and peers, each other one is that of \
-     its cut, with a peer beside each old one, of the same role; the version of all rises by the number of new regions",
-    "stores disagree on who is where; a key has two regions, or none; or a client cannot tell that its map is old",
+    "a split returns the parts in key order; one keeps the old region's id and peers; each other part \
+     takes the ids of its cut, with one peer of the same role on each store of the old region; every \
+     part's version increases by the number of new regions",
+    "stores would disagree about the peers, a key would be in two regions or none, or clients could not \
+     detect a stale region cache",
 );
 
-/// One cut and several, with the old region at either end.
+/// Splits at one key and at several, with the old region at either end.
 pub fn parts_by_the_table() -> Check {
     let table = [
         (vec![cut("m", 60, 3)], false, vec![part(9, ("b", "m"), 8), part(60, ("m", "y"), 8)]),
@@ -159,11 +164,11 @@ pub fn parts_by_the_table() -> Check {
     for (cuts, right_derive, expected) in table {
         let keys: Vec<String> =
             cuts.iter().map(|cut| String::from_utf8_lossy(&cut.key).into_owned()).collect();
-        let what = format!("region 9, b..y, is cut at {}, right_derive {right_derive}", keys.join(" and "));
+        let what = format!("region 9 (b..y) is split at {}, right_derive {right_derive}", keys.join(" and "));
         story::note(what.clone());
         let parts = call(|| split_region(&region(&[A, B, C]), &Split { cuts, right_derive }))
-            .map_err(|error| PARTS.broken(format!("{what}, and it is refused: {error}")))?;
-        ensure!(PARTS, parts.len() == expected.len(), "{what}: it has {} parts", parts.len());
+            .map_err(|error| PARTS.broken(format!("{what}, but the split is rejected: {error}")))?;
+        ensure!(PARTS, parts.len() == expected.len(), "{what}: the result has {} parts", parts.len());
         for (part, expected) in parts.into_iter().map(in_order).zip(expected.into_iter().map(in_order)) {
             let (is, should) = (describe_region(&part), describe_region(&expected));
             ensure!(PARTS, part == expected, "{what}: a part is {is}, not {should}");
@@ -174,21 +179,22 @@ pub fn parts_by_the_table() -> Check {
 
 const NO_SPLIT: Promise = Promise::new(
     "3b-regions.md#split",
-    "a region is not split at a key outside, nor at its start, nor with more or fewer new peers than it has itself",
-    "a region without any key comes into being, or one without a majority",
+    "a split is rejected if a key is outside the region or equals its start key, or if the number of new \
+     peer ids differs from the number of peers",
+    "the split would create an empty region, or one without a majority",
 );
 
-/// Keys around the region, and ids that are too many or too few, alone and behind a good cut.
+/// Requests splits with invalid keys or the wrong number of peer ids, alone and next to valid split points.
 pub fn impossible_splits_by_the_table() -> Check {
     let refused = |what: &str, cuts: Vec<Cut>| {
         story::note(what.to_owned());
         match call(|| split_region(&region(&[A, B, C]), &Split { cuts, right_derive: false })) {
             Err(error) => Ok(error),
-            Ok(parts) => Err(NO_SPLIT.broken(format!("{what}; it is split in {}", parts.len()))),
+            Ok(parts) => Err(NO_SPLIT.broken(format!("{what}; the split should be rejected, but yields {} parts", parts.len()))),
         }
     };
     for key in ["a", "b", "y", "z"] {
-        let what = format!("region 9, b..y, is to be cut at {key}");
+        let what = format!("region 9 (b..y) is asked to split at {key}");
         let in_the_middle = vec![cut("c", 80, 3), cut(key, 60, 3), cut("m", 70, 3)];
         for cuts in [vec![cut(key, 60, 3)], vec![cut(key, 60, 3), cut("m", 70, 3)], in_the_middle] {
             let error = refused(&what, cuts)?;
@@ -196,7 +202,7 @@ pub fn impossible_splits_by_the_table() -> Check {
         }
     }
     for ids in [0, 2, 4] {
-        let what = format!("region 9 has 3 peers, and a new one is to have {ids}");
+        let what = format!("region 9 has 3 peers, but a new region is given {ids} peer ids");
         let in_the_middle = vec![cut("d", 70, 3), cut("m", 60, ids), cut("p", 80, 3)];
         for cuts in [vec![cut("m", 60, ids)], vec![cut("d", 70, 3), cut("m", 60, ids)], in_the_middle] {
             let error = refused(&what, cuts)?;

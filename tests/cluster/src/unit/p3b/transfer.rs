@@ -1,4 +1,4 @@
-//! Leadership is handed over on request.
+//! Tests of leader transfer.
 
 use proto::eraftpb::MessageType;
 use proto::metapb::Peer;
@@ -13,11 +13,11 @@ use crate::unit::{Check, Promise, ensure};
 
 const NO_ENTRY: Promise = Promise::new(
     "3b-regions.md#transfer",
-    "a request to hand leadership over goes to Raft, and is answered at once; nothing of it enters the log",
-    "every peer would carry it out again when it applies its log after a restart, years later",
+    "a leader transfer request is passed to Raft and gets an immediate response, without a log entry",
+    "every peer would repeat the transfer whenever it replays its log after a restart",
 );
 
-/// Peer 102 holds the whole log: all that is left to do is to tell it.
+/// Transfers leadership to peer 102, which is up to date and only needs `MsgTimeoutNow`.
 pub fn transfer_is_no_entry() -> Check {
     let mut store = Setup::new(3).serving()?;
     store.sends();
@@ -27,27 +27,27 @@ pub fn transfer_is_no_entry() -> Check {
     ensure!(
         NO_ENTRY,
         store.last_index() == last,
-        "the log ended at {last}, and ends at {}",
+        "the log grew from {last} to {}",
         store.last_index()
     );
     let answer = ask.response();
     let term = answer.as_ref().and_then(|answer| answer.header.as_ref()).map(|header| header.current_term);
-    ensure!(NO_ENTRY, term == Some(6), "the leader is of term 6; the answer tells term {term:?}");
+    ensure!(NO_ENTRY, term == Some(6), "the leader is in term 6, but the response carries term {term:?}");
     let answer = answer.and_then(|response| response.admin_response);
     let is_answered = answer.is_some_and(|answer| answer.cmd_type() == AdminCmdType::TransferLeader);
-    ensure!(NO_ENTRY, ask.succeeded() && is_answered, "the client heard {}", ask.describe());
+    ensure!(NO_ENTRY, ask.succeeded() && is_answered, "the client got {}", ask.describe());
     let sent = store.sends();
     let told: Vec<u64> =
         msg::of_kind(&sent, MessageType::MsgTimeoutNow).iter().map(|message| message.to).collect();
     ensure!(
         NO_ENTRY,
         !told.is_empty() && told.iter().all(|id| *id == TWO),
-        "{TWO} is to lead, and holds the whole log; told to campaign were {told:?}"
+        "the transfer target {TWO} is up to date, but MsgTimeoutNow was sent to {told:?}"
     );
     peer_that_lags_may_lead()
 }
 
-/// While clients write there is always an entry on its way.
+/// Transfers leadership while an entry is in flight to the target, as is usual under a write load.
 fn peer_that_lags_may_lead() -> Check {
     let mut store = Setup::new(3).serving()?;
     store.is_asked(command(&[put("a", "1")]));
@@ -64,8 +64,8 @@ fn peer_that_lags_may_lead() -> Check {
     ensure!(
         NO_ENTRY,
         is_told,
-        "{TWO} was to lead while an entry was on its way to it; it has the entry now, and was not told to campaign; the client \
-         heard {}",
+        "the transfer to {TWO} was requested while an entry was in flight; the target has now caught up, \
+         but got no MsgTimeoutNow; the client got {}",
         ask.describe()
     );
     Ok(())
@@ -73,11 +73,11 @@ fn peer_that_lags_may_lead() -> Check {
 
 const VOTER: Promise = Promise::new(
     "3b-regions.md#transfer",
-    "who is no voter of the region is not asked to lead it: the command is refused, and the leader goes on",
-    "the client believes that leadership moves, and waits for it",
+    "a transfer to a peer that is not a voter of the region is rejected, and the leader keeps serving",
+    "the client would wait for a transfer that never happens",
 );
 
-/// Peer 103 is a learner here, and 109 is nobody.
+/// Requests transfers to peer 103, a learner, and to peer 109, a non-member.
 pub fn only_a_voter_is_asked_to_lead() -> Check {
     for to in [Peer::learner(THREE, 3), Peer::voter(THREE, 3), Peer::voter(109, 9)] {
         let mut setup = Setup::new(3);
@@ -86,25 +86,25 @@ pub fn only_a_voter_is_asked_to_lead() -> Check {
         refused(&mut store, &VOTER, transfer_leader(to))?;
         let ask = store.is_asked(command(&[put("a", "1")]));
         store.replicates()?;
-        ensure!(VOTER, ask.succeeded(), "then a client puts a value, and hears {}", ask.describe());
+        ensure!(VOTER, ask.succeeded(), "a put after the rejected transfer got {}", ask.describe());
     }
     Ok(())
 }
 
 const MOVES: Promise = Promise::new(
     "3b-regions.md#transfer",
-    "leadership moves to the peer that was asked for, and the region serves on",
-    "a store that is to be emptied, or is busy, keeps its load",
+    "leadership moves to the requested peer, and the region keeps serving",
+    "a draining or overloaded store would keep its load",
 );
 
-/// From store to store.
+/// Transfers leadership from each store to the next.
 pub fn leadership_moves() -> Check {
     let mut stores = Stores::start(3)?;
     for n in 0..3 {
         let leader = stores.leader(REGION)?;
         let to = region(3).peers[leader as usize % 3];
         stores.serves(&MOVES, REGION, &transfer_leader(to))?;
-        let what = format!("{leader} led, and store {} was to lead", to.store_id);
+        let what = format!("leadership to move from store {leader} to store {}", to.store_id);
         stores.until(&MOVES, &what, |stores| stores.leader_of(REGION) == Some(to.store_id))?;
         stores.serves(&MOVES, REGION, &command(&[put("a", &n.to_string())]))?;
     }

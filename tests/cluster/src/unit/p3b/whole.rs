@@ -1,4 +1,4 @@
-//! Several stores together: members come, go and are replaced, and regions split, while clients work.
+//! Tests with several stores: membership changes and splits, combined with client requests.
 
 use kv::raftstore::context::StoreEvent;
 use proto::eraftpb::ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
@@ -12,10 +12,10 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Promise, ensure};
 
-/// The region that is split off in these scenes, from `m` on.
+/// The id of the region that the split creates.
 const NEW: u64 = 8;
 
-/// Whether a store has had a peer of the region, and has none any more.
+/// Returns whether store `id` holds a tombstone of the region and no peers.
 fn is_gone(stores: &Stores, id: u64) -> bool {
     let store = stores.at(id);
     let state = region_on(&store.data(), REGION).map(|(state, _)| state);
@@ -24,74 +24,74 @@ fn is_gone(stores: &Stores, id: u64) -> bool {
 
 const COMES: Promise = Promise::new(
     "3b-regions.md#members",
-    "a member that was added comes to life on its store, gets the data, and takes part",
-    "a store that was bought to replace a dead one stays empty",
+    "an added peer is created on its store, receives the data, and takes part in the quorum",
+    "a store that replaces a failed one would stay empty",
 );
 
-/// A fourth store joins, and gets to vote once it has the data.
+/// Adds a learner on a fourth store, and promotes it once it has the data.
 pub fn added_member_gets_the_data() -> Check {
     let mut stores = Stores::start(3)?;
     stores.serves(&COMES, REGION, &command(&[put("a", "1")]))?;
     stores.joins(4)?;
     stores.serves(&COMES, REGION, &change_peer(AddLearnerNode, Peer::learner(104, 4)))?;
-    stores.until(&COMES, "store 4 holds a", |stores| stores.holds(4, "a").is_some())?;
+    stores.until(&COMES, "store 4 to receive the key a", |stores| stores.holds(4, "a").is_some())?;
     stores.serves(&COMES, REGION, &change_peer(AddNode, Peer::voter(104, 4)))?;
     let away = (1..4).find(|id| stores.leader_of(REGION) != Some(*id)).unwrap_or(1);
     stores.cut = [away].into();
-    stores.note(&format!("store {away} is cut off: without store 4, two of four are no majority"));
+    stores.note(&format!("store {away} is partitioned, so a majority of the four voters needs store 4"));
     stores.serves(&COMES, REGION, &command(&[put("b", "2")]))?;
-    stores.until(&COMES, "store 4 holds b", |stores| stores.holds(4, "b").is_some())
+    stores.until(&COMES, "store 4 to receive the key b", |stores| stores.holds(4, "b").is_some())
 }
 
 const GOES: Promise = Promise::new(
     "3b-regions.md#members",
-    "any member can be removed, also the leader, until one is left; the others serve on",
-    "the region is without a leader from then on, and nobody can give it one",
+    "any member, including the leader, can be removed until one is left, and the others keep serving",
+    "the region would be left without a leader permanently",
 );
 
-/// Whoever leads goes, until one is left.
+/// Removes the current leader repeatedly, until one peer is left.
 pub fn leaders_can_be_removed() -> Check {
     let mut stores = Stores::start(3)?;
     for left in [2, 1] {
         let leader = stores.leader(REGION)?;
         let leaving = region(3).peers[leader as usize - 1];
         stores.serves(&GOES, REGION, &change_peer(RemoveNode, leaving))?;
-        let what = format!("peer {} was removed while it led, and is gone", leaving.id);
+        let what = format!("the removed leader, peer {}, to be destroyed", leaving.id);
         stores.until(&GOES, &what, |stores| is_gone(stores, leader))?;
         stores.serves(&GOES, REGION, &command(&[put("a", &left.to_string())]))?;
         let now = stores.region(REGION)?;
-        ensure!(GOES, now.peers.len() == left, "{left} should be left of {}", describe_region(&now));
+        ensure!(GOES, now.peers.len() == left, "{left} peers should be left, but the region is {}", describe_region(&now));
     }
     Ok(())
 }
 
 const TOLD: Promise = Promise::new(
     "3b-regions.md#strangers",
-    "a member that was away when it was removed learns it when it comes back",
-    "its store keeps a region that nobody knows any more",
+    "a peer that was removed while it was partitioned learns of its removal when it reconnects",
+    "its store would keep a stale replica forever",
 );
 
-/// A store is cut off, and its peer is removed meanwhile.
+/// Removes a peer while its store is partitioned.
 pub fn removed_while_away() -> Check {
     let mut stores = Stores::start(3)?;
     let leader = stores.leader(REGION)?;
     let away = leader % 3 + 1;
     stores.cut = [away].into();
-    stores.note(&format!("store {away} is cut off"));
+    stores.note(&format!("store {away} is partitioned"));
     stores.serves(&TOLD, REGION, &change_peer(RemoveNode, region(3).peers[away as usize - 1]))?;
     stores.ticks(30)?;
     stores.cut.clear();
-    stores.note(&format!("store {away} is back"));
-    stores.until(&TOLD, &format!("the peer on store {away} is gone"), |stores| is_gone(stores, away))
+    stores.note(&format!("store {away} is reconnected"));
+    stores.until(&TOLD, &format!("the peer on store {away} to be destroyed"), |stores| is_gone(stores, away))
 }
 
 const REPLACED: Promise = Promise::new(
     "3b-regions.md#strangers",
-    "a store may get a later peer of a region that it had, also if it has not heard that the first one is gone",
-    "a disk is replaced, and its store never gets its regions back",
+    "a store can host a later peer of a region, even if it never learned that the earlier peer was removed",
+    "a store whose disk was replaced would never get its regions back",
 );
 
-/// Peer by peer, with the store there, and away.
+/// Replaces a store's peer twice: once while the store is connected, and once while it is partitioned.
 pub fn later_peer_comes_to_the_same_store() -> Check {
     let mut stores = Stores::start(3)?;
     stores.serves(&REPLACED, REGION, &command(&[put("a", "1")]))?;
@@ -99,12 +99,12 @@ pub fn later_peer_comes_to_the_same_store() -> Check {
     let mut old = region(3).peers[away as usize - 1];
     for (id, is_away) in [(201, false), (301, true)] {
         stores.cut = is_away.then_some(away).into_iter().collect();
-        stores.note(&format!("peer {} on store {away} is replaced by {id}; cut off: {is_away}", old.id));
+        stores.note(&format!("peer {} on store {away} is replaced by {id}; partitioned: {is_away}", old.id));
         let new = Peer::voter(id, away);
         stores.serves(&REPLACED, REGION, &change_peer(RemoveNode, old))?;
         stores.serves(&REPLACED, REGION, &change_peer(AddNode, new))?;
         stores.cut.clear();
-        stores.until(&REPLACED, &format!("peer {id} is on store {away}, with the data"), |stores| {
+        stores.until(&REPLACED, &format!("peer {id} to be created on store {away} and receive the data"), |stores| {
             let status = stores.at(away).status_of(REGION);
             let is_there =
                 status.is_some_and(|status| status.peer.id == id && !status.region.peers.is_empty());
@@ -117,12 +117,12 @@ pub fn later_peer_comes_to_the_same_store() -> Check {
 
 const LED: Promise = Promise::new(
     "3b-regions.md#split",
-    "the new region comes to life on every store, with the same peers everywhere, and is led at once from where the old one is; and \
-     each store tells of the split",
-    "half of the keys wait for an election timeout, or for ever",
+    "every store creates the new region with the same peers and reports the split, and the store that \
+     leads the old region immediately leads the new one",
+    "half of the keys would be unavailable for an election timeout, or forever",
 );
 
-/// Three stores, and a few ticks: far less than an election timeout.
+/// Splits a region on three stores, and checks for a leader after far less than an election timeout.
 pub fn split_region_is_led_at_once() -> Check {
     let mut stores = Stores::start(3)?;
     stores.serves(&LED, REGION, &command(&[put("p", "1")]))?;
@@ -130,7 +130,7 @@ pub fn split_region_is_led_at_once() -> Check {
     stores.serves(&LED, REGION, &split(&[("m", NEW)], 3, false))?;
     stores.ticks(5)?;
     let led = stores.leader_of(NEW);
-    ensure!(LED, led == Some(leader), "store {leader} leads region {REGION}; region {NEW} is led by {led:?}");
+    ensure!(LED, led == Some(leader), "store {leader} leads region {REGION} and should also lead region {NEW}, but its leader is {led:?}");
     let on_disk = |id| region_on(&stores.at(id).data(), NEW).map(|(_, region)| describe_region(&region));
     let known = [1, 2, 3].map(on_disk);
     let agree = known[0].is_some() && known.iter().all(|region| *region == known[0]);
@@ -138,7 +138,7 @@ pub fn split_region_is_led_at_once() -> Check {
     for id in stores.ids() {
         let events = stores.at(id).events();
         let is_told = events.iter().any(|event| matches!(event, StoreEvent::RegionSplit { .. }));
-        ensure!(LED, is_told, "store {id} has told nobody that region {REGION} was split");
+        ensure!(LED, is_told, "store {id} reported no RegionSplit event for region {REGION}");
     }
     stores.serves(&LED, NEW, &command(&[put("q", "2")]))?;
     Ok(())
@@ -146,11 +146,11 @@ pub fn split_region_is_led_at_once() -> Check {
 
 const LATE: Promise = Promise::new(
     "3b-regions.md#split",
-    "a store that applies the split later than the others has both regions then, with all data",
+    "a store that applies the split later than the others still ends up with both regions and all data",
     "a slow store loses half of the keys",
 );
 
-/// Its apply side gets no time while the new region is written already.
+/// Pauses one store's apply poller while the region is split and the new region is written to.
 pub fn store_that_splits_late_catches_up() -> Check {
     let mut stores = Stores::start(3)?;
     let late = stores.leader(REGION)? % 3 + 1;
@@ -161,7 +161,7 @@ pub fn store_that_splits_late_catches_up() -> Check {
     stores.serves(&LATE, NEW, &command(&[put("a", "2")]))?;
     stores.serves(&LATE, REGION, &command(&[put("q", "3")]))?;
     stores.lazy.clear();
-    stores.until(&LATE, &format!("store {late} holds a, p and q"), |stores| {
+    stores.until(&LATE, &format!("store {late} to hold the keys a, p and q"), |stores| {
         ["a", "p", "q"].iter().all(|key| stores.holds(late, key).is_some())
     })?;
     peer_that_is_here_already()

@@ -1,4 +1,4 @@
-//! Which region moves where, and when none does.
+//! Tests of the balancer: which region it moves where, and when it moves none.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +13,12 @@ use crate::witness::call;
 
 const EVEN: Promise = Promise::new(
     "3c-scheduler.md#balance",
-    "a region moves from the store that bears most to the one that bears least",
-    "the fullest store stays the fullest, and its disk is the first to have no room",
+    "a region moves from the most loaded store to the least loaded one",
+    "the fullest store would stay the fullest, and be the first to run out of disk space",
 );
 
-/// The fullest and the emptiest are not the first or the last, and others are too full as well.
+/// Uses clusters in which the fullest and emptiest stores are in varying positions, and other stores are
+/// overloaded too.
 pub fn from_the_fullest_to_the_emptiest() -> Check {
     let table = [
         (vec![([1, 2], 30), ([1, 2], 30), ([1, 3], 30), ([1, 3], 10)], 4, (1, 4)),
@@ -34,7 +35,8 @@ pub fn from_the_fullest_to_the_emptiest() -> Check {
         ensure!(
             EVEN,
             right,
-            "store {fullest} bears most, {emptiest} least; the move (region, from, to) is {found:?}"
+            "store {fullest} is the most loaded and store {emptiest} the least, but the move (region, \
+             from, to) is {found:?}"
         );
     }
     Ok(())
@@ -42,11 +44,11 @@ pub fn from_the_fullest_to_the_emptiest() -> Check {
 
 const BYTES: Promise = Promise::new(
     "3c-scheduler.md#balance",
-    "what a store bears is the data of its regions, and not their number",
-    "one store has ten large regions, another one ten that are nearly empty, and both are taken for equal",
+    "a store's load is the total size of its regions, not their number",
+    "a store with ten large regions and one with ten nearly empty regions would count as equally loaded",
 );
 
-/// Many small regions against few large ones.
+/// Compares stores with many small regions and stores with a few large ones.
 pub fn data_counts_and_not_regions() -> Check {
     let mut town = Town::new(3).with(&[1, 2], 60).with(&[1, 2], 60).with(&[1, 2], 60);
     for _ in 0..6 {
@@ -54,7 +56,8 @@ pub fn data_counts_and_not_regions() -> Check {
     }
     let found = town.next_move();
     let right = matches!(found, Some((_, 1 | 2, 3)));
-    ensure!(BYTES, right, "3 bears 12 MiB in six regions, the others 180 in three; the move is {found:?}");
+    ensure!(BYTES, right, "store 3 holds 12 MiB in six regions, the others 180 MiB in three; the move (region, from, to) is \
+         {found:?}");
     let mut town = Town::new(5).with(&[1, 2], 90).with(&[1, 2], 90);
     for _ in 0..14 {
         town = town.with(&[3, 4], 10);
@@ -64,18 +67,19 @@ pub fn data_counts_and_not_regions() -> Check {
     ensure!(
         BYTES,
         right,
-        "1 and 2 bear 180 MiB in two regions, 3 and 4 bear 140 in 14; the move is {found:?}"
+        "stores 1 and 2 hold 180 MiB in two regions, stores 3 and 4 hold 140 MiB in 14; the move (region, \
+         from, to) is {found:?}"
     );
     Ok(())
 }
 
 const HELPS: Promise = Promise::new(
     "3c-scheduler.md#balance",
-    "a region moves only if its new store bears no more than the old one even afterwards",
-    "the next look at the balance would send it back, and so on for ever: each time with all of its data",
+    "a region moves only if the target store is no more loaded than the source store after the move",
+    "the next balancing pass would move it back, and so on forever, copying all its data each time",
 );
 
-/// Differences on both sides of the limit.
+/// Tries load differences just above and below the threshold for a move.
 pub fn nothing_moves_to_and_fro() -> Check {
     for (own, moves) in [(0, true), (30, true), (31, false), (60, false)] {
         let mut town = Town::new(3).with(&[1, 2], 30).with(&[1, 2], 30).with(&[1, 2], 30);
@@ -83,23 +87,23 @@ pub fn nothing_moves_to_and_fro() -> Check {
             town = town.with(&[3], own);
         }
         let found = town.next_move();
-        let what = format!("stores 1 and 2 bear 90 MiB each, in regions of 30, and 3 bears {own}");
+        let what = format!("stores 1 and 2 each hold 90 MiB in regions of 30 MiB, and store 3 holds {own} MiB");
         ensure!(HELPS, found.is_some() == moves, "{what}; the move is {found:?}");
     }
     let found = Town::new(3).with(&[1, 2], 30).next_move();
-    ensure!(HELPS, found.is_none(), "a single region of 30 MiB is to move to an empty store: {found:?}");
+    ensure!(HELPS, found.is_none(), "moving the only region (30 MiB) to an empty store gains nothing, but the move is {found:?}");
     let found = Town::new(3).with(&[1, 2], 0).next_move();
-    ensure!(HELPS, found.is_none(), "a single region without data is to move to an empty store: {found:?}");
+    ensure!(HELPS, found.is_none(), "moving the only region (empty) to an empty store gains nothing, but the move is {found:?}");
     Ok(())
 }
 
 const ONE_PEER: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a region never gets two peers on one store",
-    "one disk that fails would take two replicas with it",
+    "one disk failure would destroy two replicas",
 );
 
-/// The emptiest store has a peer of everything that could move.
+/// Balances a cluster whose emptiest store already has a peer of some candidate regions.
 pub fn no_second_peer_on_a_store() -> Check {
     let mut town = Town::new(3).with(&[1, 2], 20).with(&[1, 2], 20).with(&[1, 3], 1).with(&[1, 3], 1);
     for _ in 0..10 {
@@ -113,19 +117,20 @@ pub fn no_second_peer_on_a_store() -> Check {
 
 const ABLE: Promise = Promise::new(
     "3c-scheduler.md#balance",
-    "no region comes to a store that is to leave, was silent for a while, does not keep up, or has no room",
-    "the region would lose a replica with that store, or the store would get more of what it cannot bear",
+    "no region moves to a store that is draining, disconnected, busy or nearly full",
+    "the region would soon lose that replica, or an overloaded store would get more load",
 );
 
-/// The emptiest store cannot take anything; then there is another one.
+/// Makes the emptiest store unhealthy, with and without a healthy alternative.
 pub fn stores_in_trouble_get_nothing() -> Check {
     for trouble in [Trouble::Leaves, Trouble::Silent, Trouble::Busy, Trouble::Full] {
         let town = |stores| Town::new(stores).with(&[1, 2], 30).with(&[1, 2], 30).with(&[1, 2], 30);
         let found = town(3).in_trouble(3, trouble).next_move();
-        ensure!(ABLE, found.is_none(), "{trouble:?}: store 3 is to get a region: {found:?}");
+        ensure!(ABLE, found.is_none(), "store 3 is unhealthy ({trouble:?}), but the move (region, from, to) is {found:?}");
         let found = town(4).in_trouble(3, trouble).next_move();
         let right = matches!(found, Some((_, _, 4)));
-        ensure!(ABLE, right, "{trouble:?}: 3 cannot take anything, and 4 can; the move is {found:?}");
+        ensure!(ABLE, right, "store 3 is unhealthy ({trouble:?}) and store 4 is healthy, but the move (region, from, to) is \
+             {found:?}");
     }
     for (mut town, what) in [
         (Town::new(3), "all stores are empty"),
@@ -133,18 +138,19 @@ pub fn stores_in_trouble_get_nothing() -> Check {
     ] {
         story::note(what.to_owned());
         let found = town.next_move();
-        ensure!(ABLE, found.is_none(), "{what}, and this is to move: {found:?}");
+        ensure!(ABLE, found.is_none(), "{what}, but the move is {found:?}");
     }
     Ok(())
 }
 
 const NEXT: Promise = Promise::new(
     "3c-scheduler.md#balance",
-    "if no region of the fullest store can move, those of the next one are tried",
-    "one store with a region that is too large to move would keep all others from being even",
+    "if no region of the fullest store can move, the regions of the next fullest store are tried",
+    "one store with a region that is too large to move would prevent all other stores from being balanced",
 );
 
-/// The fullest stores have one region, larger than all else; and then regions of which only one can go.
+/// Gives the fullest stores one region that is too large to move, and then many regions of which only one can
+/// move.
 pub fn the_next_store_is_tried() -> Check {
     let mut town = Town::new(5).with(&[1, 2], 500);
     for _ in 0..10 {
@@ -155,7 +161,8 @@ pub fn the_next_store_is_tried() -> Check {
     ensure!(
         NEXT,
         right,
-        "1 and 2 have a region of 500 MiB, which would only come back; 3 and 4 have ten of 20; 5 has nothing; the move is {found:?}"
+        "stores 1 and 2 hold one 500 MiB region, which is too large to move; stores 3 and 4 hold ten of 20 \
+         MiB; store 5 is empty; the move (region, from, to) is {found:?}"
     );
     let mut town = Town::new(3).with(&[3], 900);
     for mib in [100, 100, 100, 100, 100, 20, 100, 100, 100, 100, 100] {
@@ -166,32 +173,34 @@ pub fn the_next_store_is_tried() -> Check {
     ensure!(
         NEXT,
         right,
-        "1 and 2 bear 120 MiB more than 3: only region 7, which has 20, does not come back; the move is {found:?}"
+        "stores 1 and 2 hold 120 MiB more than store 3, so only region 7 (20 MiB) can move; the move \
+         (region, from, to) is {found:?}"
     );
     Ok(())
 }
 
 const PLANNED: Promise = Promise::new(
     "3c-scheduler.md#balance",
-    "what is under way counts as if it were done, and a region that moves is left alone",
-    "everything would move at once to the store that is empty at this moment",
+    "moves in progress count as if they were complete, and a region that is being moved is not moved again",
+    "every region would move at once to the store that is currently empty",
 );
 
-/// All moves that are begun before any of them is done.
+/// Counts the moves that the balancer starts before any of them completes.
 pub fn moves_under_way_count() -> Check {
-    // Twelve peers on four stores are three each; of many, only some move at a time.
+    // Twelve peers on four stores balance at three each. With many regions, `moves_max` limits the moves.
     let most = Options::default().moves_max;
     check_moves(Town::new(4), 6, 3, |_| [1, 2])?;
-    // With a third one, store 3 would bear more than those that the regions come from.
+    // A third move would make store 3 more loaded than the source stores.
     check_moves(Town::new(3), 4, 2, |_| [1, 2])?;
     check_moves(Town::new(4), 60, most, |_| [1, 2])?;
     check_moves(Town::new(4).limited(2), 60, 2, |_| [1, 2])?;
-    // Nearly all is on one store; then nearly all stores are full.
+    // First one store holds nearly everything; then nearly all stores are full.
     check_moves(Town::new(9), 60, most, |n| [1, 2 + n % 8])?;
     check_moves(Town::new(9), 160, most, |n| [1 + n % 8, 1 + (n + 1) % 8])
 }
 
-/// So many regions, each on two stores: no store takes part in more moves than `most` at a time.
+/// Places `regions` regions on two stores each, and checks that no store takes part in more than `most` moves
+/// at once.
 fn check_moves(mut town: Town, regions: u64, most: usize, homes: fn(u64) -> [u64; 2]) -> Check {
     for n in 0..regions {
         town = town.with(&homes(n), 10);
@@ -210,45 +219,45 @@ fn check_moves(mut town: Town, regions: u64, most: usize, homes: fn(u64) -> [u64
     });
     let mut moves = BTreeMap::<u64, usize>::new();
     planned.into_iter().for_each(|(id, _)| *moves.entry(id).or_default() += 1);
-    let what = format!("{regions} regions are on stores such as {:?}, and others have less", homes(0));
+    let what = format!("{regions} regions are on stores such as {:?}, and other stores hold less", homes(0));
     ensure!(PLANNED, !moves.is_empty(), "{what}, and nothing moves");
     let is_fine = moves.values().all(|count| *count <= most);
     ensure!(
         PLANNED,
         is_fine,
-        "{what}; at the same time, so many regions come to each store, or leave it: {moves:?}"
+        "{what}; too many moves run at once; the moves per store are {moves:?}"
     );
     Ok(())
 }
 
 const SAFE: Promise = Promise::new(
     "3c-scheduler.md#balance",
-    "the new peer comes, and has its data, before the old one goes",
-    "for as long as the data takes, the region would have a replica less than it should",
+    "the new peer is added and receives its data before the old peer is removed",
+    "the region would be one replica short while the data is copied",
 );
 
-/// What the leader is told first, and that there is time for the rest.
+/// Checks the operator's first step, and that the operator has not already timed out.
 pub fn the_new_peer_comes_first() -> Check {
     let mut town = Town::new(3).with(&[1, 2], 30).with(&[1, 2], 30);
     let Some(mut operator) = town.propose() else {
-        return Err(SAFE.broken("stores 1 and 2 have everything, 3 nothing, and nothing moves".to_owned()));
+        return Err(SAFE.broken("stores 1 and 2 hold all regions and store 3 is empty, but nothing moves".to_owned()));
     };
     let info = town.known(operator.call(|operator| operator.region_id)).unwrap_or_default();
     let first = operator.call_mut(|operator| operator.advance(&info, &|_| true));
-    story::note(format!("the plan is: {}", operator.call(Operator::describe)));
+    story::note(format!("the operator is: {}", operator.call(Operator::describe)));
     let adds = matches!(
         first,
         Progress::Next(Instruction::ChangePeer(ConfChangeType::AddLearnerNode | ConfChangeType::AddNode, peer))
             if peer.store_id == 3 && info.region.peers.iter().all(|known| known.id != peer.id)
     );
-    ensure!(SAFE, adds, "the leader is told first: {first:?}");
+    ensure!(SAFE, adds, "the first step should add a peer on store 3, but is {first:?}");
     let has_new_id =
         matches!(first, Progress::Next(Instruction::ChangePeer(_, peer)) if town.has_given_id(peer.id));
-    ensure!(SAFE, has_new_id, "the new peer has no id of its own: {first:?}");
+    ensure!(SAFE, has_new_id, "the new peer's id was not newly allocated: {first:?}");
     ensure!(
         SAFE,
         operator.call(|operator| operator.is_in_time(town.view())),
-        "the plan was made just now, and its time is over: it began at {} ms",
+        "the operator was just created but has already timed out; its start time is {} ms",
         operator.call(|operator| operator.began_ms)
     );
     Ok(())
@@ -256,17 +265,18 @@ pub fn the_new_peer_comes_first() -> Check {
 
 const SICK: Promise = Promise::new(
     "3c-scheduler.md#balance",
-    "a region moves only if it is well: it has a leader, all of its peers, and they have their data and are heard",
-    "one peer more, or less, may be the one that a majority needs",
+    "a region moves only if it is healthy: it has a leader and all its replicas, and no peer is pending or \
+     down",
+    "adding or removing a peer could cost the region its majority",
 );
 
-/// All regions of the full stores are unwell, each in its way.
+/// Makes every region on the full stores unhealthy, each in a different way.
 pub fn regions_in_trouble_stay() -> Check {
     let mut town = Town::new(3);
     for (number, change) in [
         (1, "no leader"),
-        (2, "a peer waits for its data"),
-        (3, "a peer is silent"),
+        (2, "a peer is pending"),
+        (3, "a peer is down"),
         (4, "a peer is missing"),
     ] {
         let mut info = region(number, &[1, 2], 30);
@@ -277,23 +287,23 @@ pub fn regions_in_trouble_stay() -> Check {
             _ => info.region.peers.truncate(1),
         }
         story::note(format!(
-            "region {number} has {} MiB on the stores 1 and 2, and is not well: {change}",
+            "region {number} has {} MiB on stores 1 and 2, and is unhealthy: {change}",
             info.bytes / MIB
         ));
         town.learns(info);
     }
     let found = town.next_move();
-    ensure!(SICK, found.is_none(), "no region is well, and this is to move: {found:?}");
+    ensure!(SICK, found.is_none(), "no region is healthy, but the move is {found:?}");
     Ok(())
 }
 
 const RESTS: Promise = Promise::new(
     "3c-scheduler.md#balance",
-    "moves come to an end, and then no store bears much more than another",
-    "a cluster that moves data for ever has no time for its clients",
+    "balancing converges, and then no store is much more loaded than another",
+    "a cluster that moves data forever has no capacity left for clients",
 );
 
-/// Random regions on the first stores, until nothing moves any more.
+/// Places regions of random sizes on the first two stores, and balances until nothing moves.
 pub fn the_balance_comes_to_rest() -> Check {
     let mut dice = Dice::new(0x3c, 2);
     for _ in 0..12 {
@@ -312,7 +322,7 @@ pub fn the_balance_comes_to_rest() -> Check {
             ensure!(
                 RESTS,
                 moves <= 4 * count,
-                "{count} regions on {stores} stores, and after {moves} moves it goes on"
+                "balancing {count} regions on {stores} stores has not converged after {moves} moves"
             );
         }
         let bears = |id: u64| call(|| town.view().load(id).weight) / MIB;
@@ -322,7 +332,7 @@ pub fn the_balance_comes_to_rest() -> Check {
         ensure!(
             RESTS,
             fullest - emptiest <= 2 * most,
-            "nothing moves any more, and the stores bear {all:?} MiB, in regions of up to {most}"
+            "balancing has stopped, but the stores hold {all:?} MiB, in regions of at most {most} MiB"
         );
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Part 3c, the scheduler: which news to believe, and which regions to move.
+//! Unit tests of part 3c, the scheduler: which region heartbeats to accept, and which regions to move.
 
 pub mod balance;
 pub mod news;

@@ -1,4 +1,4 @@
-//! Heartbeats of regions: late, doubled, of leaders that are none any more.
+//! Tests of region heartbeats that are late, duplicated, or sent by deposed leaders.
 
 use harness::rng::Dice;
 use proto::metapb::{Peer, Region, RegionEpoch};
@@ -9,7 +9,7 @@ use crate::unit::fixture::words::{describe_region, text};
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::{Tested, call};
 
-/// What a leader tells in `term`.
+/// Returns a region heartbeat from a leader in `term`. `epoch` is the version and the `conf_ver`.
 fn told(id: u64, range: (&str, &str), epoch: (u64, u64), term: u64) -> RegionInfo {
     let peers = vec![Peer::voter(id * 10 + 1, 1), Peer::voter(id * 10 + 2, 2)];
     let region = Region {
@@ -24,24 +24,24 @@ fn told(id: u64, range: (&str, &str), epoch: (u64, u64), term: u64) -> RegionInf
 
 const NEW: Promise = Promise::new(
     "3c-scheduler.md#heartbeats",
-    "news are believed unless something newer is known, of their region or of its keys",
+    "a heartbeat is accepted unless the scheduler knows something newer about its region or its keys",
     "the scheduler would never learn where some keys are",
 );
 
-/// News that nothing speaks against.
+/// Applies a heartbeat that must be accepted.
 pub(super) fn learn(regions: &mut Tested<Regions>, info: &RegionInfo) {
     if let Some(why) =
         regions.call_mut(|regions| regions.update(info.clone()).err().map(|why| why.to_string()))
     {
-        NEW.broken(format!("{} is refused: {why}", describe_region(&info.region))).raise();
+        NEW.broken(format!("{} is rejected: {why}", describe_region(&info.region))).raise();
     }
 }
 
-/// Regions that are known, each told in turn.
+/// Returns a region table that has accepted these heartbeats in order.
 fn knowing(news: &[RegionInfo]) -> Tested<Regions> {
     let mut regions = call(|| Tested::new(Regions::default()));
     for info in news {
-        story::note(format!("known is {}, of term {}", describe_region(&info.region), info.term));
+        story::note(format!("the scheduler knows {}, term {}", describe_region(&info.region), info.term));
         learn(&mut regions, info);
     }
     regions
@@ -49,18 +49,18 @@ fn knowing(news: &[RegionInfo]) -> Tested<Regions> {
 
 fn is_believed(regions: &Tested<Regions>, info: &RegionInfo) -> bool {
     let believed = regions.call(|regions| regions.check_newest(info).is_ok());
-    let verdict = if believed { "believed" } else { "refused" };
-    story::note(format!("told is {}, of term {}: {verdict}", describe_region(&info.region), info.term));
+    let verdict = if believed { "accepted" } else { "rejected" };
+    story::note(format!("heartbeat for {}, term {}: {verdict}", describe_region(&info.region), info.term));
     believed
 }
 
 const SAME: Promise = Promise::new(
     "3c-scheduler.md#heartbeats",
-    "news of a region are old if their version or their conf_ver is lower than what is known, whatever the other one is",
-    "the scheduler would forget a split, or a member, and send clients where nobody serves them",
+    "a heartbeat is stale if either its version or its conf_ver is lower than the known one",
+    "the scheduler would forget a split or a membership change, and send clients to the wrong store",
 );
 
-/// Either number lower, equal, higher.
+/// Tries heartbeats whose version and `conf_ver` are lower, equal and higher.
 pub fn old_epochs_are_refused() -> Check {
     let regions = knowing(&[told(1, ("a", "m"), (5, 5), 7)]);
     for (epoch, is_new) in [
@@ -76,13 +76,15 @@ pub fn old_epochs_are_refused() -> Check {
         ensure!(
             SAME,
             later == is_new,
-            "epoch 5.5 is known, and a later leader with {epoch:?} is believed: {later}"
+            "the known (version, conf_ver) is (5, 5); a heartbeat with {epoch:?} from a later leader was \
+             handled wrongly (accepted: {later})"
         );
         let believed = is_believed(&regions, &told(1, ("a", "m"), epoch, 7));
         ensure!(
             SAME,
             believed == is_new,
-            "epoch 5.5 is known, and {}.{} is believed: {believed}",
+            "the known (version, conf_ver) is (5, 5); a heartbeat with ({}, {}) was handled wrongly \
+             (accepted: {believed})",
             epoch.0,
             epoch.1
         );
@@ -94,18 +96,18 @@ pub fn old_epochs_are_refused() -> Check {
     ensure!(
         SAME,
         stale == Some(1),
-        "old news of region 1 should be refused as such, and the answer is {told}"
+        "a stale heartbeat of region 1 should return Error::Stale, but returns {told}"
     );
     Ok(())
 }
 
 const TERMS: Promise = Promise::new(
     "3c-scheduler.md#heartbeats",
-    "of two leaders of one region, the one of the later term is believed",
-    "a leader that is cut off, and does not know yet that it was replaced, would draw all clients to itself",
+    "a heartbeat from a leader with a lower term than the known leader's is rejected",
+    "a partitioned leader that does not know that it was deposed would attract all clients",
 );
 
-/// Two leaders tell of the same region, in turn.
+/// Sends heartbeats for one region from leaders of different terms.
 pub fn deposed_leaders_are_refused() -> Check {
     let regions = knowing(&[told(1, ("a", "m"), (5, 5), 7)]);
     for (term, is_new) in [(7, true), (8, true), (6, false), (0, true)] {
@@ -113,25 +115,26 @@ pub fn deposed_leaders_are_refused() -> Check {
         ensure!(
             TERMS,
             believed == is_new,
-            "a leader of term 7 is known, and one of term {term} is believed: {believed}"
+            "the known leader has term 7; a heartbeat with term {term} was handled wrongly (accepted: \
+             {believed})"
         );
     }
     let believed = is_believed(&regions, &told(1, ("a", "m"), (6, 6), 6));
     ensure!(
         TERMS,
         !believed,
-        "a leader of term 7 is known, and one of term 6 is believed, as it tells a newer epoch"
+        "the known leader has term 7, but a heartbeat with term 6 and a newer epoch was accepted"
     );
     Ok(())
 }
 
 const OTHERS: Promise = Promise::new(
     "3c-scheduler.md#heartbeats",
-    "news of a region are old if another one, with a version that is not lower, holds any of its keys",
-    "a key would belong to a region that has long given it away",
+    "a heartbeat is stale if its range overlaps another region with an equal or higher version",
+    "a key would be assigned to a region that has since split it off",
 );
 
-/// Halves of splits, told in every order; of regions that are known, and that nobody has heard of.
+/// Sends heartbeats of known and unknown regions whose ranges overlap known regions.
 pub fn keys_that_others_hold_are_not_taken() -> Check {
     let regions = knowing(&[
         told(1, ("", "d"), (3, 1), 7),
@@ -143,27 +146,28 @@ pub fn keys_that_others_hold_are_not_taken() -> Check {
         (told(9, ("e", "f"), (5, 1), 7), false, "region 2 has version 5, and holds its keys"),
         (told(9, ("e", "f"), (6, 1), 7), true, "it is newer than region 2"),
         (told(9, ("a", "e"), (4, 1), 7), false, "it is newer than region 1, and older than region 2"),
-        (told(9, ("a", "d"), (4, 1), 7), true, "it shares no key with region 2: ends are not included"),
-        (told(1, ("", "e"), (4, 1), 7), false, "region 1 has not grown into region 2: that one is newer"),
+        (told(9, ("a", "d"), (4, 1), 7), true, "it shares no key with region 2, because end keys are exclusive"),
+        (told(1, ("", "e"), (4, 1), 7), false, "it overlaps region 2, which is newer"),
         (told(1, ("", "e"), (6, 1), 7), true, "region 1 has grown"),
         (told(4, ("s", ""), (5, 1), 7), false, "region 3 has version 5, and holds s"),
-        (told(9, ("", ""), (5, 9), 9), false, "it holds everything, and is no newer than regions 2 and 3"),
-        (told(9, ("", ""), (6, 1), 1), true, "it is newer than all"),
+        (told(9, ("", ""), (5, 9), 9), false, "it covers all keys, and is no newer than regions 2 and 3"),
+        (told(9, ("", ""), (6, 1), 1), true, "it is newer than all known regions"),
     ] {
         let believed = is_believed(&regions, &info);
         let what = describe_region(&info.region);
-        ensure!(OTHERS, believed == is_new, "{what} is believed: {believed}; but {why}");
+        ensure!(OTHERS, believed == is_new, "the heartbeat for {what} was handled wrongly (accepted: {believed}): {why}");
     }
     Ok(())
 }
 
 const ANY_ORDER: Promise = Promise::new(
     "3c-scheduler.md#heartbeats",
-    "in whatever order news arrive, and however often, what is known of a key never goes back, and is the newest in the end",
-    "the network delays and repeats what it likes: after every storm the scheduler would have another map",
+    "however heartbeats are reordered or duplicated, the known version of each key's region never \
+     decreases, and ends up the newest",
+    "the network delays and duplicates messages, so the scheduler's region table would depend on chance",
 );
 
-/// A region splits again and again, and all that its leaders have ever told arrives in disorder.
+/// Splits a region repeatedly, and delivers all resulting heartbeats in random order.
 pub fn news_in_any_order_end_in_the_newest() -> Check {
     let mut dice = Dice::new(0x3c, 1);
     for _ in 0..40 {
@@ -172,7 +176,7 @@ pub fn news_in_any_order_end_in_the_newest() -> Check {
         let mut versions = [0; 26];
         for _ in 0..4 * news.len() {
             let info = &news[dice.below(news.len() as u64) as usize];
-            story::note(format!("told is {}", describe_region(&info.region)));
+            story::note(format!("heartbeat for {}", describe_region(&info.region)));
             regions.call_mut(|regions| _ = regions.update(info.clone()));
             for (version, letter) in versions.iter_mut().zip(b'a'..=b'z') {
                 let Some(found) = regions.call(|regions| regions.at(&[letter]).cloned()) else { continue };
@@ -181,7 +185,7 @@ pub fn news_in_any_order_end_in_the_newest() -> Check {
                 ensure!(
                     ANY_ORDER,
                     now >= *version,
-                    "{key} was in a region of version {version}, and now in one of {now}"
+                    "the key {key} was in a region of version {version}, and is now in one of version {now}"
                 );
                 *version = now;
             }
@@ -198,14 +202,15 @@ pub fn news_in_any_order_end_in_the_newest() -> Check {
             ensure!(
                 ANY_ORDER,
                 found == Some(expected.clone()),
-                "in the end there is {expected}, and known is {is:?}"
+                "the scheduler should end up with {expected}, but has {is:?}"
             );
         }
     }
     Ok(())
 }
 
-/// All that was ever true of some regions, and what is true in the end.
+/// Generates a random sequence of splits. Returns the heartbeats of every intermediate region, and those of
+/// the final regions.
 fn a_lineage(dice: &mut Dice) -> (Vec<RegionInfo>, Vec<RegionInfo>) {
     let mut now = vec![("a".to_owned(), String::new(), 1, 1)];
     let tell =

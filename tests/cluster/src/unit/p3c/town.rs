@@ -1,4 +1,4 @@
-//! Stores with regions on them, as the scheduler sees them: what decisions about placement are tried on.
+//! A fixture for placement decisions: stores and regions as the scheduler sees them.
 
 use std::collections::BTreeMap;
 
@@ -14,41 +14,41 @@ use super::news::learn;
 use crate::unit::story;
 use crate::witness::{Tested, call};
 
-/// Bytes of a region are told in these.
+/// One mebibyte, the unit of region sizes in these tests.
 pub const MIB: u64 = 1 << 20;
-/// It is so late, in milliseconds.
+/// The scheduler's current time, in milliseconds.
 const NOW_MS: u64 = 1_000_000;
 
-/// Ids that are given away are above.
+/// Ids allocated for new peers are greater than this.
 const FIRST_ID: u64 = 1000;
 
-/// A cluster with two peers for each region.
+/// The scheduler's view of a test cluster with two replicas per region.
 pub struct Town {
     stores: BTreeMap<u64, Store>,
     stats: BTreeMap<u64, StoreStats>,
     liveness: Liveness,
     regions: Tested<Regions>,
     options: Options,
-    /// What is under way.
+    /// The operators in progress.
     pub placement: Placement,
     last_id: u64,
 }
 
-/// What is wrong with a store.
+/// A way in which a store can be unhealthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// It is to leave.
+    /// The store is being decommissioned.
     Leaves,
-    /// It was not heard for a while.
+    /// The store has sent no heartbeat for a while.
     Silent,
-    /// It does not keep up.
+    /// The store reports that it is overloaded.
     Busy,
-    /// Its disk is nearly full.
+    /// The store's disk is nearly full.
     Full,
 }
 
 impl Town {
-    /// Stores `1..=stores`, without regions.
+    /// Returns a cluster of the stores `1..=stores`, without regions.
     pub fn new(stores: u64) -> Town {
         let mut town = Town {
             stores: BTreeMap::new(),
@@ -68,7 +68,7 @@ impl Town {
         town
     }
 
-    /// A region of so many MiB with peers on these stores; the first one leads.
+    /// Adds a region of `mib` MiB with peers on the stores `peers`. The first peer is the leader.
     pub fn with(mut self, peers: &[u64], mib: u64) -> Town {
         let number = self.regions.call(Regions::len) as u64 + 1;
         story::note(format!("region {number} has {mib} MiB, on the stores {peers:?}"));
@@ -76,25 +76,25 @@ impl Town {
         self
     }
 
-    /// The newest of a region.
+    /// Applies a region heartbeat, which must be accepted.
     pub fn learns(&mut self, info: RegionInfo) {
         learn(&mut self.regions, &info);
     }
 
-    /// What is known of a region.
+    /// Returns what the scheduler knows about region `id`.
     pub fn known(&self, id: u64) -> Option<RegionInfo> {
         self.regions.call(|regions| regions.get(id).cloned())
     }
 
-    /// So many moves at a time for each store.
+    /// Limits each store to `moves_max` concurrent moves.
     pub fn limited(mut self, moves_max: usize) -> Town {
         self.options.moves_max = moves_max;
         self
     }
 
-    /// The same with something wrong.
+    /// Makes store `id` unhealthy in the given way.
     pub fn in_trouble(mut self, id: u64, trouble: Trouble) -> Town {
-        story::note(format!("store {id} is in trouble: {trouble:?}"));
+        story::note(format!("store {id} is unhealthy: {trouble:?}"));
         let stats = self.stats.entry(id).or_default();
         match trouble {
             Trouble::Leaves => {
@@ -112,7 +112,7 @@ impl Town {
         self
     }
 
-    /// What decisions rest on, within a [`call`].
+    /// Returns the input of placement decisions. Use it only inside a [`call`].
     pub fn view(&self) -> View<'_> {
         View {
             stores: &self.stores,
@@ -125,7 +125,7 @@ impl Town {
         }
     }
 
-    /// The move that the balance asks for: which region, from which store, to which.
+    /// Returns the balancer's next move as (region, source store, target store).
     pub fn next_move(&mut self) -> Option<(u64, u64, u64)> {
         let operator = self.propose();
         let found = operator.as_ref().map(|operator| {
@@ -136,13 +136,13 @@ impl Town {
             (region, place(false), place(true))
         });
         story::note(match found {
-            Some((region, from, to)) => format!("region {region} is to move from store {from} to store {to}"),
-            None => "nothing is to move".to_owned(),
+            Some((region, from, to)) => format!("the balancer moves region {region} from store {from} to store {to}"),
+            None => "the balancer moves nothing".to_owned(),
         });
         found
     }
 
-    /// The same as an operator.
+    /// Returns the balancer's next move as an operator.
     pub fn propose(&mut self) -> Option<Tested<Operator>> {
         let (operator, last_id) = call(|| {
             let mut last_id = self.last_id;
@@ -156,12 +156,12 @@ impl Town {
         operator
     }
 
-    /// Whether an operator has got this id for a new peer.
+    /// Returns whether `id` was allocated for a new peer.
     pub fn has_given_id(&self, id: u64) -> bool {
         (FIRST_ID + 1..=self.last_id).contains(&id)
     }
 
-    /// Carries a move out at once.
+    /// Completes a move immediately.
     pub fn carry_out(&mut self, (region, from, to): (u64, u64, u64)) {
         let Some(mut info) = self.known(region) else { return };
         for peer in info.region.peers.iter_mut().filter(|peer| peer.store_id == from) {
@@ -174,7 +174,8 @@ impl Town {
     }
 }
 
-/// Region `number`, with the keys of its number.
+/// Returns region `number` with `mib` MiB, peers on the stores `peers`, and a key range derived from its
+/// number.
 pub fn region(number: u64, peers: &[u64], mib: u64) -> RegionInfo {
     let key = |number: u64| format!("{number:04}").into();
     let peers: Vec<Peer> = peers.iter().map(|store| Peer::voter(number * 10 + store, *store)).collect();

@@ -1,4 +1,4 @@
-//! What is kept of some keys, as rows that can be written down in a test, and read in its story.
+//! A fixture for MVCC data: rows that tests can build and compare, and that the event log can show.
 
 use bytes::Bytes;
 use kv::codec::{decode_key, encode_key, encode_version, split_version};
@@ -11,13 +11,13 @@ use crate::unit::p1::shelf::{Shelf, Trouble};
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::{Evidence, call};
 
-/// One byte more than what fits into a record.
+/// The length of the shortest value that is too long to be inlined in a lock or write record.
 pub const LONG: usize = 256;
 
-/// Time to live of the locks here, in milliseconds.
+/// The TTL of the locks in these tests, in milliseconds.
 pub const TTL_MS: u64 = 100;
 
-/// Rows that are told.
+/// The maximum number of rows shown in a report.
 const ROWS_TOLD: usize = 24;
 
 /// One row of a column family.
@@ -27,19 +27,19 @@ pub struct Row {
     value: Vec<u8>,
 }
 
-/// What a lock, or a write record, says of a value.
+/// Returns the value to inline in a lock or write record, if it is a put of a short value.
 fn short(kind: Kind, value: &str) -> Option<Bytes> {
     (kind == Kind::Put && value.len() < LONG).then(|| Bytes::copy_from_slice(value.as_bytes()))
 }
 
-/// `key` is locked by the transaction of `start_ts`, whose primary key is `a`.
+/// Returns a lock on `key` held by the transaction `start_ts`, whose primary key is `a`.
 pub fn lock(key: &str, start_ts: u64, kind: Kind, value: &str) -> Row {
     let lock =
         Lock { primary: "a".into(), ts: start_ts, ttl_ms: TTL_MS, kind, short_value: short(kind, value) };
     Row { place: (Cf::Lock, encode_key(key.as_bytes())), value: lock.encode().to_vec() }
 }
 
-/// The same, and it lives for ever.
+/// Returns a lock on `key` whose TTL never expires.
 pub fn endless_lock(key: &str, start_ts: u64) -> Row {
     let lock = Lock {
         primary: "a".into(),
@@ -51,57 +51,58 @@ pub fn endless_lock(key: &str, start_ts: u64) -> Row {
     Row { place: (Cf::Lock, encode_key(key.as_bytes())), value: lock.encode().to_vec() }
 }
 
-/// Where the lock of `key` should be is something else.
+/// Returns an undecodable row in the place of the lock of `key`.
 pub fn no_lock(key: &str) -> Row {
     Row { place: (Cf::Lock, encode_key(key.as_bytes())), value: b"?".to_vec() }
 }
 
-/// The transaction of `start_ts` was committed at `key`, at `commit_ts`.
+/// Returns the write record of the transaction `start_ts`, committed on `key` at `commit_ts`.
 pub fn write(key: &str, commit_ts: u64, start_ts: u64, kind: Kind, value: &str) -> Row {
     let write = Write { kind, start_ts, short_value: short(kind, value) };
     Row { place: (Cf::Write, encode_version(key.as_bytes(), commit_ts)), value: write.encode().to_vec() }
 }
 
-/// A raw client has put a key among the write records of `key`, right behind where that of `commit_ts` would be.
+/// Returns a row with an invalid MVCC key, as a raw client might write it. It sorts right after the write
+/// record of `key` at `commit_ts`.
 pub fn no_version(key: &str, commit_ts: u64) -> Row {
     let mut row = write(key, commit_ts, commit_ts - 1, Kind::Put, "raw");
     row.place.1.push(b'?');
     row
 }
 
-/// The transaction of `start_ts` was rolled back at `key`.
+/// Returns the rollback record of the transaction `start_ts` on `key`.
 pub fn rollback(key: &str, start_ts: u64) -> Row {
     write(key, start_ts, start_ts, Kind::Rollback, "")
 }
 
-/// The transaction of `start_ts` has a long value for `key`.
+/// Returns the row in the default column family that holds the transaction's long value for `key`.
 pub fn long_value(key: &str, start_ts: u64, value: &str) -> Row {
     Row { place: (Cf::Default, encode_version(key.as_bytes(), start_ts)), value: value.as_bytes().to_vec() }
 }
 
-/// A value that no record holds, told from others by its first letter.
+/// Returns a value that is too long to be inlined, made of `letter`.
 pub fn long(letter: char) -> String {
     letter.to_string().repeat(LONG)
 }
 
-/// All rows that there are.
+/// The contents of all column families.
 #[derive(Clone, Debug)]
 pub struct Books(pub Table);
 
 impl Books {
-    /// With these rows.
+    /// Returns data that consists of `rows`, and adds it to the event log.
     pub fn of(rows: &[Row]) -> Books {
         let books = Books(rows.iter().cloned().map(|row| (row.place, row.value)).collect());
-        story::note(format!("there is {books}"));
+        story::note(format!("the data is: {books}"));
         books
     }
 
-    /// Reads them.
+    /// Runs `read` with an `MvccReader` on this data.
     pub fn read<T: Evidence>(&self, read: impl FnOnce(MvccReader<'_>) -> T) -> T {
         self.read_in(Trouble::None, read).0
     }
 
-    /// Reads them in trouble. Tells how many pairs came out of scans as well.
+    /// Runs `read` with an injected reader fault. Also returns the number of pairs that its scans consumed.
     pub fn read_in<T: Evidence>(
         &self,
         trouble: Trouble,
@@ -112,7 +113,7 @@ impl Books {
         (answer, shelf.taken())
     }
 
-    /// What they are after a command of the transaction of `start_ts`.
+    /// Runs `command` in the transaction `start_ts`, and returns its result and the resulting data.
     pub fn after<T: Evidence>(
         &self,
         start_ts: u64,
@@ -124,11 +125,12 @@ impl Books {
             (command(&mut txn), txn.into_modifies())
         });
         let books = Books(changed(self.0.clone(), &modifies));
-        story::note(format!("then there is {books}"));
+        story::note(format!("the data afterwards is: {books}"));
         (answer, books)
     }
 
-    /// The same for a command that may fail: then nothing is written.
+    /// Runs a fallible `command`, and returns its result and the resulting data. A failed command writes
+    /// nothing.
     pub fn run<T: Evidence>(
         &self,
         start_ts: u64,
@@ -139,13 +141,13 @@ impl Books {
         (answer, after)
     }
 
-    /// Checks that these rows are there, and no others.
+    /// Checks that the data consists of exactly `rows`.
     ///
     /// # Errors
-    /// The broken promise.
+    /// A violation of `promise`, if the data differs.
     pub fn check(&self, promise: &Promise, what: &str, rows: &[Row]) -> Check {
         let expected = Books(rows.iter().cloned().map(|row| (row.place, row.value)).collect());
-        ensure!(promise, self.0 == expected.0, "{what}: there should be {expected}, and there is {self}");
+        ensure!(promise, self.0 == expected.0, "{what}: expected {expected}, but found {self}");
         Ok(())
     }
 }
@@ -161,7 +163,7 @@ impl std::fmt::Display for Books {
                 f,
                 "{between}{}",
                 describe(*cf, key, value).unwrap_or_else(|| {
-                    format!("{}/{}={}, which is no record", cf.name(), show(key), show(value))
+                    format!("{}/{}={} (not a valid record)", cf.name(), show(key), show(value))
                 })
             )?;
         }
@@ -172,7 +174,7 @@ impl std::fmt::Display for Books {
     }
 }
 
-/// A row in words; `None` if it is none that a transaction writes.
+/// Formats a row, or returns `None` if it is not a valid MVCC row.
 fn describe(cf: Cf, key: &[u8], value: &[u8]) -> Option<String> {
     let value = Bytes::copy_from_slice(value);
     let text = |value: Option<Bytes>| value.map_or(String::new(), |value| format!(" {}", show(&value)));
@@ -191,18 +193,18 @@ fn describe(cf: Cf, key: &[u8], value: &[u8]) -> Option<String> {
     Some(format!("write {}@{ts}: {what} of {}", show(&key), write.start_ts))
 }
 
-/// What a command that succeeded has answered.
+/// Returns the result of a command that must succeed.
 ///
 /// # Errors
-/// The broken promise, if it has not.
+/// A violation of `promise`, if the command failed.
 pub fn done<T>(promise: &Promise, what: &str, answer: kv::txn::Result<T>) -> Check<T> {
-    answer.map_err(|error| promise.broken(format!("{what}, and it fails: {}", words(&error))))
+    answer.map_err(|error| promise.broken(format!("{what}; this should succeed, but fails with: {}", words(&error))))
 }
 
-/// What a command that was refused has told its client.
+/// Returns the `KeyError` of a command that must be rejected.
 ///
 /// # Errors
-/// The broken promise, if it was not refused, or not in a way that a client can make something of.
+/// A violation of `promise`, if the command succeeded or failed with another kind of error.
 pub fn refused<T: std::fmt::Debug>(
     promise: &Promise,
     what: &str,
@@ -210,12 +212,12 @@ pub fn refused<T: std::fmt::Debug>(
 ) -> Check<KeyError> {
     match answer {
         Err(kv::txn::Error::Key(error)) => Ok(*error),
-        Err(error) => Err(promise.broken(format!("{what}; the error is {error}"))),
-        Ok(answer) => Err(promise.broken(format!("{what}, and it is done: {answer:?}"))),
+        Err(error) => Err(promise.broken(format!("{what}; expected a KeyError, but got: {error}"))),
+        Ok(answer) => Err(promise.broken(format!("{what}; this should be rejected, but returns {answer:?}"))),
     }
 }
 
-/// An error in words.
+/// Formats a transaction error.
 pub fn words(error: &kv::txn::Error) -> String {
     match error {
         kv::txn::Error::Key(error) => format!("{error:?}"),

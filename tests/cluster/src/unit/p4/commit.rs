@@ -1,4 +1,4 @@
-//! The second phase of a commit.
+//! Tests of commit, the second phase of two-phase commit.
 
 use kv::txn::commands;
 use kv::txn::mvcc::Kind;
@@ -8,7 +8,7 @@ use super::books::{Books, Row, done, lock, long, long_value, refused, rollback, 
 use crate::unit::{Check, Promise, ensure, story};
 
 fn commit(books: &Books, keys: &[&'static str]) -> (String, kv::txn::Result<CommitResponse>, Books) {
-    let what = format!("the transaction of 5 commits {}, at 9", keys.join(", "));
+    let what = format!("transaction 5 commits {}, at 9", keys.join(", "));
     story::note(what.clone());
     let request = CommitRequest {
         start_version: 5,
@@ -23,17 +23,17 @@ fn commit(books: &Books, keys: &[&'static str]) -> (String, kv::txn::Result<Comm
 fn check_done(promise: &Promise, before: &[Row], keys: &[&'static str], after: &[Row]) -> Check {
     let (what, answer, books) = commit(&Books::of(before), keys);
     let answer = done(promise, &what, answer)?;
-    ensure!(promise, answer.error.is_none(), "{what}; the answer is {answer:?}");
+    ensure!(promise, answer.error.is_none(), "{what}; the response is {answer:?}");
     books.check(promise, &what, after)
 }
 
 const RECORDS: Promise = Promise::new(
     "4b-commit.md#commit",
-    "a commit puts, for each key, a write record of what its lock says in the place of the lock",
+    "a commit replaces each key's lock with a write record of the same kind and value",
     "a deletion would come back as a value, or a value be lost",
 );
 
-/// One of each kind.
+/// Commits one lock of each kind.
 pub fn commit_turns_locks_into_records() -> Check {
     let before = [
         write("b", 4, 3, Kind::Put, "old"),
@@ -60,11 +60,13 @@ pub fn commit_turns_locks_into_records() -> Check {
 
 const AGAIN: Promise = Promise::new(
     "4b-commit.md#commit",
-    "a key at which this transaction is committed already is no error, and does not keep the others from being committed",
-    "a client that got no answer asks again: it would take its own success for a failure",
+    "a key that this transaction has already committed is not an error, and the other keys are still \
+     committed",
+    "a client that retries after a lost response would mistake its successful commit for a failure",
 );
 
-/// All of them are committed; then one of three is, and somebody has locked or written it since.
+/// Repeats a commit when all keys are committed, and when one of three is and another transaction has since
+/// locked or written it.
 pub fn commit_again_changes_nothing() -> Check {
     let rows = [
         write("a", 9, 5, Kind::Put, "new"),
@@ -85,8 +87,9 @@ pub fn commit_again_changes_nothing() -> Check {
 
 const NO_LOCK: Promise = Promise::new(
     "4b-commit.md#commit",
-    "a key on which this transaction has no lock, and at which it is not committed, is an error; then none of the keys is committed",
-    "a client would be told that its write is safe, and it is nowhere",
+    "committing a key that this transaction has neither locked nor committed is an error, and then no key \
+     is committed",
+    "a client would be told that its write is committed although it does not exist",
 );
 
 fn check_refused(rows: &[Row]) -> Check<KeyError> {
@@ -96,21 +99,21 @@ fn check_refused(rows: &[Row]) -> Check<KeyError> {
     Ok(told)
 }
 
-/// Rolled back, never locked, and locked by somebody else.
+/// Commits a key that was rolled back, never locked, or locked or written by another transaction.
 pub fn commit_needs_a_lock() -> Check {
     let a = lock("a", 5, Kind::Put, "new");
     let told = check_refused(&[a.clone(), rollback("b", 5)])?;
-    ensure!(NO_LOCK, !told.abort.is_empty(), "it was rolled back at b, for good; the answer tells {told:?}");
+    ensure!(NO_LOCK, !told.abort.is_empty(), "the transaction was rolled back on b, so the error should set `abort`; it is {told:?}");
     for other in [
         None,
         Some(lock("b", 7, Kind::Put, "theirs")),
         Some(write("b", 8, 7, Kind::Put, "theirs")),
-        // Their record stands where ours would.
+        // The other transaction's record is at this transaction's commit timestamp.
         Some(write("b", 9, 7, Kind::Put, "theirs")),
     ] {
         let rows: Vec<Row> = other.into_iter().chain([a.clone()]).collect();
         let told = check_refused(&rows)?;
-        ensure!(NO_LOCK, !told.retryable.is_empty(), "it has no lock on b; the answer tells {told:?}");
+        ensure!(NO_LOCK, !told.retryable.is_empty(), "the transaction has no lock on b, so the error should set `retryable`; it is {told:?}");
     }
     Ok(())
 }

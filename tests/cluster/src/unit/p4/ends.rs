@@ -1,4 +1,4 @@
-//! Transactions that are given up, or that others bring to their end.
+//! Tests of rollback and lock resolution.
 
 use bytes::Bytes;
 use kv::txn::commands;
@@ -10,7 +10,7 @@ use super::prewrite::prewrite;
 use crate::unit::{Check, Promise, ensure, story};
 
 fn roll_back(rows: &[Row], keys: &[&'static str]) -> (String, kv::txn::Result<BatchRollbackResponse>, Books) {
-    let what = format!("the transaction of 5 is rolled back at {}", keys.join(", "));
+    let what = format!("transaction 5 is rolled back at {}", keys.join(", "));
     story::note(what.clone());
     let request = BatchRollbackRequest {
         start_version: 5,
@@ -24,18 +24,19 @@ fn roll_back(rows: &[Row], keys: &[&'static str]) -> (String, kv::txn::Result<Ba
 fn check_done(promise: &Promise, rows: &[Row], keys: &[&'static str], expected: &[Row]) -> Check {
     let (what, answer, after) = roll_back(rows, keys);
     let answer = done(promise, &what, answer)?;
-    ensure!(promise, answer.error.is_none(), "{what}; the answer is {answer:?}");
+    ensure!(promise, answer.error.is_none(), "{what}; the response is {answer:?}");
     after.check(promise, &what, expected)
 }
 
 const RECORD: Promise = Promise::new(
     "4c-recovery.md#rollback",
-    "of a transaction that is rolled back at a key, nothing stays but a record that says so, also if it had never locked the key; what \
-     others have there is not touched",
-    "a prewrite that is late would lock the key for a client that has long gone, or be committed after all",
+    "a rollback leaves only a rollback record of the transaction on each key, even on keys that it never \
+     locked, and does not touch other transactions' records",
+    "a late prewrite would lock the key for a client that has given up, or even be committed",
 );
 
-/// With a short value, a long one, a deletion, without a lock, with somebody else's; and where somebody's commit stands in its place.
+/// Rolls back keys with a short value, a long value, a deletion, no lock, another transaction's lock, and
+/// another transaction's commit at the same timestamp.
 pub fn rollback_leaves_a_record() -> Check {
     let others = [
         write("a", 4, 3, Kind::Put, "old"),
@@ -63,10 +64,11 @@ pub fn rollback_leaves_a_record() -> Check {
 const COMMITTED: Promise = Promise::new(
     "4c-recovery.md#rollback",
     "a transaction that is committed at one of the keys cannot be rolled back: it is an error, and nothing changes",
-    "half of a transaction that others have seen would disappear",
+    "half of a transaction that other clients have seen would disappear",
 );
 
-/// One of three keys is committed; then somebody else's rollback stands there as well.
+/// Rolls back three keys of which one is committed, with and without another transaction's later rollback
+/// record.
 pub fn committed_transactions_stay() -> Check {
     let [put, locked] = [write("b", 9, 5, Kind::Put, "x"), write("b", 9, 5, Kind::Lock, "")];
     for (committed, since) in [(put.clone(), None), (put, Some(rollback("b", 12))), (locked, None)] {
@@ -76,7 +78,7 @@ pub fn committed_transactions_stay() -> Check {
         ensure!(
             COMMITTED,
             !told.abort.is_empty(),
-            "it is committed at b, for good; the answer tells {told:?}"
+            "the transaction is committed on b, so the error should set `abort`; it is {told:?}"
         );
         after.check(&COMMITTED, &what, &rows)?;
     }
@@ -85,11 +87,11 @@ pub fn committed_transactions_stay() -> Check {
 
 const LATE: Promise = Promise::new(
     "4c-recovery.md#rollback",
-    "a prewrite that arrives after its transaction was rolled back is refused",
+    "a prewrite that arrives after its transaction was rolled back is rejected",
     "the lock of a client that has given up would stay",
 );
 
-/// The messages have changed places.
+/// Delivers a rollback before the prewrite of the same transaction.
 pub fn late_prewrites_are_refused() -> Check {
     let rows = [write("a", 4, 3, Kind::Put, "old")];
     let (what, answer, after) = roll_back(&rows, &["a"]);
@@ -98,26 +100,27 @@ pub fn late_prewrites_are_refused() -> Check {
     ensure!(
         LATE,
         answer.errors.len() == 1,
-        "it was rolled back at a, and the prewrite is answered {answer:?}"
+        "the transaction was rolled back on a, so the prewrite should return one error; it returns {answer:?}"
     );
-    ensure!(LATE, then.0 == after.0, "the late prewrite was refused, and has left {then}");
+    ensure!(LATE, then.0 == after.0, "the rejected prewrite changed the data to {then}");
     let (answer, _) = prewrite(&LATE, &after, 7, &[(Op::Put, "a", "another")])?;
     ensure!(
         LATE,
         answer.errors.is_empty(),
-        "a later transaction has nothing in its way; the answer is {answer:?}"
+        "a later transaction's prewrite should succeed, but returns {answer:?}"
     );
     Ok(())
 }
 
 const RESOLVE: Promise = Promise::new(
     "4c-recovery.md#resolve",
-    "the locks of a transaction go as its primary key has decided: all become write records at its commit timestamp, or rollback records; \
-     what it has not locked, and what others have, is not touched",
+    "resolving a transaction's locks follows its primary key: all become write records at the commit \
+     timestamp, or all become rollback records; other keys and other transactions' locks are not touched",
     "a transaction would be committed at one key and rolled back at another",
 );
 
-/// Committed and rolled back, among keys that are resolved already or belong to others.
+/// Resolves locks as committed and as rolled back, among keys that are already resolved or locked by other
+/// transactions.
 pub fn locks_go_as_the_primary_has_decided() -> Check {
     let others = [
         write("b", 4, 3, Kind::Put, "old"),
@@ -141,7 +144,7 @@ pub fn locks_go_as_the_primary_has_decided() -> Check {
     ];
     let rolled_back = ["a", "b", "c", "h"].map(|key| rollback(key, 5));
     for (commit_ts, ends) in [(9, &committed[..]), (0, &rolled_back[..])] {
-        let what = format!("the transaction of 5 has ended at {commit_ts}, and its locks are resolved");
+        let what = format!("the locks of transaction 5 are resolved with commit timestamp {commit_ts} (0 means rollback)");
         story::note(what.clone());
         let rows: Vec<Row> = others.iter().chain(&own).cloned().collect();
         let keys = ["g", "a", "d", "b", "e", "f", "c", "h"].map(Bytes::from);

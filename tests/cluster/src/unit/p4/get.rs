@@ -1,4 +1,4 @@
-//! Reads of one key.
+//! Tests of transactional reads of one key.
 
 use kv::txn::commands;
 use kv::txn::mvcc::Kind;
@@ -14,7 +14,7 @@ const SNAPSHOT: Promise = Promise::new(
     "two reads of one transaction would see two different moments",
 );
 
-/// Before, at and after a commit.
+/// Reads before, at and after a commit timestamp.
 pub fn get_sees_its_snapshot() -> Check {
     let books = Books::of(&[write("k", 12, 10, Kind::Put, "one"), write("k", 22, 20, Kind::Delete, "")]);
     for (ts, expected) in [(11, None), (12, Some("one")), (21, Some("one")), (22, None)] {
@@ -25,27 +25,28 @@ pub fn get_sees_its_snapshot() -> Check {
     }
     let empty = Books::of(&[write("k", 12, 10, Kind::Put, "")]);
     let found = done(&SNAPSHOT, "k is read", empty.read(|reader| commands::get(reader, b"k", 20)))?;
-    ensure!(SNAPSHOT, found.as_deref() == Some(b""), "an empty value is one; k is read as {found:?}");
+    ensure!(SNAPSHOT, found.as_deref() == Some(b""), "k has an empty value, but is read as {found:?}");
     let (answer, _) = books.read_in(Trouble::Region, |reader| commands::get(reader, b"k", 30));
     let told = answer == Err(kv::txn::Error::Storage(elsewhere()));
-    ensure!(SNAPSHOT, told, "the key is in another region, and the answer is {answer:?}");
+    ensure!(SNAPSHOT, told, "the key is in another region, and the response is {answer:?}");
     Ok(())
 }
 
 const WAITS: Promise = Promise::new(
     "4b-commit.md#get",
-    "a read is refused while the key is locked by a transaction that began at its timestamp or before; the answer tells of that lock",
-    "that transaction may be committed before the read's timestamp still: what was read would not be what was there",
+    "a read is rejected while the key is locked by a transaction that started at or before the read's \
+     timestamp, and the error describes the lock",
+    "that transaction may still commit before the read's timestamp, so the read would miss its write",
 );
 
-/// Locks of earlier and later transactions.
+/// Reads a key that is locked by an earlier or a later transaction.
 pub fn get_waits_for_earlier_locks() -> Check {
     let before = write("k", 12, 10, Kind::Put, "one");
     for (kind, value) in [(Kind::Put, "two"), (Kind::Delete, "")] {
         let books = Books::of(&[before.clone(), lock("k", 20, kind, value)]);
         for ts in [20, 21, u64::MAX] {
             let answer = books.read(|reader| commands::get(reader, b"k", ts));
-            let what = format!("k is locked by the transaction of 20, and read at {ts}");
+            let what = format!("k is locked by transaction 20, and read at {ts}");
             let told = refused(&WAITS, &what, answer)?.locked;
             let expected = LockInfo {
                 primary_lock: "a".into(),
@@ -55,13 +56,13 @@ pub fn get_waits_for_earlier_locks() -> Check {
                 txn_size: 0,
                 lock_type: if kind == Kind::Put { Op::Put } else { Op::Del }.into(),
             };
-            ensure!(WAITS, told.as_ref() == Some(&expected), "{what}; the answer tells of {told:?}");
+            ensure!(WAITS, told.as_ref() == Some(&expected), "{what}; the error describes the lock as {told:?}");
         }
         let found = done(&WAITS, "k is read at 19", books.read(|reader| commands::get(reader, b"k", 19)))?;
         ensure!(
             WAITS,
             found.as_deref() == Some(b"one"),
-            "k at 19 is one, whatever begins later; it is {found:?}"
+            "the lock is newer than timestamp 19, so k should be \"one\"; it is {found:?}"
         );
     }
     let answer = Books::of(&[lock("a", 20, Kind::Put, "x")]).read(|reader| commands::get(reader, b"a", 30));
@@ -69,13 +70,13 @@ pub fn get_waits_for_earlier_locks() -> Check {
     let books = Books::of(&[before, lock("k", 20, Kind::Lock, "")]);
     let found = done(
         &WAITS,
-        "k is locked, and will not change",
+        "k has a lock of kind Lock, which does not block reads",
         books.read(|reader| commands::get(reader, b"k", 30)),
     )?;
     ensure!(
         WAITS,
         found.as_deref() == Some(b"one"),
-        "k is locked, and will not change; it is read as {found:?}"
+        "k has a lock of kind Lock and should be \"one\"; it is read as {found:?}"
     );
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What a key was at a timestamp, and what has become of a transaction there.
+//! Tests of MVCC reads: a key's value at a timestamp, and a transaction's outcome on a key.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,12 @@ use crate::unit::{Check, Promise, ensure};
 
 const VALUE: Promise = Promise::new(
     "4a-mvcc.md#reading",
-    "the value of a key at a timestamp is what the newest transaction has made of it that was committed at that timestamp or before",
+    "a key's value at a timestamp is the one written by the newest transaction that committed at or before \
+     that timestamp",
     "a transaction would see the future, or miss what was committed before it began",
 );
 
-/// All kinds of records.
+/// Returns a history of the key `k` with every kind of record.
 fn a_history() -> Vec<Row> {
     vec![
         write("k", 12, 10, Kind::Put, "one"),
@@ -33,21 +34,21 @@ fn a_history() -> Vec<Row> {
     ]
 }
 
-/// Each moment of a history with all kinds of records in it.
+/// Reads at each interesting timestamp of a history with every kind of record.
 pub fn value_by_the_table() -> Check {
     let books = Books::of(&a_history());
     let two = long('t');
     let table = [
         (11, None, "nothing was committed yet"),
-        (12, Some("one"), "committed at this very timestamp"),
-        (21, Some("one"), "the next one had begun, and was not committed"),
-        (22, Some(two.as_str()), "a long value, which stands at the start timestamp"),
+        (12, Some("one"), "the put was committed at exactly this timestamp"),
+        (21, Some("one"), "the next transaction had started but not committed"),
+        (22, Some(two.as_str()), "the value is long, and stored under the start timestamp"),
         (32, None, "it was removed"),
         (41, None, "it was still removed"),
         (42, Some("four"), "it was put again"),
-        (50, Some("four"), "a transaction that was rolled back has changed nothing"),
-        (62, Some("four"), "one that has only locked the key has changed nothing"),
-        (u64::MAX, Some("four"), "whatever is locked now"),
+        (50, Some("four"), "a rolled-back transaction changes nothing"),
+        (62, Some("four"), "a transaction that only locked the key changes nothing"),
+        (u64::MAX, Some("four"), "the current lock does not affect the value"),
     ];
     for (ts, expected, why) in table {
         let found = books.read(|reader| reader.get_value(b"k", ts));
@@ -67,13 +68,13 @@ pub fn value_by_the_table() -> Check {
     rows.extend((10..300).map(|start_ts| rollback("l", start_ts)));
     let books = Books::of(&rows);
     for (key, expected, why) in
-        [("k", "", "an empty value is one"), ("l", "old", "behind it, 290 transactions were rolled back")]
+        [("k", "", "the value is empty"), ("l", "old", "290 later writes were rolled back")]
     {
         let found = books.read(|reader| reader.get_value(key.as_bytes(), 1000));
         ensure!(
             VALUE,
             found == Ok(Some(expected.into())),
-            "{key}: {why}; it is {expected:?}, and read as {found:?}"
+            "{key}: {why}; it should be {expected:?}, but is read as {found:?}"
         );
     }
     Ok(())
@@ -81,11 +82,11 @@ pub fn value_by_the_table() -> Check {
 
 const NEIGHBOURS: Promise = Promise::new(
     "4a-mvcc.md#reading",
-    "records of other keys do not count, however near they stand",
+    "records of other keys are ignored, even if they are adjacent",
     "a key that was never written would have its neighbour's value",
 );
 
-/// Keys in front, behind, and with the same beginning.
+/// Reads unwritten keys next to keys that sort before them, after them, or share their prefix.
 pub fn neighbours_do_not_count() -> Check {
     let rows: Vec<Row> = ["j", "k\u{0}", "kk", "l", "a key of more than eight bytes"]
         .iter()
@@ -106,11 +107,11 @@ pub fn neighbours_do_not_count() -> Check {
 
 const NEWEST: Promise = Promise::new(
     "4a-mvcc.md#records",
-    "the most recent write record of a key is the one with the highest timestamp, whatever it says",
-    "a transaction would overwrite what was committed after it began, or go on after it was rolled back",
+    "the most recent write record of a key is the one with the highest timestamp, of any kind",
+    "a transaction would overwrite a write committed after it started, or continue after it was rolled back",
 );
 
-/// Puts, deletions and rollbacks count alike.
+/// Checks that puts, deletions, locks and rollbacks all count as writes.
 pub fn most_recent_write_is_the_newest() -> Check {
     for (rows, expected) in [
         (vec![], None),
@@ -124,18 +125,19 @@ pub fn most_recent_write_is_the_newest() -> Check {
         let right = found
             .as_ref()
             .is_ok_and(|found| found.as_ref().map(|(ts, write)| (*ts, write.start_ts)) == expected);
-        ensure!(NEWEST, right, "it should stand at, and be of, {expected:?}; it is {found:?}");
+        ensure!(NEWEST, right, "the record's (timestamp, start_ts) should be {expected:?}; found {found:?}");
     }
     Ok(())
 }
 
 const CURRENT: Promise = Promise::new(
     "4a-mvcc.md#records",
-    "what has become of a transaction at a key is told by the write record with its start timestamp, wherever that stands",
+    "a transaction's outcome on a key is given by the write record with its start timestamp, however many \
+     newer records there are",
     "a transaction that is committed would look like one that is not, and be rolled back",
 );
 
-/// Found behind newer ones, and not taken for another's.
+/// Looks up records that lie under newer ones, and start timestamps that have no record.
 pub fn current_write_by_the_table() -> Check {
     let hours_later = at_ms(10_000_000);
     let books = Books::of(&[
@@ -162,20 +164,20 @@ pub fn current_write_by_the_table() -> Check {
         let found = books.read(|reader| reader.current_write(b"k", start_ts));
         let right =
             found.as_ref().is_ok_and(|found| found.as_ref().map(|(ts, write)| (*ts, write.kind)) == expected);
-        ensure!(CURRENT, right, "of the transaction of {start_ts} there is {expected:?}; found is {found:?}");
+        ensure!(CURRENT, right, "the record (timestamp, kind) of transaction {start_ts} should be {expected:?}; found {found:?}");
     }
     Ok(())
 }
 
 const LAZY: Promise = Promise::new(
     "4a-mvcc.md#reading",
-    "write records are read from the newest that may count on, and no more of them than are needed",
+    "write records are read starting at the newest one that can matter, and no further than necessary",
     "a key that is written often would be slower to read with every write",
 );
 
-/// A key with a thousand versions.
+/// Counts the records read from a key with about a thousand versions.
 pub fn reads_what_it_needs() -> Check {
-    /// Some look one record ahead.
+    /// The extra records allowed for implementations that read ahead.
     const SLACK: usize = 2;
     let rows: Vec<Row> = (1..1000).map(|n| write("k", 10 * n + 5, 10 * n, Kind::Put, "x")).collect();
     let all = Books::of(&rows);
@@ -184,24 +186,24 @@ pub fn reads_what_it_needs() -> Check {
     let (_, taken) = all.read_in(Trouble::None, |reader| reader.most_recent_write(b"k"));
     ensure!(LAZY, taken <= 1 + SLACK, "of 999 versions, {taken} were read for the newest");
     let (_, taken) = all.read_in(Trouble::None, |reader| reader.current_write(b"k", 9980));
-    ensure!(LAZY, taken <= 2 + SLACK, "the record stands second of 999, and {taken} were read");
+    ensure!(LAZY, taken <= 2 + SLACK, "the record is the second newest of 999, but {taken} were read");
     let (found, taken) = all.read_in(Trouble::None, |reader| reader.current_write(b"k", 9987));
     let nobody = found == Ok(None);
     ensure!(
         LAZY,
         nobody && taken <= 2 + SLACK,
-        "nobody began at 9987, and {taken} records were read to know that"
+        "no transaction started at 9987, and {taken} records were read to find that out"
     );
     Ok(())
 }
 
 const ANY: Promise = Promise::new(
     "4a-mvcc.md#reading",
-    "whatever was written in whatever order, each timestamp shows what was committed up to it",
-    "this is what a snapshot is",
+    "for any history, a read at a timestamp sees exactly what was committed up to it",
+    "snapshot reads depend on this",
 );
 
-/// Random histories of a few keys that resemble each other, compared with a plain list of what was committed when.
+/// Compares reads of random histories of similar keys with a simple model.
 pub fn any_history_is_read_as_it_was() -> Check {
     let mut dice = Dice::new(0x4a, 1);
     for _ in 0..60 {

@@ -1,11 +1,11 @@
-//! Part 4, transactions: what is kept of a key, and the commands that change it.
+//! Unit tests of part 4: MVCC storage and the transaction commands.
 //!
-//! | module | part | what |
+//! | module | part | contents |
 //! |---|---|---|
-//! | [`books`] | | records in words, and what a command makes of them |
+//! | [`books`] | | the fixture that builds, formats and compares MVCC rows |
 //! | [`records`], [`history`] | 4a | locks, values and write records |
-//! | [`get`], [`prewrite`], [`commit`], [`whole`] | 4b | a transaction that is committed |
-//! | [`scan`], [`status`], [`ends`] | 4c | ranges, and transactions that somebody else brings to their end |
+//! | [`get`], [`prewrite`], [`commit`], [`whole`] | 4b | reads and two-phase commit |
+//! | [`scan`], [`status`], [`ends`] | 4c | scans, status checks, rollback and lock resolution |
 
 pub mod books;
 pub mod commit;

@@ -1,4 +1,4 @@
-//! The first phase of a commit.
+//! Tests of prewrite, the first phase of two-phase commit.
 
 use bytes::Bytes;
 use kv::txn::commands;
@@ -9,7 +9,7 @@ use super::books::{Books, Row, TTL_MS, done, lock, long, long_value, rollback, w
 use crate::unit::p1::shelf::Trouble;
 use crate::unit::{Check, Promise, ensure, story};
 
-/// Of the transaction of `start_ts`, whose primary key is `a`.
+/// Returns a prewrite request of the transaction `start_ts`, whose primary key is `a`.
 pub fn request(start_ts: u64, mutations: &[(Op, &str, &str)]) -> PrewriteRequest {
     let mutation = |(op, key, value): &(Op, &str, &str)| Mutation {
         op: (*op).into(),
@@ -25,7 +25,7 @@ pub fn request(start_ts: u64, mutations: &[(Op, &str, &str)]) -> PrewriteRequest
     }
 }
 
-/// Prewrites, and tells what there is then.
+/// Runs a prewrite, and returns its response and the resulting data.
 pub fn prewrite(
     promise: &Promise,
     books: &Books,
@@ -33,7 +33,7 @@ pub fn prewrite(
     mutations: &[(Op, &str, &str)],
 ) -> Check<(PrewriteResponse, Books)> {
     let named: Vec<String> = mutations.iter().map(|(op, key, _)| format!("{op:?} {key}")).collect();
-    let what = format!("the transaction of {start_ts} prewrites {}", named.join(", "));
+    let what = format!("transaction {start_ts} prewrites {}", named.join(", "));
     story::note(what.clone());
     let request = request(start_ts, mutations);
     let (answer, after) = books.run(start_ts, |txn| commands::prewrite(txn, &request));
@@ -42,11 +42,12 @@ pub fn prewrite(
 
 const LOCKS: Promise = Promise::new(
     "4b-commit.md#prewrite",
-    "a prewrite locks every key, with what is to become of it: short values stand in the lock, long ones in `default`",
+    "a prewrite locks every key and records its mutation: short values are inlined in the lock, and long \
+     ones are stored in `default`",
     "the commit would have nothing to write, or other transactions would write the same key meanwhile",
 );
 
-/// One of each kind.
+/// Prewrites one mutation of each kind.
 pub fn prewrite_locks_every_key() -> Check {
     let before = write("b", 4, 3, Kind::Put, "old");
     let edge = "e".repeat(255);
@@ -59,7 +60,7 @@ pub fn prewrite_locks_every_key() -> Check {
         (Op::Put, "f", ""),
     ];
     let (answer, after) = prewrite(&LOCKS, &Books::of(std::slice::from_ref(&before)), 5, &mutations)?;
-    ensure!(LOCKS, answer.errors.is_empty(), "nothing is in the way, and the answer is {answer:?}");
+    ensure!(LOCKS, answer.errors.is_empty(), "there is no conflict, but the response is {answer:?}");
     let rows = [
         before,
         lock("a", 5, Kind::Put, "new"),
@@ -76,7 +77,7 @@ pub fn prewrite_locks_every_key() -> Check {
         ensure!(
             LOCKS,
             !told.abort.is_empty(),
-            "{op:?} is nothing that can be prewritten; the answer tells {told:?}"
+            "{op:?} is not a valid prewrite operation, so the error should set `abort`; it is {told:?}"
         );
     }
     Ok(())
@@ -84,21 +85,21 @@ pub fn prewrite_locks_every_key() -> Check {
 
 const AGAIN: Promise = Promise::new(
     "4b-commit.md#prewrite",
-    "a key that this transaction has locked already is left as it is, and is no error",
-    "a client that got no answer asks again: its transaction would be in its own way",
+    "a key that this transaction has already locked is left unchanged, and is not an error",
+    "a client that retries after a lost response would conflict with its own locks",
 );
 
-/// The answer got lost.
+/// Repeats a prewrite, as a client does after a lost response.
 pub fn prewrite_again_changes_nothing() -> Check {
     let rows = [lock("a", 5, Kind::Put, "new"), lock("b", 5, Kind::Delete, "")];
     let mutations = [(Op::Put, "a", "new"), (Op::Del, "b", ""), (Op::Put, "c", "new")];
     let (answer, after) = prewrite(&AGAIN, &Books::of(&rows), 5, &mutations)?;
-    ensure!(AGAIN, answer.errors.is_empty(), "its own locks are in its way: {answer:?}");
+    ensure!(AGAIN, answer.errors.is_empty(), "the prewrite conflicts with its own locks: {answer:?}");
     let [a, b] = rows;
     after.check(&AGAIN, "two of three keys were locked already", &[a, b, lock("c", 5, Kind::Put, "new")])
 }
 
-/// All that can be prewritten.
+/// All valid prewrite operations.
 const OPERATIONS: [Op; 5] = [Op::Put, Op::Del, Op::Lock, Op::Insert, Op::CheckNotExists];
 
 const FOREIGN: Promise = Promise::new(
@@ -107,7 +108,7 @@ const FOREIGN: Promise = Promise::new(
     "that transaction would lose its lock, and be committed without this key",
 );
 
-/// Checks that one key alone stands in the way, and that nothing was written.
+/// Checks that a prewrite fails on exactly one key and writes nothing. Returns that key's error.
 fn check_refused(
     promise: &Promise,
     rows: &[Row],
@@ -116,12 +117,12 @@ fn check_refused(
 ) -> Check<KeyError> {
     let (answer, after) = prewrite(promise, &Books::of(rows), start_ts, mutations)?;
     let count = answer.errors.len();
-    ensure!(promise, count == 1, "one key is in the way, and the answer names {count}: {answer:?}");
-    after.check(promise, "the prewrite was refused", rows)?;
+    ensure!(promise, count == 1, "one key should fail, but the response has {count} errors: {answer:?}");
+    after.check(promise, "the prewrite was rejected", rows)?;
     Ok(answer.errors.into_iter().next().expect("there is one"))
 }
 
-/// Of an earlier and of a later transaction.
+/// Prewrites a key that an earlier or a later transaction has locked.
 pub fn prewrite_respects_foreign_locks() -> Check {
     for (theirs, op) in [3, 9].into_iter().flat_map(|theirs| OPERATIONS.map(|op| (theirs, op))) {
         let rows = [lock("a", theirs, Kind::Put, "theirs")];
@@ -130,7 +131,7 @@ pub fn prewrite_respects_foreign_locks() -> Check {
         ensure!(
             FOREIGN,
             named,
-            "{op:?}: a is locked by the transaction of {theirs}; the answer tells {told:?}"
+            "{op:?}: a is locked by transaction {theirs}; the error is {told:?}"
         );
     }
     Ok(())
@@ -138,16 +139,17 @@ pub fn prewrite_respects_foreign_locks() -> Check {
 
 const CONFLICT: Promise = Promise::new(
     "4b-commit.md#prewrite",
-    "a key that was written since this transaction began is a conflict; so is one at which this transaction was rolled back",
-    "what the other one has written would be overwritten by somebody who has not seen it: a lost update",
+    "a key that was written after this transaction started is a write conflict, and so is a key on which \
+     this transaction was rolled back",
+    "the other write would be overwritten by a transaction that has not seen it: a lost update",
 );
 
-/// Records before, at and after the start.
+/// Prewrites a key with write records before, at and after the start timestamp.
 pub fn prewrite_meets_what_was_written_since() -> Check {
     let put = [(Op::Put, "b", "ours")];
     for (row, theirs) in [
         (write("b", 9, 7, Kind::Put, "theirs"), (7, 9)),
-        // It began earlier, and was committed later.
+        // The other transaction started earlier and committed later.
         (write("b", 9, 3, Kind::Delete, ""), (3, 9)),
         (write("b", 9, 7, Kind::Lock, ""), (7, 9)),
         (rollback("b", 5), (5, 5)),
@@ -161,66 +163,67 @@ pub fn prewrite_meets_what_was_written_since() -> Check {
         ensure!(
             CONFLICT,
             named,
-            "b was written by the transaction of {theirs:?}, and a is the primary key; the answer tells {told:?}"
+            "b was written by the transaction with (start_ts, commit_ts) {theirs:?}, and a is the primary \
+             key; the error is {told:?}"
         );
     }
     for op in OPERATIONS {
         let since = [write("b", 9, 7, Kind::Delete, "")];
         let told = check_refused(&CONFLICT, &since, 5, &[(op, "b", "ours")])?;
-        ensure!(CONFLICT, told.conflict.is_some(), "{op:?}: b was removed at 9; the answer tells {told:?}");
+        ensure!(CONFLICT, told.conflict.is_some(), "{op:?}: b was removed at 9; the error is {told:?}");
     }
     let rows = [write("b", 4, 3, Kind::Put, "old"), rollback("b", 2)];
     let (answer, _) = prewrite(&CONFLICT, &Books::of(&rows), 5, &put)?;
-    ensure!(CONFLICT, answer.errors.is_empty(), "b was written before 5, and the answer is {answer:?}");
+    ensure!(CONFLICT, answer.errors.is_empty(), "b was written before 5, and the response is {answer:?}");
     Ok(())
 }
 
 const WHOLE: Promise = Promise::new(
     "4b-commit.md#prewrite",
-    "if anything stands in the way of one key, none is locked, and the answer names all that stands in the way",
-    "the client begins anew, with another timestamp: locks that it has left behind would be in everybody's way",
+    "if any key fails, no key is locked, and the response has an error forevery failed key",
+    "the client restarts with a new timestamp, and the locks left behind would block other transactions",
 );
 
-/// Two of four keys are in the way.
+/// Prewrites four keys, of which two conflict.
 pub fn prewrite_locks_all_or_none() -> Check {
     let rows = [lock("b", 3, Kind::Put, "theirs"), write("d", 9, 7, Kind::Put, "theirs")];
     let long = long('c');
     let mutations = [(Op::Put, "a", "1"), (Op::Put, "b", "2"), (Op::Put, "c", &long), (Op::Put, "d", "4")];
     let (answer, after) = prewrite(&WHOLE, &Books::of(&rows), 5, &mutations)?;
-    after.check(&WHOLE, "two of four keys are in the way", &rows)?;
+    after.check(&WHOLE, "two of four keys conflict", &rows)?;
     let errors = &answer.errors;
     let (locked, conflicts) = (
         errors.iter().filter(|error| error.locked.is_some()).count(),
         errors.iter().filter(|error| error.conflict.is_some()).count(),
     );
     let right = (errors.len(), locked, conflicts) == (2, 1, 1);
-    ensure!(WHOLE, right, "b is locked, d was written meanwhile; the answer tells {errors:?}");
+    ensure!(WHOLE, right, "b is locked, d was written meanwhile; the error is {errors:?}");
     let request = request(5, &mutations);
     let (answer, _) = Books::of(&[])
         .read_in(Trouble::Region, |reader| commands::prewrite(&mut MvccTxn::new(reader, 5), &request));
-    ensure!(WHOLE, answer.is_err(), "the keys are in another region, and the answer is {answer:?}");
+    ensure!(WHOLE, answer.is_err(), "the keys are in another region, and the response is {answer:?}");
     Ok(())
 }
 
 const INSERT: Promise = Promise::new(
     "4b-commit.md#prewrite",
-    "an insertion, or a check that a key does not exist, is refused if the key has a value; the check locks nothing",
+    "an insertion, or a check that a key does not exist, is rejected if the key has a value; the check locks nothing",
     "a user name would be given away twice",
 );
 
-/// Keys with a value, without one, and with one no more.
+/// Inserts keys that have a value, never had one, or were deleted.
 pub fn insert_needs_an_absent_key() -> Check {
     let rows = [write("a", 3, 2, Kind::Put, "there"), rollback("a", 4), write("b", 4, 3, Kind::Delete, "")];
     for op in [Op::Insert, Op::CheckNotExists] {
         let told = check_refused(&INSERT, &rows, 5, &[(op, "a", "x"), (op, "b", "x")])?;
         let named = told.already_exist.as_ref().is_some_and(|found| found.key == "a");
-        ensure!(INSERT, named, "{op:?}: a has a value, and the answer tells {told:?}");
+        ensure!(INSERT, named, "{op:?}: a has a value, and the error is {told:?}");
     }
     let much = long('d');
     let mutations = [(Op::Insert, "b", "x"), (Op::CheckNotExists, "c", ""), (Op::Insert, "d", &much)];
     let (answer, after) = prewrite(&INSERT, &Books::of(&rows), 5, &mutations)?;
-    ensure!(INSERT, answer.errors.is_empty(), "b, c and d have no value, and the answer is {answer:?}");
+    ensure!(INSERT, answer.errors.is_empty(), "b, c and d have no value, and the response is {answer:?}");
     let locks = [lock("b", 5, Kind::Put, "x"), lock("d", 5, Kind::Put, &much), long_value("d", 5, &much)];
     let all: Vec<Row> = rows.into_iter().chain(locks).collect();
-    after.check(&INSERT, "b and d are inserted, and c is only looked at", &all)
+    after.check(&INSERT, "b and d are inserted, and c is only checked", &all)
 }

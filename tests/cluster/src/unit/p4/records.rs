@@ -1,4 +1,4 @@
-//! Locks, values and write records: where they are put, and how they are found again.
+//! Tests of where locks, values and write records are stored, and of reading them back.
 
 use kv::txn::mvcc::{Kind, Lock, Write};
 
@@ -8,7 +8,7 @@ use crate::unit::{Check, Promise, ensure};
 
 const LOCKS: Promise = Promise::new(
     "4a-mvcc.md#locks",
-    "a key has one lock at most; it stands in `lock`, under the encoded key, and is found there",
+    "a key has at most one lock, which is stored in `lock` under the encoded key",
     "a second transaction would not see that the key is about to be written",
 );
 
@@ -16,7 +16,7 @@ fn a_lock(ts: u64) -> Lock {
     Lock { primary: "a".into(), ts, ttl_ms: TTL_MS, kind: Kind::Put, short_value: Some("x".into()) }
 }
 
-/// Put, found, and nowhere else.
+/// Writes a lock, and checks that it is found under its key and no other.
 pub fn locks_are_found_again() -> Check {
     for key in ["a", "a key that is longer than eight bytes", "\u{0}"] {
         let ((), books) = Books::of(&[]).after(5, |txn| txn.put_lock(key.as_bytes(), &a_lock(5)));
@@ -30,7 +30,7 @@ pub fn locks_are_found_again() -> Check {
     Ok(())
 }
 
-/// A new lock takes the place of the old one, and goes whoever has put it.
+/// Checks that a new lock replaces the old one, and that deleting a lock affects only its key.
 pub fn a_key_has_one_lock() -> Check {
     let books = Books::of(&[lock("a", 5, Kind::Delete, ""), lock("b", 5, Kind::Put, "x")]);
     let ((), after) = books.after(7, |txn| txn.put_lock(b"a", &a_lock(7)));
@@ -42,37 +42,38 @@ pub fn a_key_has_one_lock() -> Check {
 
 const VALUES: Promise = Promise::new(
     "4a-mvcc.md#values",
-    "a value stands in `default`, under the encoded key and the start timestamp of its transaction",
-    "two versions would overwrite each other, or the write record, which names the start timestamp, would lead nowhere",
+    "a value is stored in `default`, under the encoded key and its transaction's start timestamp",
+    "two versions would overwrite each other, or the value could not be found from the write record's \
+     start timestamp",
 );
 
-/// Put and removed, beside those of other transactions.
+/// Puts and deletes a value next to those of other transactions.
 pub fn values_stand_at_the_start() -> Check {
     let others = [long_value("a", 3, &long('x')), long_value("b", 5, &long('y'))];
     let ((), after) = Books::of(&others).after(5, |txn| txn.put_value(b"a", long('z').into()));
     let [x, y] = others.clone();
     after.check(
         &VALUES,
-        "the transaction of 5 has put a value for a",
+        "transaction 5 has put a value for a",
         &[x, y, long_value("a", 5, &long('z'))],
     )?;
     let ((), after) = after.after(5, |txn| txn.delete_value(b"a"));
-    after.check(&VALUES, "it has removed it again", &others)
+    after.check(&VALUES, "transaction 5 has deleted its value again", &others)
 }
 
 const WRITES: Promise = Promise::new(
     "4a-mvcc.md#writes",
-    "a write record stands in `write`, under the encoded key and the timestamp that it is given",
-    "readers look for it by its commit timestamp: at any other they see the key too early, too late, or never",
+    "a write record is stored in `write`, under the encoded key and the given timestamp",
+    "readers look it up by commit timestamp, and would otherwise see the write too early, too late, or never",
 );
 
-/// At the commit timestamp, not at the start.
+/// Checks that a write record is stored at the commit timestamp, not the start timestamp.
 pub fn writes_stand_at_their_timestamp() -> Check {
     let before = [write("a", 4, 3, Kind::Put, "x")];
     let record = Write { kind: Kind::Delete, start_ts: 5, short_value: None };
     let ((), after) = Books::of(&before).after(5, |txn| txn.put_write(b"a", 9, &record));
     let [x] = before;
-    after.check(&WRITES, "the transaction of 5 has removed a, at 9", &[x, write("a", 9, 5, Kind::Delete, "")])
+    after.check(&WRITES, "transaction 5 has removed a, at 9", &[x, write("a", 9, 5, Kind::Delete, "")])
 }
 
 const ERRORS: Promise = Promise::new(
@@ -81,7 +82,7 @@ const ERRORS: Promise = Promise::new(
     "a key that is in another region, or on a damaged disk, would look like one that was never written",
 );
 
-/// The region is elsewhere, or a block is damaged.
+/// Injects region errors and corrupt records, and checks that every read reports them.
 pub fn errors_are_passed_on() -> Check {
     let books = Books::of(&[lock("a", 9, Kind::Put, "x"), write("a", 4, 3, Kind::Put, "x")]);
     let (found, _) = books.read_in(Trouble::Region, |reader| {
@@ -93,7 +94,7 @@ pub fn errors_are_passed_on() -> Check {
         ]
     });
     let passed_on = found.iter().all(|error| *error == Some(elsewhere()));
-    ensure!(ERRORS, passed_on, "the region is elsewhere, and the answers are {found:?}");
+    ensure!(ERRORS, passed_on, "the reader returns a region error, but the results are {found:?}");
     let (found, _) = books.read_in(Trouble::Corrupt(0), |reader| reader.get_value(b"a", 5));
     ensure!(ERRORS, found.is_err(), "a write record is damaged, and the value is read as {found:?}");
     let (found, _) = books.read_in(Trouble::Corrupt(0), |reader| reader.most_recent_write(b"a"));
@@ -101,12 +102,12 @@ pub fn errors_are_passed_on() -> Check {
     let (found, _) = books.read_in(Trouble::Corrupt(0), |reader| reader.current_write(b"a", 3));
     ensure!(ERRORS, found.is_err(), "a write record is damaged, and that of 3 is read as {found:?}");
     let found = Books::of(&[no_lock("a")]).read(|reader| reader.get_lock(b"a"));
-    ensure!(ERRORS, found.is_err(), "what stands in place of the lock is none, and it is read as {found:?}");
+    ensure!(ERRORS, found.is_err(), "the lock cannot be decoded, but is read as {found:?}");
     let found = Books::of(&[no_version("a", 4)]).read(|reader| reader.get_value(b"a", 5));
     ensure!(
         ERRORS,
         found.is_err(),
-        "a key among the write records is no version, and a is read as {found:?}"
+        "a key among the write records is not a valid MVCC key, but a is read as {found:?}"
     );
     let books = Books::of(&[write("a", 4, 3, Kind::Put, &long('x'))]);
     let found = books.read(|reader| reader.get_value(b"a", 5));

@@ -1,4 +1,4 @@
-//! Scans of a range as it was at a timestamp.
+//! Tests of scans of a range at a timestamp.
 
 use bytes::Bytes;
 use kv::txn::Error;
@@ -9,7 +9,7 @@ use crate::unit::p1::bench::show;
 use crate::unit::p1::shelf::Trouble;
 use crate::unit::{Check, Promise, ensure, story};
 
-/// What a scan brings: keys with their values, or with the start timestamp of the lock that is in the way.
+/// The result of a scan: each key with its value, or with the start timestamp of the lock that blocks it.
 type Found = Vec<(String, std::result::Result<String, u64>)>;
 
 fn scan(
@@ -33,7 +33,7 @@ fn scan(
             Err(Error::Key(error)) => {
                 let lock = error.locked.unwrap_or_default();
                 let told = (&*lock.primary_lock, lock.lock_ttl);
-                ensure!(promise, told == (b"a", TTL_MS), "{what} tells of a lock: {lock:?}");
+                ensure!(promise, told == (b"a", TTL_MS), "{what} reports a lock with the wrong primary key or TTL: {lock:?}");
                 (show(&lock.key), Err(lock.lock_version))
             }
             Err(error) => return Err(failed(error)),
@@ -42,7 +42,7 @@ fn scan(
     Ok(found)
 }
 
-/// What a scanner brings, up to an error of the storage. Whoever never ends is stopped.
+/// Collects a scanner's items up to the first storage error, and at most 100 in case it never ends.
 fn pairs_of(scanner: Scanner<'_>) -> Vec<kv::txn::Result<(Bytes, Bytes)>> {
     let mut pairs = Vec::new();
     for pair in scanner.take(100) {
@@ -54,7 +54,7 @@ fn pairs_of(scanner: Scanner<'_>) -> Vec<kv::txn::Result<(Bytes, Bytes)>> {
     pairs
 }
 
-/// Checks a scan both ways.
+/// Checks a scan in both directions.
 fn check(promise: &Promise, books: &Books, range: (&str, &str), ts: u64, expected: &[(&str, &str)]) -> Check {
     let mut expected: Found =
         expected.iter().map(|(key, value)| ((*key).to_owned(), Ok(show(value.as_bytes())))).collect();
@@ -63,7 +63,7 @@ fn check(promise: &Promise, books: &Books, range: (&str, &str), ts: u64, expecte
         ensure!(
             promise,
             found == expected,
-            "{direction:?}, {:?}..{:?} at {ts} should bring {expected:?}, and brings {found:?}",
+            "{direction:?}, {:?}..{:?} at {ts} should return {expected:?}, and returns {found:?}",
             range.0,
             range.1
         );
@@ -74,8 +74,9 @@ fn check(promise: &Promise, books: &Books, range: (&str, &str), ts: u64, expecte
 
 const SNAPSHOT: Promise = Promise::new(
     "4c-recovery.md#scan",
-    "a scan brings, in order, each key of the range that had a value at its timestamp, with that value",
-    "a scan and the reads of its keys would tell two different stories",
+    "a scan returns, in order, each key of the range that had a value at the scan's timestamp, with that \
+     value",
+    "a scan would disagree with gets of the same keys",
 );
 
 fn versions() -> Vec<Row> {
@@ -91,7 +92,7 @@ fn versions() -> Vec<Row> {
     ]
 }
 
-/// At several moments, between several bounds.
+/// Scans at several timestamps and with several bounds.
 pub fn scan_brings_the_snapshot() -> Check {
     let (books, a) = (Books::of(&versions()), long('a'));
     let d = ("d-more-than-eight", "d1");
@@ -107,11 +108,11 @@ pub fn scan_brings_the_snapshot() -> Check {
 
 const NOTHING: Promise = Promise::new(
     "4c-recovery.md#scan",
-    "a key without a value at that time does not come: one that was removed, or that nobody has put yet",
-    "a client would take nothing for something, or stop before the end of its range",
+    "a scan skips keys that have no value at its timestamp, because they were deleted or not yet written",
+    "a client would see keys that do not exist, or stop before the end of its range",
 );
 
-/// Removed, rolled back, only locked.
+/// Scans over keys that were deleted, rolled back or only locked.
 pub fn scan_leaves_out_what_has_no_value() -> Check {
     let rows = [
         write("a", 12, 10, Kind::Delete, ""),
@@ -128,7 +129,7 @@ pub fn scan_leaves_out_what_has_no_value() -> Check {
     let books = Books::of(&rows);
     check(&NOTHING, &books, ("", ""), 30, &[("b", "b1"), ("e", "e1"), ("g", "")])?;
     check(&NOTHING, &books, ("", ""), 21, &[("b", "b1"), ("c", "c1"), ("e", "e1"), ("g", "")])?;
-    // A table that was emptied.
+    // Scan across 50,000 deleted keys.
     let removed = (0..50_000).map(|n| write(&format!("k{n}"), 12, 10, Kind::Delete, ""));
     let rows: Vec<Row> = removed.chain([write("l", 12, 10, Kind::Put, "x")]).collect();
     check(&NOTHING, &Books::of(&rows), ("", ""), 30, &[("l", "x")])
@@ -136,11 +137,12 @@ pub fn scan_leaves_out_what_has_no_value() -> Check {
 
 const LOCKED: Promise = Promise::new(
     "4c-recovery.md#scan",
-    "a key whose lock is in the way comes in its place, as an error that tells of the lock; the scan goes on behind it",
+    "a locked key appears in its position as an error that describes the lock, and the scan continues \
+     after it",
     "a scan would show half of a transaction that is being committed, or end at the first lock that it meets",
 );
 
-/// Locks on keys with and without older values, before and after the scan's timestamp.
+/// Scans keys with and without older values that are locked before and after the scan's timestamp.
 pub fn scan_tells_of_locks() -> Check {
     let rows = [
         write("a", 12, 10, Kind::Put, "a1"),
@@ -164,7 +166,7 @@ pub fn scan_tells_of_locks() -> Check {
             ensure!(
                 LOCKED,
                 found == expected,
-                "{direction:?}, at {ts}: it should bring {expected:?}, and brings {found:?}"
+                "{direction:?}, at {ts}: it should return {expected:?}, and returns {found:?}"
             );
         }
         expected.reverse();
@@ -174,13 +176,14 @@ pub fn scan_tells_of_locks() -> Check {
 
 const LAZY: Promise = Promise::new(
     "4c-recovery.md#scan",
-    "a scan reads as far as it is asked to, and ends at an error",
-    "a page of ten keys would cost as much as the whole database, or what is damaged would pass for its end",
+    "a scan reads only as far as the caller consumes it, and reports storage errors",
+    "a page of ten keys would cost as much as the whole database, or corrupt data would look like the end \
+     of the range",
 );
 
-/// Three of some hundred keys; then a damaged block, and a key that no transaction has written.
+/// Takes three of 300 keys; then scans over a corrupt block, and over an invalid MVCC key.
 pub fn scan_reads_what_it_needs() -> Check {
-    /// Locks and write records are looked at one ahead.
+    /// The extra records allowed for reading ahead in the lock and write column families.
     const SLACK: usize = 6;
     let names: Vec<String> = (0..300).map(|n| format!("k{n:03}")).collect();
     let books = Books::of(&names.iter().map(|key| write(key, 12, 10, Kind::Put, "x")).collect::<Vec<Row>>());
@@ -198,7 +201,7 @@ pub fn scan_reads_what_it_needs() -> Check {
     ensure!(
         LAZY,
         told,
-        "the sixth record is damaged, and the scan brings {} keys",
+        "the sixth record is damaged, and the scan returns {} keys",
         found.map_or(0, |found| found.len())
     );
     let first = Books::of(&[no_version("a", 4)])
@@ -206,7 +209,7 @@ pub fn scan_reads_what_it_needs() -> Check {
     ensure!(
         LAZY,
         first.is_err(),
-        "a key among the write records is no version, and the scan brings {first:?}"
+        "a key among the write records is not a valid MVCC key, but the scan returns {first:?}"
     );
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What has become of a transaction, as its primary key tells.
+//! Tests of `CheckTxnStatus`, which determines a transaction's outcome from its primary key.
 
 use kv::txn::commands;
 use kv::txn::mvcc::Kind;
@@ -10,10 +10,10 @@ use super::books::{
 };
 use crate::unit::{Check, Promise, ensure, story};
 
-/// When the transaction began that is asked for, in milliseconds.
+/// The start time of the checked transaction, in milliseconds.
 const BEGAN_MS: u64 = 1_000;
 
-/// Asks for it so many milliseconds later.
+/// Checks the transaction's status `later_ms` milliseconds after it started.
 fn ask(promise: &Promise, rows: &[Row], later_ms: u64) -> Check<(CheckTxnStatusResponse, Books)> {
     let (lock_ts, current_ts) = (at_ms(BEGAN_MS) + 5, at_ms(BEGAN_MS.saturating_add(later_ms)));
     ask_at(promise, rows, lock_ts, current_ts)
@@ -25,7 +25,7 @@ fn ask_at(
     lock_ts: u64,
     current_ts: u64,
 ) -> Check<(CheckTxnStatusResponse, Books)> {
-    let what = format!("somebody asks for the transaction of {lock_ts}, at {current_ts}");
+    let what = format!("a client checks the status of transaction {lock_ts} at timestamp {current_ts}");
     story::note(what.clone());
     let request = request(lock_ts, current_ts);
     let (answer, after) = Books::of(rows).run(lock_ts, |txn| commands::check_txn_status(txn, &request));
@@ -45,11 +45,12 @@ fn request(lock_ts: u64, current_ts: u64) -> CheckTxnStatusRequest {
 
 const ENDED: Promise = Promise::new(
     "4c-recovery.md#status",
-    "a transaction that has ended is told as it ended: by its commit timestamp, or by nothing at all if it was rolled back",
+    "the status of a committed transaction is its commit timestamp; that of a rolled-back one has neither \
+     a commit timestamp nor a lock",
     "its other keys would be committed at another timestamp, or rolled back though it is committed",
 );
 
-/// Committed and rolled back, with other transactions since.
+/// Checks committed and rolled-back transactions, with and without later transactions on the key.
 pub fn ended_transactions_are_told() -> Check {
     let start_ts = at_ms(BEGAN_MS) + 5;
     let since = [
@@ -65,8 +66,8 @@ pub fn ended_transactions_are_told() -> Check {
             let (answer, after) = ask(&ENDED, &rows, 10 * TTL_MS)?;
             let expected =
                 CheckTxnStatusResponse { commit_version: commit_ts, ..CheckTxnStatusResponse::default() };
-            ensure!(ENDED, answer == expected, "the answer should be {expected:?}, and is {answer:?}");
-            after.check(&ENDED, "it has ended already", &rows)?;
+            ensure!(ENDED, answer == expected, "the response should be {expected:?}, and is {answer:?}");
+            after.check(&ENDED, "the transaction has already ended", &rows)?;
         }
     }
     Ok(())
@@ -74,12 +75,12 @@ pub fn ended_transactions_are_told() -> Check {
 
 const ALIVE: Promise = Promise::new(
     "4c-recovery.md#status",
-    "a transaction is under way as long as its lock is younger than its time to live, by the milliseconds of the two timestamps; the answer \
-     tells of the lock, and nothing changes",
-    "whoever is a little slow would lose his transaction to everybody who is in a hurry",
+    "a transaction is alive while its lock is younger than its TTL, measured by the physical parts of the \
+     timestamps; the response describes the lock, and nothing changes",
+    "a slightly slow transaction would be aborted by any impatient reader",
 );
 
-/// Right after its beginning, and in its last millisecond.
+/// Checks a transaction right after it starts, and in the last millisecond of its TTL.
 pub fn living_transactions_are_left_alone() -> Check {
     let start_ts = at_ms(BEGAN_MS) + 5;
     let rows = [lock("a", start_ts, Kind::Put, "x")];
@@ -91,26 +92,27 @@ pub fn living_transactions_are_left_alone() -> Check {
         ensure!(
             ALIVE,
             right && answer.action() == Action::NoAction,
-            "after {later_ms} of {TTL_MS} ms, the answer is {answer:?}"
+            "after {later_ms} of {TTL_MS} ms, the response is {answer:?}"
         );
-        after.check(&ALIVE, &format!("its lock is {later_ms} ms old, and lives for {TTL_MS}"), &rows)?;
+        after.check(&ALIVE, &format!("the lock is {later_ms} ms old, and its TTL is {TTL_MS} ms"), &rows)?;
     }
-    // Whoever asks has an old timestamp, or the lock is to live for ever.
+    // The caller's timestamp is older than the lock, or the TTL never expires.
     let endless = [endless_lock("a", start_ts)];
     for (rows, current_ts, ttl_ms) in
         [(&rows, at_ms(BEGAN_MS - 500), TTL_MS), (&endless, at_ms(1 << 40), u64::MAX)]
     {
         let (answer, after) = ask_at(&ALIVE, rows, start_ts, current_ts)?;
-        ensure!(ALIVE, answer.lock_ttl == ttl_ms, "it lives for {ttl_ms} ms, and the answer is {answer:?}");
-        after.check(&ALIVE, "it lives", rows)?;
+        ensure!(ALIVE, answer.lock_ttl == ttl_ms, "the lock is alive with a TTL of {ttl_ms} ms, but the response is {answer:?}");
+        after.check(&ALIVE, "the transaction is alive", rows)?;
     }
     nobody_ends_what_may_begin()
 }
 
-/// Its client is at another region still, and whoever asks does not want it to end.
+/// Checks that a transaction whose primary lock has not arrived yet is not rolled back unless the caller
+/// requests it.
 fn nobody_ends_what_may_begin() -> Check {
     let start_ts = at_ms(BEGAN_MS) + 5;
-    let what = "there is no trace of it, and rollback_if_not_exist is not set";
+    let what = "the transaction has no lock or record, and rollback_if_not_exist is not set";
     let old = write("a", 7, 5, Kind::Put, "old");
     for rows in [vec![old.clone()], vec![old, lock("a", start_ts + 50, Kind::Put, "theirs")]] {
         story::note(what.to_owned());
@@ -122,7 +124,7 @@ fn nobody_ends_what_may_begin() -> Check {
         ensure!(
             ALIVE,
             told.txn_not_found.as_ref().is_some_and(is_named),
-            "{what}; the answer tells {told:?}"
+            "{what}; the error is {told:?}"
         );
         after.check(&ALIVE, what, &rows)?;
     }
@@ -131,12 +133,13 @@ fn nobody_ends_what_may_begin() -> Check {
 
 const DEAD: Promise = Promise::new(
     "4c-recovery.md#status",
-    "a transaction whose lock is as old as its time to live, or that has left no trace at its primary key, is rolled back there: the lock \
-     goes with its value, and a rollback record stays",
-    "nobody could ever write the keys of a client that has died; or a late commit would come through after all",
+    "a transaction whose lock has reached its TTL, or that has no lock or record on its primary key, is \
+     rolled back there: the lock and its value are removed, and a rollback record is written",
+    "the keys of a crashed client would stay locked forever, or a late commit would still succeed",
 );
 
-/// Expired, never heard of, and asked for by somebody who does not want to wait.
+/// Checks transactions that have expired, that have no lock, and that the caller expires with the maximum
+/// timestamp.
 pub fn dead_transactions_are_rolled_back() -> Check {
     let start_ts = at_ms(BEGAN_MS) + 5;
     let others = write("a", 7, 5, Kind::Put, "old");
@@ -145,31 +148,31 @@ pub fn dead_transactions_are_rolled_back() -> Check {
     let after_all = [others.clone(), rollback("a", start_ts)];
     let check = |(answer, after): (CheckTxnStatusResponse, Books), action: Action| {
         let expected = CheckTxnStatusResponse { action: action.into(), ..CheckTxnStatusResponse::default() };
-        ensure!(DEAD, answer == expected, "the answer should be {expected:?}, and is {answer:?}");
-        after.check(&DEAD, "the transaction is dead", &after_all)
+        ensure!(DEAD, answer == expected, "the response should be {expected:?}, and is {answer:?}");
+        after.check(&DEAD, "the transaction must be rolled back", &after_all)
     };
     for later_ms in [TTL_MS, 10 * TTL_MS] {
         check(ask(&DEAD, &locked, later_ms)?, Action::TtlExpireRollback)?;
     }
     check(ask_at(&DEAD, &locked, start_ts, u64::MAX)?, Action::TtlExpireRollback)?;
     check(ask(&DEAD, std::slice::from_ref(&others), 0)?, Action::LockNotExistRollback)?;
-    // Only the milliseconds count, also of the last timestamp that has them.
+    // Only the physical part counts, even for the last timestamp of a millisecond.
     let last_ts = at_ms(BEGAN_MS + 1) - 1;
     let (answer, _) =
         ask_at(&DEAD, &[lock("a", last_ts, Kind::Put, "x")], last_ts, at_ms(BEGAN_MS + TTL_MS))?;
     ensure!(
         DEAD,
         answer.action() == Action::TtlExpireRollback,
-        "its time is just over; the answer is {answer:?}"
+        "the TTL has just expired, but the response is {answer:?}"
     );
-    // Another one's lock is no trace of it.
+    // Another transaction's lock does not count as this transaction's.
     let theirs = lock("a", start_ts + 50, Kind::Put, "theirs");
     let (answer, after) = ask(&DEAD, &[others.clone(), theirs.clone()], 0)?;
     let action = answer.action();
     ensure!(
         DEAD,
         action == Action::LockNotExistRollback,
-        "another one has locked a; the answer is {answer:?}"
+        "another transaction has locked a; the response is {answer:?}"
     );
     after.check(&DEAD, "another transaction has locked a", &[others, theirs, rollback("a", start_ts)])
 }

@@ -1,4 +1,4 @@
-//! Transactions from their beginning to their commit, through service and storage, many at the same time.
+//! Tests of concurrent transactions from start to commit, through the service and storage layers.
 
 use std::collections::BTreeMap;
 
@@ -14,18 +14,18 @@ use crate::unit::{Check, Promise, ensure, story};
 
 const ISOLATED: Promise = Promise::new(
     "4b-commit.md#all-together",
-    "whatever transactions do at the same time, each sees the moment in which it began, and of two that write the same key, one alone is \
-     committed, unless it began after the other's commit",
-    "this is what snapshot isolation promises to whoever writes a program",
+    "each concurrent transaction reads the snapshot at its start timestamp, and two transactions that \
+     write the same key both commit only if one starts after the other has committed",
+    "applications rely on these guarantees of snapshot isolation",
 );
 
-/// Transactions that are under way at the same time.
+/// The number of concurrent transactions.
 const AT_ONCE: usize = 4;
 
-/// A transaction that is under way.
+/// A transaction in progress.
 struct Open {
     seen: Seen,
-    /// What is left to be done, the last first.
+    /// The remaining steps, in reverse order.
     steps: Vec<Step>,
 }
 
@@ -36,7 +36,7 @@ enum Step {
     Commit,
 }
 
-/// Some hundred transactions on a few keys, four at a time, one step of one of them after the other.
+/// Runs a few hundred transactions on a few keys, four at a time, with randomly interleaved steps.
 pub fn transactions_are_isolated() -> Check {
     let mut dice = Dice::new(0x4b, 1);
     for _ in 0..12 {
@@ -76,7 +76,7 @@ fn begin(dice: &mut Dice, start_ts: u64) -> Open {
     Open { seen: Seen { start_ts, writes, ..Seen::default() }, steps }
 }
 
-/// Goes on with a transaction. Returns whether it is still under way then.
+/// Runs a transaction's next step. Returns whether the transaction is still in progress.
 fn take_step(service: &KvService, open: &mut Open, ts: u64) -> Check<bool> {
     let start_ts = open.seen.start_ts;
     match open.steps.pop() {
@@ -88,7 +88,7 @@ fn take_step(service: &KvService, open: &mut Open, ts: u64) -> Check<bool> {
                 return Err(ISOLATED.broken(format!("{key} is read, and that fails: {answer:?}")));
             };
             story::note(format!(
-                "the transaction of {start_ts} reads {key}: {}",
+                "transaction {start_ts} reads {key}: {}",
                 told(answer.error.as_ref(), &answer.value)
             ));
             if answer.error.is_none() {
@@ -105,8 +105,8 @@ fn take_step(service: &KvService, open: &mut Open, ts: u64) -> Check<bool> {
             let mutations = open.seen.writes.iter().map(mutation).collect();
             let request = PrewriteRequest { mutations, ..request(start_ts, &[]) };
             let answer = once(|answer| service.kv_prewrite(request, answer))?;
-            story::note(format!("the transaction of {start_ts} prewrites: {answer:?}"));
-            // Whoever is refused gives up; it has locked nothing.
+            story::note(format!("transaction {start_ts} prewrites: {answer:?}"));
+            // A client whose prewrite is rejected gives up. It holds no locks.
             Ok(answer.is_ok_and(|answer| answer.errors.is_empty()))
         }
         Some(Step::Commit) => {
@@ -118,12 +118,12 @@ fn take_step(service: &KvService, open: &mut Open, ts: u64) -> Check<bool> {
                 ..CommitRequest::default()
             };
             let answer = once(|answer| service.kv_commit(request, answer))?;
-            story::note(format!("the transaction of {start_ts} commits at {ts}: {answer:?}"));
+            story::note(format!("transaction {start_ts} commits at {ts}: {answer:?}"));
             let fine = answer.as_ref().is_ok_and(|answer| answer.error.is_none());
             ensure!(
                 ISOLATED,
                 fine,
-                "all keys of the transaction of {start_ts} are locked; its commit is answered {answer:?}"
+                "all keys of transaction {start_ts} are locked; its commit returns {answer:?}"
             );
             open.seen.commit_ts = ts;
             Ok(false)
