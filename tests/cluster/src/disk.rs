@@ -1,9 +1,12 @@
-//! The simulated disk: an engine that tells what is durable from what was merely written.
+//! A simulated disk: an engine that distinguishes durable writes from unsynced ones.
 //!
-//! Batches go into a tail, and are visible at once; a sync empties the tail. A power loss keeps a *prefix* of the tail, as a
-//! journal does that ends at its first bad record; the death of a process keeps all of it. Every write and every sync
-//! first asks a [`Gate`], which counts them, fails some, and shuts when the store has died in the middle of its work: what
-//! the dead store still does, it sees itself, and nobody else ever does.
+//! A written batch is visible immediately, and stays in the unsynced *tail* until the next sync. A power loss
+//! keeps a prefix of the tail, like a journal that ends at its first bad record. A process crash keeps the
+//! whole tail.
+//!
+//! Every write and sync first consults a [`Gate`], which can count it, fail it, or discard it because the
+//! store has crashed in the middle of its work. A crashed store still sees its own later writes, but they
+//! never reach the disk.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -14,19 +17,19 @@ use kv::engine::{
     Cf, Engine, Error, Iter, Op, Read, Result, Snapshot, WriteBatch, check_key, is_empty_range,
 };
 
-/// What one database holds, by column family. Cheap to clone; a change after that copies the family it is in.
+/// The contents of one database, by column family. Cloning is cheap, because each family is copied on write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Image([Arc<Family>; Cf::ALL.len()]);
 
 type Family = BTreeMap<Bytes, Bytes>;
 
 impl Image {
-    /// All pairs of one family, in order.
+    /// Returns all pairs of one column family, in key order.
     pub fn pairs(&self, cf: Cf) -> impl Iterator<Item = (&Bytes, &Bytes)> {
         self.0[cf as usize].iter()
     }
 
-    /// Takes a batch over.
+    /// Applies `batch` to the contents.
     pub fn write(&mut self, batch: &WriteBatch) {
         for op in batch.ops() {
             match op {
@@ -52,22 +55,22 @@ impl Read for Image {
     }
 }
 
-/// Walks a range of a family as it was at the start, from either end. Finding a place in it costs more than walking on from
-/// there, so a walk fetches twice as many pairs each time.
+/// A double-ended iterator over a snapshot of a key range. Seeking costs more than stepping, so it fetches
+/// twice as many pairs each time.
 struct Walk {
     family: Arc<Family>,
-    /// What is not fetched yet.
+    /// The lower bound of the range that is not fetched yet.
     lower: Bound<Bytes>,
     upper: Bound<Bytes>,
-    /// Fetched from the front, in order; all before `lower`.
+    /// The pairs fetched from the front, in order. All of them precede `lower`.
     front: VecDeque<Pair>,
-    /// How many pairs to fetch next.
+    /// The number of pairs to fetch next.
     fetch: usize,
 }
 
 type Pair = (Bytes, Bytes);
 
-/// Most pairs that a walk fetches at once.
+/// The maximum number of pairs fetched at once.
 const FETCH_MOST: usize = 256;
 
 impl Walk {
@@ -82,7 +85,7 @@ impl Walk {
             bound.as_ref().map(|key| &key[..])
         }
         let (lower, upper) = (borrowed(&self.lower), borrowed(&self.upper));
-        // The map panics at bounds that are out of order.
+        // `BTreeMap::range` panics if the bounds are reversed.
         let empty = is_empty_range(lower, upper);
         (!empty).then(|| self.family.range::<[u8], _>((lower, upper)))
     }
@@ -120,57 +123,57 @@ impl DoubleEndedIterator for Walk {
     }
 }
 
-/// What becomes of a call that a store makes to its surroundings.
+/// The outcome that the simulation chooses for one I/O operation of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Passage {
-    /// It goes through.
+    /// The operation succeeds.
     Open,
-    /// The store is dead: whatever it does has no effect.
+    /// The store has crashed, so the operation has no effect.
     Shut,
-    /// It fails.
+    /// The operation returns an error.
     Fails,
 }
 
-/// What stands between a store and its disk.
+/// Hooks that observe a store's disk operations and inject faults into them.
 pub trait Gate: Send + Sync {
-    /// Whether a batch has room on the disk. Everything that is written takes room up, as in a journal.
+    /// Returns whether the disk has space for `batch`. As in a journal, every write consumes space.
     fn has_room(&self, _batch: &WriteBatch) -> bool {
         true
     }
-    /// A batch is about to be written.
+    /// Decides the outcome of a write that is about to happen.
     fn before_write(&self) -> Passage;
-    /// It has been.
+    /// Observes a successful write.
     fn on_write(&self, batch: &WriteBatch);
-    /// A sync is about to begin, with so many batches unsynced.
+    /// Decides the outcome of a sync that is about to begin with `unsynced` batches outstanding.
     fn before_sync(&self, unsynced: usize) -> Passage;
-    /// It is done.
+    /// Observes a successful sync.
     fn on_sync(&self);
-    /// A write or a sync has failed.
+    /// Observes a failed write or sync.
     fn on_failure(&self);
 }
 
-/// The platters of one database: what outlives its process.
+/// The stored state of one database, which outlives the store's process.
 #[derive(Clone, Default)]
 pub struct Disk {
-    /// Safe from a power loss.
+    /// The contents that survive a power loss.
     pub(crate) synced: Image,
-    /// Written since, oldest first.
+    /// The batches written since the last sync, oldest first.
     pub(crate) tail: Vec<WriteBatch>,
 }
 
 impl Disk {
-    /// How many batches are not synced yet.
+    /// Returns the number of unsynced batches.
     pub fn unsynced(&self) -> usize {
         self.tail.len()
     }
 
-    /// The power fails: of the batches that are not synced, the first `keep` survive.
+    /// Simulates a power loss in which only the first `keep` unsynced batches survive.
     pub fn lose_power(&mut self, keep: usize) {
         self.tail.truncate(keep);
         self.sync();
     }
 
-    /// What a process would find.
+    /// Returns the contents that a restarted process would find, including the unsynced batches.
     pub fn image(&self) -> Image {
         let mut image = self.synced.clone();
         self.tail.iter().for_each(|batch| image.write(batch));
@@ -192,35 +195,35 @@ pub struct SimEngine {
 
 struct State {
     disk: Disk,
-    /// What readers see.
+    /// The contents that readers see.
     live: Image,
-    /// An earlier call has failed.
+    /// Whether an earlier write or sync has failed.
     poisoned: bool,
 }
 
 impl SimEngine {
-    /// Opens what is on the disk.
+    /// Opens an engine on `disk`.
     pub fn open(disk: Disk, gate: Arc<dyn Gate>) -> SimEngine {
         let live = disk.image();
         SimEngine { state: Mutex::new(State { disk, live, poisoned: false }), gate }
     }
 
-    /// The disk as it is now: what a crash at this moment would leave, if nothing unsynced got lost.
+    /// Returns a copy of the disk, including its unsynced batches.
     pub fn disk(&self) -> Disk {
         self.lock().disk.clone()
     }
 
-    /// What readers see now.
+    /// Returns the contents that readers see now.
     pub fn image(&self) -> Image {
         self.lock().live.clone()
     }
 
-    /// What is safe from a power loss.
+    /// Returns the contents that are certain to survive a power loss.
     pub fn safe_image(&self) -> Image {
         self.lock().disk.synced.clone()
     }
 
-    /// How many batches are not synced yet.
+    /// Returns the number of unsynced batches.
     pub fn unsynced(&self) -> usize {
         self.lock().disk.unsynced()
     }
@@ -292,7 +295,7 @@ impl Engine for SimEngine {
     }
 }
 
-/// What is left to see of an engine that has failed.
+/// The snapshot of a failed engine. Every read returns an error.
 struct Broken;
 
 impl Read for Broken {

@@ -1,7 +1,7 @@
-//! Simulated snapshot files: what a power loss takes away, it takes away.
+//! Simulated snapshot files that lose unsynced state in a power loss.
 //!
-//! A file that was never renamed may vanish, one that was deleted may come back, and of what was not synced a prefix is left
-//! (the contract of [`SnapFiles`]). The death of a process takes nothing away.
+//! As the contract of [`SnapFiles`] allows, a file that was never renamed may vanish, a deleted file may
+//! reappear, and only a prefix of the unsynced bytes survives. A process crash loses nothing.
 
 use std::collections::BTreeMap;
 use std::io::{self, Cursor, Read};
@@ -12,49 +12,49 @@ use kv::snap::{SnapFile, SnapFiles};
 use crate::check::observe::{FileEvent, SnapshotFile};
 use crate::disk::Passage;
 
-/// What stands between a store and its files.
+/// Hooks that observe a store's file operations and inject faults into them.
 pub trait FileGate: Send + Sync {
-    /// Whether so many more bytes of a file have room on the disk.
+    /// Returns whether the disk has space for this many more bytes.
     fn has_room(&self, _bytes: u64) -> bool {
         true
     }
-    /// Bytes that still have room.
+    /// Returns the free disk space, in bytes.
     fn free_bytes(&self) -> u64 {
         u64::MAX
     }
-    /// A call that changes something.
+    /// Decides the outcome of an operation that modifies a file or the directory.
     fn before_change(&self) -> Passage;
-    /// A snapshot file is opened, closed or deleted.
+    /// Observes that a snapshot file is opened, closed or deleted.
     fn on_file(&self, file: SnapshotFile, event: FileEvent);
 }
 
-/// A directory of files: what outlives a process.
+/// A directory of simulated files, which outlives the store's process.
 #[derive(Clone, Debug, Default)]
 pub struct Directory(Arc<Mutex<Contents>>);
 
 #[derive(Debug, Default)]
 struct Contents {
     named: BTreeMap<String, Entry>,
-    /// Deleted since the last power loss: may come back.
+    /// The files deleted since the last power loss, which may reappear after the next one.
     deleted: BTreeMap<String, Entry>,
 }
 
 #[derive(Clone, Debug)]
 struct Entry {
     data: Arc<Mutex<Data>>,
-    /// Its name is safe.
+    /// Whether the file was renamed, which makes its name durable.
     renamed: bool,
 }
 
 #[derive(Debug, Default)]
 struct Data {
     bytes: Vec<u8>,
-    /// So many of them are safe.
+    /// The length of the durable prefix of `bytes`.
     synced: usize,
 }
 
 impl Directory {
-    /// The power fails. `draw` gives a number below its argument, at will.
+    /// Simulates a power loss. `draw` returns a random number below its argument.
     pub fn lose_power(&self, mut draw: impl FnMut(u64) -> u64) {
         let mut contents = lock(&self.0);
         let deleted = std::mem::take(&mut contents.deleted);
@@ -73,35 +73,35 @@ impl Directory {
         }
     }
 
-    /// How many files there are.
+    /// Returns the number of files.
     pub fn len(&self) -> usize {
         lock(&self.0).named.len()
     }
 
-    /// What is in them, in bytes.
+    /// Returns the total size of all files, in bytes.
     pub fn bytes(&self) -> u64 {
         lock(&self.0).named.values().map(|entry| lock(&entry.data).bytes.len() as u64).sum()
     }
 
-    /// Whether there is none.
+    /// Returns whether the directory has no files.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// The files of a store that runs.
+/// A running store's access to its snapshot directory.
 pub struct SimFiles {
     directory: Directory,
     gate: Arc<dyn FileGate>,
 }
 
 impl SimFiles {
-    /// The files in a directory.
+    /// Opens `directory`, with `gate` deciding the outcome of each change.
     pub fn open(directory: Directory, gate: Arc<dyn FileGate>) -> SimFiles {
         SimFiles { directory, gate }
     }
 
-    /// What a change comes to: none if the store is dead.
+    /// Returns whether a change takes effect, which it does not once the store has crashed.
     fn change(&self) -> io::Result<bool> {
         match self.gate.before_change() {
             Passage::Open => Ok(true),
@@ -225,7 +225,8 @@ impl Drop for Reader {
     }
 }
 
-/// Which snapshot a file of this name holds: `gen_1_6_20.snap` was made here, `rev_1_6_20.snap` came from another store.
+/// Parses a snapshot file name: `gen_1_6_20.snap` was generated here, and `rev_1_6_20.snap` was received from
+/// another store.
 fn parse(name: &str) -> Option<SnapshotFile> {
     let (kind, rest) = name.strip_suffix(".snap")?.split_once('_')?;
     let received = match kind {

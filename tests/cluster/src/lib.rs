@@ -1,14 +1,14 @@
-//! Simulated clusters of whole stores: virtual time, simulated disks and network, clients, checks, and the graded suites of
-//! the parts that build the store.
+//! The graded tests of the parts that build the store, and the deterministic cluster simulator that they use:
+//! virtual time, simulated disks and network, clients, and checkers.
 //!
 //! ```text
-//!   main            takes a job from the supervisor answers with records (`harness::worker`)
-//!     └── suite     which tests there are, and their points
-//!          ├── unit     exact tests: one scene, one promise
+//!   main            runs a job from the supervisor and reports results (`harness::worker`)
+//!     └── suite     the list of tests, and their points
+//!          ├── unit     unit tests, each for one requirement
 //!          ├── sim      a cluster in virtual time, under faults drawn from a seed
-//!          ├── check    what is legal at each seam of a store; histories of clients and their judges
-//!          ├── witness  what code under test answers and does, written down for a judge
-//!          └── disk, files   tell what is durable from what was merely written
+//!          ├── check    checkers for the side effects of stores and for client histories
+//!          ├── witness  records what the code under test returns and does, for re-verification
+//!          └── disk, files   simulated storage that separates synced from unsynced writes
 //! ```
 
 pub mod check;

@@ -1,4 +1,4 @@
-//! What the cluster has done so far, as no single store knows it.
+//! The checker's ghost state: the cluster-wide history, which no single store knows.
 
 use std::collections::BTreeMap;
 
@@ -11,61 +11,61 @@ use super::lineage::Descent;
 use super::model::{Digest, Model};
 use super::observe::{CommandId, Micros};
 
-/// One committed entry: some store has applied it.
+/// A committed entry, meaning one that some store has applied.
 #[derive(Clone, Debug)]
 pub struct Committed {
-    /// Region.
+    /// The id of the entry's region.
     pub region_id: u64,
-    /// Index.
+    /// The entry's log index.
     pub index: Index,
-    /// Its term.
+    /// The entry's term.
     pub term: Term,
-    /// Digest of the log up to it.
+    /// The digest of the log up to and including this entry, if known.
     pub chain: Option<u64>,
-    /// Digest of the region's data after it.
+    /// The digest of the region's data after this entry.
     pub digest: Digest,
-    /// When the first store applied it.
+    /// The time at which the first store applied the entry.
     pub at: Micros,
-    /// Term of whoever applied it first.
+    /// The term of the peer that first applied the entry.
     pub commit_term: Term,
-    /// What it says; `None` if it is empty or a membership change.
+    /// The entry's command, or `None` if it has none or cannot be decoded.
     pub request: Option<RaftCmdRequest>,
-    /// Whether the command has a right to take effect.
+    /// Whether the command is valid for the region at that index, and so takes effect.
     pub is_effective: bool,
 }
 
-/// What one region has done.
+/// The history of one region.
 #[derive(Debug, Default)]
 pub struct Group {
-    /// Its history starts with this index.
+    /// The index after which the history starts.
     pub base: Index,
-    /// Term at the base.
+    /// The term at index `base`.
     pub base_term: Term,
-    /// Digest of the data that it starts with: what the region had that it was split off from.
+    /// The digest of the initial data, which a region created by a split inherits from its parent.
     base_digest: Digest,
     /// Committed entries; the first is at `base + 1`.
     log: Vec<Committed>,
-    /// The data.
+    /// The model of the region's data.
     pub model: Model,
-    /// The region, since each index at which it changed.
+    /// Each version of the region's metadata, with the index from which it applies.
     regions: Vec<(Index, Region)>,
-    /// Digest of every log that was seen to end with this index and term.
+    /// The log digest seen for each pair of index and term.
     prefixes: BTreeMap<(Index, Term), u64>,
-    /// Store that was seen to lead each term.
+    /// The store that was seen to lead in each term.
     leaders: BTreeMap<Term, u64>,
-    /// Votes that were sent: (voter, term) to candidate.
+    /// The candidate of each vote that was sent, by voter and term.
     votes: BTreeMap<(u64, Term), u64>,
-    /// The region at each epoch.
+    /// The region's metadata, by `conf_ver` and version.
     epochs: BTreeMap<(u64, u64), Region>,
-    /// Highest index that a client can know to be committed: a good answer came from there.
+    /// The highest index that a client can know to be committed, because a successful response reflected it.
     pub shown: Index,
 }
 
-/// Digest of a log that starts there.
+/// The log digest at a history's base index.
 const BASE_CHAIN: u64 = 0x5163_c4b8_0e4f_13d7;
 
 impl Group {
-    /// The history of a region that starts with `base`, without data.
+    /// Returns the history of an empty region whose log starts after `base`.
     pub fn new(base: Index, base_term: Term, region: Region) -> Group {
         let mut group = Group { base, base_term, shown: base, ..Group::default() };
         group.note_epoch(&region);
@@ -73,30 +73,31 @@ impl Group {
         group
     }
 
-    /// The history of a region that was split off from another with this data.
+    /// Returns the history of a region that a split created with the data in `model`.
     pub fn born(base: Index, base_term: Term, region: Region, model: Model) -> Group {
         Group { base_digest: model.digest(), model, ..Group::new(base, base_term, region) }
     }
 
-    /// The region as of the last committed entry.
+    /// Returns the region's metadata as of the last committed entry.
     pub fn region(&self) -> &Region {
         &self.regions.last().expect("it begins with one").1
     }
 
-    /// The region before its members last changed.
+    /// Returns the region's metadata from before its last membership change, if there was one.
     pub fn region_with_other_members(&self) -> Option<&Region> {
         let conf_ver = |region: &Region| region.region_epoch.unwrap_or_default().conf_ver;
         let now = conf_ver(self.region());
         self.regions.iter().rev().map(|(_, region)| region).find(|region| conf_ver(region) != now)
     }
 
-    /// The region as of `index`.
+    /// Returns the region's metadata as of `index`.
     pub fn region_at(&self, index: Index) -> &Region {
         let count = self.regions.partition_point(|&(since, _)| since <= index);
         &self.regions[count.saturating_sub(1)].1
     }
 
-    /// What the region was at some time from one index to another.
+    /// Returns every version of the region's metadata that applied at an index from `from` to `to`,
+    /// inclusive.
     pub fn regions_within(&self, from: Index, to: Index) -> impl Iterator<Item = &Region> {
         let first = self.regions.partition_point(|&(since, _)| since <= from).saturating_sub(1);
         self.regions[first..]
@@ -105,12 +106,13 @@ impl Group {
             .map(|(_, region)| region)
     }
 
-    /// The region is another one from `index` on.
+    /// Records that the region's metadata is `region` from `index` on.
     pub fn set_region(&mut self, index: Index, region: Region) {
         self.regions.push((index, region));
     }
 
-    /// The entry at `index` has changed the region. Returns the histories of those that were split off.
+    /// Records the change that the entry at `index` makes to the region. Returns the histories of the regions
+    /// that it splits off.
     pub fn follow(&mut self, index: Index, descent: Descent) -> Vec<Group> {
         let Descent { region, born } = descent;
         self.set_region(index, region);
@@ -121,27 +123,27 @@ impl Group {
         born.into_iter().map(&mut start).collect()
     }
 
-    /// Highest committed index.
+    /// Returns the highest committed index.
     pub fn commit(&self) -> Index {
         self.base + self.log.len() as Index
     }
 
-    /// All committed entries.
+    /// Returns all committed entries.
     pub fn log(&self) -> &[Committed] {
         &self.log
     }
 
-    /// The committed entry at `index`.
+    /// Returns the committed entry at `index`.
     pub fn committed(&self, index: Index) -> Option<&Committed> {
         self.log.get(index.checked_sub(self.base + 1)? as usize)
     }
 
-    /// Term of the committed entry at `index`, or of the base.
+    /// Returns the term of the committed entry at `index`, or the base term at the base index.
     pub fn term(&self, index: Index) -> Option<Term> {
         if index == self.base { Some(self.base_term) } else { self.committed(index).map(|entry| entry.term) }
     }
 
-    /// Digest of the data as of `index`.
+    /// Returns the digest of the data as of `index`.
     pub fn digest_at(&self, index: Index) -> Option<Digest> {
         if index == self.base {
             Some(self.base_digest)
@@ -150,19 +152,19 @@ impl Group {
         }
     }
 
-    /// Highest index that was committed in a term before `term`.
+    /// Returns the highest index that was committed in a term before `term`.
     pub fn commit_before(&self, term: Term) -> Index {
         let later = self.log.iter().rev().take_while(|entry| entry.commit_term >= term).count();
         self.commit() - later as Index
     }
 
-    /// Another entry is committed.
+    /// Appends the next committed entry.
     pub fn push(&mut self, entry: Committed) {
         assert_eq!(entry.index, self.commit() + 1);
         self.log.push(entry);
     }
 
-    /// Digest of a log that ends with this index and term, if one was seen.
+    /// Returns the digest of a log that ends with this index and term, if one was seen.
     pub fn prefix(&self, index: Index, term: Term) -> Option<u64> {
         if index == self.base {
             return Some(BASE_CHAIN);
@@ -170,27 +172,29 @@ impl Group {
         self.prefixes.get(&(index, term)).copied()
     }
 
-    /// Takes note of a log that ends with this index and term; returns false if another one was seen.
+    /// Records the digest of a log that ends with this index and term. Returns false if a different one was
+    /// seen before.
     pub fn note_prefix(&mut self, index: Index, term: Term, chain: u64) -> bool {
         *self.prefixes.entry((index, term)).or_insert(chain) == chain
     }
 
-    /// Takes note of the leader of `term`; returns another one that was seen before.
+    /// Records the leader of `term`. Returns the previously seen leader if it differs.
     pub fn note_leader(&mut self, term: Term, store: u64) -> Option<u64> {
         Some(*self.leaders.entry(term).or_insert(store)).filter(|&other| other != store)
     }
 
-    /// Whether that leader is new.
+    /// Returns whether a leader of `term` has already been recorded.
     pub fn is_known_leader(&self, term: Term) -> bool {
         self.leaders.contains_key(&term)
     }
 
-    /// Takes note of a vote; returns another candidate who got it before.
+    /// Records a vote. Returns the candidate of the voter's earlier vote in `term` if it differs.
     pub fn note_vote(&mut self, voter: u64, term: Term, candidate: u64) -> Option<u64> {
         Some(*self.votes.entry((voter, term)).or_insert(candidate)).filter(|&other| other != candidate)
     }
 
-    /// Takes note of the region at its epoch; returns a different one that was seen with the same epoch.
+    /// Records the region's metadata under its epoch. Returns the metadata previously seen with that epoch if
+    /// it differs.
     pub fn note_epoch(&mut self, region: &Region) -> Option<Region> {
         let RegionEpoch { conf_ver, version } = region.region_epoch.unwrap_or_default();
         let mut region = region.clone();
@@ -200,49 +204,50 @@ impl Group {
     }
 }
 
-/// A command that was given to a store.
+/// A command that was submitted to a store.
 #[derive(Clone, Debug)]
 pub struct Command {
-    /// Store that was asked.
+    /// The store that received the command.
     pub store: u64,
-    /// Its region.
+    /// The id of the command's region.
     pub region_id: u64,
-    /// When.
+    /// The time at which the store received the command.
     pub at: Micros,
-    /// What every read of this command must show at least.
+    /// The lowest log index that the command's reads must reflect.
     pub fresh: Index,
-    /// Whether it only reads.
+    /// Whether the command only reads.
     pub reads: bool,
-    /// What it asks for.
+    /// The command itself.
     pub request: RaftCmdRequest,
-    /// How it ended, if it has.
+    /// The command's outcome, or `None` while it is pending.
     pub end: Option<End>,
 }
 
-/// How a command ended.
+/// The outcome of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
-    /// With success.
+    /// The command succeeded.
     Done,
-    /// With an error that promises that it has no effect; which.
+    /// The command failed with the named error, which guarantees that it has no effect.
     Refused(String),
-    /// Otherwise: whether it takes effect is open.
+    /// The outcome is unknown: the command may or may not take effect.
     Open,
 }
 
 /// Facts about the whole cluster.
 #[derive(Debug, Default)]
 pub struct Ghost {
-    /// By region.
+    /// The history of each region, by region id.
     pub groups: BTreeMap<u64, Group>,
-    /// Where commands stand in the log, once they are committed: region and index.
+    /// The region and log index at which each command took effect.
     pub places: BTreeMap<CommandId, (u64, Index)>,
     /// Commands, by id.
     pub commands: BTreeMap<CommandId, Command>,
-    /// Peers that are members no more: (store, region) to the highest id.
+    /// The highest removed peer id, by store and region.
     pub tombstones: BTreeMap<(u64, u64), u64>,
-    /// Those of them whose states are deleted.
+    /// The entries of `tombstones` whose peers have also deleted their states.
     pub buried: BTreeMap<(u64, u64), u64>,
-    /// Commands whose callbacks a store has dropped, and gone on running: store and region. The peer must be on its way out.
+    /// The store and region of each command whose callback a running store dropped. That is legal only if the
+    /// peer is then destroyed.
     pub dropped: BTreeMap<CommandId, (u64, u64)>,
 }

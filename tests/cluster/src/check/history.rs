@@ -248,10 +248,10 @@ impl fmt::Display for Answer {
 impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Operation { client, call, invoked, returned, outcome } = self;
-        write!(f, "client {client}: {call}, asked at {}, ", milliseconds(*invoked))?;
+        write!(f, "client {client}: {call}, sent at {}, ", milliseconds(*invoked))?;
         match outcome {
-            Outcome::Ok(answer) => write!(f, "answered at {}: {answer}", milliseconds(*returned)),
-            Outcome::Failed => write!(f, "refused at {}", milliseconds(*returned)),
+            Outcome::Ok(answer) => write!(f, "returned at {}: {answer}", milliseconds(*returned)),
+            Outcome::Failed => write!(f, "rejected at {}", milliseconds(*returned)),
             Outcome::Unknown => f.write_str("outcome unknown"),
         }
     }

@@ -1,13 +1,15 @@
-//! Does the committed log explain what clients saw?
+//! Checks that the committed log explains what clients observed.
 //!
-//! The simulation sees every entry when it is applied, so the order of all writes is known, and need not be guessed as
-//! [`super::linear`] must. What is left is exact and cheap:
+//! The simulation sees every entry when it is applied, so the order of all writes is known and need not be
+//! searched for as in [`super::linear`]. Two exact and cheap checks remain:
 //!
-//! 1. Every write in the log is somebody's, between question and answer, and every acknowledged write is in the log: each once.
-//! 2. Every read fits the state after some entry, no earlier than what the client could know when it asked, and no later than
-//!    what was applied when it was answered.
+//! 1. Every write in the log belongs to one client request and was applied between that request and its
+//!    response, and every acknowledged write is in the log exactly once.
+//! 2. Every read matches the state after some entry. That entry is no earlier than what clients could know
+//!    when the read was requested, and no later than what was applied when it returned.
 //!
-//! Given the order of the log, a history passes exactly if it is linearizable in that order. The words name index and moment.
+//! A history passes if and only if it is linearizable in the order of the log. Failure reports name the index
+//! and the time.
 
 use std::collections::BTreeMap;
 
@@ -22,16 +24,16 @@ use super::observe::Micros;
 use super::rules::{LOG_EXPLAINS, WRITTEN_ONCE};
 use super::{Verdict, Violation};
 
-/// An entry that some store has applied, and that had a right to take effect.
+/// An entry that some store has applied and that took effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// Region.
+    /// The id of the entry's region.
     pub region_id: u64,
-    /// Index in its log.
+    /// The entry's log index.
     pub index: Index,
-    /// When the first store applied it.
+    /// The time at which the first store applied the entry.
     pub at: Micros,
-    /// What it changed, in order.
+    /// The entry's changes, in order.
     pub changes: Vec<Change>,
 }
 
@@ -42,16 +44,16 @@ pub enum Change {
     Set(DataKey, Option<Bytes>),
     /// All keys of a range were removed.
     Clear {
-        /// Family.
+        /// The column family.
         cf: Cf,
-        /// First key.
+        /// The start key (inclusive).
         start: Bytes,
-        /// Key behind the last; empty: to the end.
+        /// The end key (exclusive); empty means no upper bound.
         end: Bytes,
     },
 }
 
-/// What some regions have applied, in the order of time.
+/// Returns the entries of all `groups` that changed data, in the order in which they were first applied.
 pub(super) fn applied<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<Applied> {
     let mut log: Vec<Applied> = Vec::new();
     for entry in groups.flat_map(|group| group.log()).filter(|entry| entry.is_effective) {
@@ -68,7 +70,7 @@ pub(super) fn applied<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<Applie
             Some(Change::Clear { cf, start, end: range.end_key.clone() })
         };
         let mut changes: Vec<Change> = requests.filter_map(change).collect();
-        // Within one entry, nobody can tell twice from once.
+        // Within one entry, a repeated change is indistinguishable from a single one.
         changes.dedup();
         if !changes.is_empty() {
             log.push(Applied { region_id: entry.region_id, index: entry.index, at: entry.at, changes });
@@ -78,10 +80,10 @@ pub(super) fn applied<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<Applie
     log
 }
 
-/// Judges a history by the log.
+/// Checks `history` against the applied `log`.
 ///
 /// # Errors
-/// H1 or H2, and what the log says instead.
+/// A violation of H1 or H2, which describes what the log holds instead.
 pub fn check(history: &History, log: &[Applied]) -> Verdict {
     let replay = Replay::of(history, log);
     let places = match_writes(history, log)?;
@@ -90,7 +92,7 @@ pub fn check(history: &History, log: &[Applied]) -> Verdict {
         events.push((operation.invoked, false, number));
         events.push((operation.returned, true, number));
     }
-    // At the same moment questions come before answers: such operations overlap.
+    // At equal times, requests sort before responses, so such operations count as concurrent.
     events.sort_unstable();
     let mut shown = Shown::of(log);
     let mut known = vec![0; history.operations.len()];
@@ -110,12 +112,13 @@ pub fn check(history: &History, log: &[Applied]) -> Verdict {
     Ok(())
 }
 
-/// How much of the log clients can know of, as a count of entries.
+/// The length of the log prefix that clients have observed through responses.
 #[derive(Default)]
 struct Shown<'a> {
-    /// Of the whole log.
+    /// The longest prefix observed by any response.
     most: usize,
-    /// Regions promise nothing about each other: with several, what an answer has shown is known for its keys alone.
+    /// Whether the log spans several regions. Regions are not ordered relative to each other, so a response
+    /// then constrains only its own keys.
     has_regions: bool,
     keys: BTreeMap<&'a DataKey, usize>,
     scans: Vec<(&'a Range, usize)>,
@@ -127,7 +130,7 @@ impl<'a> Shown<'a> {
         Shown { has_regions, ..Shown::default() }
     }
 
-    /// An answer to this call has shown as much.
+    /// Records that a response to `call` reflected the first `place` entries.
     fn note(&mut self, call: &'a Call, place: usize) {
         self.most = self.most.max(place);
         match call.keys() {
@@ -140,7 +143,7 @@ impl<'a> Shown<'a> {
         }
     }
 
-    /// Who asks this now can know as much.
+    /// Returns the number of entries that a new `call` must reflect.
     fn to(&self, call: &Call) -> usize {
         if !self.has_regions {
             return self.most;
@@ -153,7 +156,8 @@ impl<'a> Shown<'a> {
             Ok(key) => scans(&|range| range.contains(key)).max(self.keys.get(key).copied().unwrap_or(0)),
             Err(range) => {
                 let seen = self.keys.iter().filter(|(key, _)| range.contains(key));
-                // Two scans may have seen different parts of what they share.
+                // Only scans of the same range count, because overlapping scans may have seen different parts
+                // of the overlap.
                 let same = scans(&|other| {
                     (other.cf, &other.start, &other.end) == (range.cf, &range.start, &range.end)
                 });
@@ -163,7 +167,7 @@ impl<'a> Shown<'a> {
     }
 }
 
-/// The data after each entry. A place counts entries: after none, after the first, and so on.
+/// The data after each log entry. A *place* is a number of entries applied: 0, 1, and so on.
 struct Replay<'a> {
     log: &'a [Applied],
     versions: BTreeMap<DataKey, Vec<(usize, Option<Bytes>)>>,
@@ -218,7 +222,7 @@ impl<'a> Replay<'a> {
         pairs
     }
 
-    /// A compare-and-swap that stands at `place` found what it expected. Other writes need nothing.
+    /// Checks that a compare-and-swap at `place` found its expected value. Other writes always pass.
     fn swap(&self, operation: &Operation, answer: &Answer, place: usize) -> Verdict {
         let (Call::Cas { key, expected, .. }, Answer::Swapped { previous, .. }) = (&operation.call, answer)
         else {
@@ -236,7 +240,7 @@ impl<'a> Replay<'a> {
         )))
     }
 
-    /// The earliest place at which a read fits.
+    /// Returns the earliest place, from `known` on, whose state matches the read.
     fn read(&self, operation: &Operation, answer: &Answer, known: usize) -> Result<usize, Violation> {
         let fits = |place: usize| match (&operation.call, answer) {
             (Call::Get { key }, Answer::Value(value)) => self.value(key, place) == value.as_ref(),
@@ -276,14 +280,14 @@ impl<'a> Replay<'a> {
         };
         match (earlier, later) {
             (Some(place), _) => format!(
-                "That was so as of {}, but {} was known to clients before this was asked for. {now}",
+                "That was the state at {}, but {} was known to clients before this request. {now}",
                 at(place),
                 at(known)
             ),
             (None, Some(place)) => {
-                format!("That is so only from {} on, which was applied later. {now}", at(place))
+                format!("That is the state only from {} on, which was applied later. {now}", at(place))
             }
-            (None, None) => format!("The log never says so. {now}"),
+            (None, None) => format!("No position in the log has that state. {now}"),
         }
     }
 
@@ -296,8 +300,8 @@ impl<'a> Replay<'a> {
             return format!("{key} was {value} from the start");
         };
         let when = match operation.invoked.checked_sub(entry.at) {
-            Some(before) => format!("{} before this was asked for", milliseconds(before)),
-            None => format!("{} after this was asked for", milliseconds(entry.at - operation.invoked)),
+            Some(before) => format!("{} before this request", milliseconds(before)),
+            None => format!("{} after this request", milliseconds(entry.at - operation.invoked)),
         };
         format!(
             "The log has {key} = {value} since index {} of region {}, applied {when}",
@@ -306,7 +310,8 @@ impl<'a> Replay<'a> {
     }
 }
 
-/// For each operation, how many entries the log had with its own.
+/// Matches writes in the log to operations. Returns, for each operation, the place of its entry, if it has
+/// one.
 fn match_writes(history: &History, log: &[Applied]) -> Result<Vec<Option<usize>>, Violation> {
     let mut places = vec![None; history.operations.len()];
     let mut written: BTreeMap<(&DataKey, Option<&Bytes>), Vec<usize>> = BTreeMap::new();
@@ -327,7 +332,8 @@ fn match_writes(history: &History, log: &[Applied]) -> Result<Vec<Option<usize>>
         let mut waiting = asked.get(&write).cloned().unwrap_or_default();
         for place in points {
             let entry = &log[place - 1];
-            // Whoever must be served first: earliest deadline first finds an assignment if there is one.
+            // Match the operation that returned first: earliest deadline first finds an assignment if one
+            // exists.
             let deadline = |number: usize| match &history.operations[number] {
                 Operation { outcome: Outcome::Ok(_), returned, .. } => *returned,
                 _ => Micros::MAX,
@@ -350,14 +356,14 @@ fn match_writes(history: &History, log: &[Applied]) -> Result<Vec<Option<usize>>
     };
     match (0..places.len()).find(is_missing) {
         Some(number) => Err(once(format!(
-            "{}. No entry of the log that was applied in that time says so: the write is lost",
+            "{}. No log entry applied during that time contains this write: the write is lost",
             history.operations[number]
         ))),
         None => Ok(places),
     }
 }
 
-/// What an operation sets, or may have set.
+/// Returns the key and value that an operation wrote or may have written.
 fn write(operation: &Operation) -> Option<(&DataKey, Option<&Bytes>)> {
     match (&operation.call, &operation.outcome) {
         (_, Outcome::Failed) | (Call::Cas { .. }, Outcome::Ok(Answer::Swapped { done: false, .. })) => None,
@@ -378,9 +384,9 @@ fn unasked(history: &History, (key, value): (&DataKey, Option<&Bytes>), entry: &
     let mut asking = history.operations.iter().filter(asks);
     let refused = asking.clone().find(|operation| operation.outcome == Outcome::Failed);
     let why = match (refused, asking.next()) {
-        (Some(refused), _) => format!("it was refused as without effect ({refused})"),
-        (None, Some(other)) => format!("it takes effect twice, or outside its time ({other})"),
-        (None, None) => "nobody asked for it".to_owned(),
+        (Some(refused), _) => format!("it was rejected as having no effect ({refused})"),
+        (None, Some(other)) => format!("it takes effect twice, or not between its request and its response ({other})"),
+        (None, None) => "no client requested it".to_owned(),
     };
     let what = match value {
         Some(value) => format!("{key} = {}", value_text(Some(value))),

@@ -1,5 +1,5 @@
-//! What a region's committed log makes of its data: the key-value store as everybody would write it if there were only one
-//! copy and no crash.
+//! The reference model of a region's data: a single-copy, crash-free key-value store that applies the
+//! committed log.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ use raft::Index;
 
 use super::history::DataKey;
 
-/// Sum of the digests of all pairs: equal sums mean equal data, in whatever order it was written.
+/// The sum of the digests of all pairs. Equal data has equal sums, in whatever order it was written.
 pub type Digest = u128;
 
-/// Digest of one pair.
+/// Returns the digest of one key-value pair.
 pub fn pair_digest(key: &DataKey, value: &[u8]) -> Digest {
     let half = |seed: u64| {
         let digest = fold_bytes(seed ^ key.cf as u64, &key.key);
@@ -24,29 +24,29 @@ pub fn pair_digest(key: &DataKey, value: &[u8]) -> Digest {
     u128::from(half(0x6a09_e667_f3bc_c908)) << 64 | u128::from(half(0xbb67_ae85_84ca_a73b))
 }
 
-/// The data of one region, with all its past.
+/// The data of one region, with the history of every key.
 #[derive(Debug, Default)]
 pub struct Model {
-    /// Each value that a key ever had, and since which index.
+    /// Every value that each key has had, with the index at which it was set.
     versions: BTreeMap<DataKey, Vec<(Index, Option<Bytes>)>>,
     digest: Digest,
 }
 
 impl Model {
-    /// Digest of the data as of now.
+    /// Returns the digest of the current data.
     pub fn digest(&self) -> Digest {
         self.digest
     }
 
-    /// The value of `key` as of `index`.
+    /// Returns the value of `key` as of `index`.
     pub fn at(&self, key: &DataKey, index: Index) -> Option<&Bytes> {
         let versions = self.versions.get(key)?;
         let count = versions.partition_point(|&(since, _)| since <= index);
         versions[..count].last()?.1.as_ref()
     }
 
-    /// Does what the entry at `index` says. Returns whether the command has a right to take effect, which is so if the region is
-    /// still the one that its sender meant, and holds all its keys.
+    /// Applies the command at `index`. Returns whether it takes effect, which requires that its epoch matches
+    /// `region` and that all its keys are in range.
     pub fn apply(&mut self, index: Index, request: &RaftCmdRequest, region: &Region) -> bool {
         if !is_current(request, region) || !request.requests.iter().all(|request| is_within(request, region))
         {
@@ -58,7 +58,8 @@ impl Model {
         true
     }
 
-    /// The region gives up what `part` holds from `index` on. Returns the data of that part, whose log begins at `base`.
+    /// Removes the keys of the region `part` as of `index`. Returns the model of `part`, whose log begins at
+    /// `base`.
     pub fn split_off(&mut self, index: Index, part: &Region, base: Index) -> Model {
         let mut born = Model::default();
         let moved: Vec<(DataKey, Bytes)> = self
@@ -112,12 +113,13 @@ impl Model {
     }
 }
 
-/// Key of the data that a request means; `None` for a family that clients may not name.
+/// Returns the data key for a request's column family name and key, or `None` if clients may not use that
+/// family.
 pub fn data_key(cf: &str, key: &Bytes) -> Option<DataKey> {
     Some(DataKey { cf: Cf::of_client(cf)?, key: key.clone() })
 }
 
-/// Whether `request` was meant for the region as it is; see the table of epochs in the handout.
+/// Returns whether the epoch of `request` matches `region`; see the table of epochs in the handout.
 fn is_current(request: &RaftCmdRequest, region: &Region) -> bool {
     let (version, conf_ver) = match request.admin_request.as_ref().map(|admin| admin.cmd_type()) {
         None => (true, false),
@@ -135,7 +137,7 @@ fn is_current(request: &RaftCmdRequest, region: &Region) -> bool {
     (!version || meant.version == now.version) && (!conf_ver || meant.conf_ver == now.conf_ver)
 }
 
-/// Whether a key lies in a region.
+/// Returns whether `key` is in the range of `region`.
 pub fn holds(region: &Region, key: &Bytes) -> bool {
     *key >= region.start_key && (region.end_key.is_empty() || *key < region.end_key)
 }

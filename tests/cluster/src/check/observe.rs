@@ -1,4 +1,4 @@
-//! What the checks are told: the vocabulary of the calls that the simulation makes at its seams.
+//! The types with which the simulation reports a store's side effects to the checker.
 
 use bytes::Bytes;
 use proto::raft_cmdpb::RaftCmdRequest;
@@ -6,7 +6,7 @@ use proto::raft_cmdpb::RaftCmdRequest;
 /// Virtual time, in microseconds since the start of the run.
 pub type Micros = u64;
 
-/// A command on its way through the cluster; unique in a run, and never 0.
+/// The id of a command. It is unique within a run, and never 0.
 pub type CommandId = u64;
 
 /// One of the two databases of a store.
@@ -14,12 +14,12 @@ pub type CommandId = u64;
 pub enum Db {
     /// Raft logs and states.
     Raft,
-    /// Data, and what has been applied.
+    /// The data, apply states and region states.
     Kv,
 }
 
 impl Db {
-    /// Its name, as the handouts have it.
+    /// Returns the database's name as the chapters spell it.
     pub fn name(self) -> &'static str {
         match self {
             Db::Raft => "raftdb",
@@ -37,27 +37,29 @@ pub struct SnapshotFile {
     pub term: u64,
     /// Index of the last entry in it.
     pub index: u64,
-    /// Whether it came from another store, to be installed here; otherwise it was made here, to be sent.
+    /// True if the file was received from another store, and false if it was generated here for sending.
     pub received: bool,
 }
 
-/// What happens to a snapshot file.
+/// An operation on a snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileEvent {
-    /// Somebody begins to read it, to send or to install it.
+    /// The store opens the file to send or install it.
     Opened,
-    /// The reading has ended, well or badly.
+    /// The store closes the file, whether or not reading succeeded.
     Closed,
-    /// The store deletes it.
+    /// The store deletes the file.
     Deleted,
 }
 
-/// The name of a command in its header, by which it is recognised in the log.
+/// Encodes `id` for the `uuid` field of a command's header, by which the checker recognises the command in
+/// the log.
 pub fn stamp(id: CommandId) -> Bytes {
     Bytes::copy_from_slice(&id.to_be_bytes())
 }
 
-/// The id that a header was stamped with; `None` for a command that nobody stamped, as those that a store proposes to itself.
+/// Returns the id in a command's header, or `None` if it has none, like the commands that a store proposes on
+/// its own.
 pub fn stamped(request: &RaftCmdRequest) -> Option<CommandId> {
     let uuid = &request.header.as_ref()?.uuid;
     Some(u64::from_be_bytes(uuid.as_ref().try_into().ok()?))

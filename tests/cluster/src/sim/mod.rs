@@ -53,66 +53,66 @@ use self::world::store::{Store, first_region};
 use self::world::transfer::Transfer;
 use crate::check::Checker;
 
-/// One run.
+/// The state of one simulated run.
 struct World<'a> {
-    /// What decides it.
+    /// The plan that determines the run.
     plan: &'a Plan,
-    /// Checks that are on.
+    /// The kinds of checks that are enabled.
     layers: Layers,
-    /// All chance.
+    /// The source of all random delays and losses.
     noise: Noise,
-    /// Virtual time.
+    /// The virtual time, in microseconds.
     now: u64,
-    /// What happens next.
+    /// The scheduled events.
     queue: Queue<Event>,
-    /// Messages on their way.
+    /// The network and its messages in flight.
     net: Net,
-    /// Messages of the past.
+    /// A sample of old messages that may be delivered again.
     strays: Strays,
-    /// Snapshots on their way.
+    /// The snapshot transfers, by number; `None` once a transfer has ended.
     transfers: Vec<Option<Transfer>>,
-    /// Pieces of snapshots that have arrived so far.
+    /// The number of snapshot transfer steps so far.
     pieces: u64,
-    /// Stores, by position: store `id` is at `id - 1`.
+    /// The stores, by position: store `id` is at index `id - 1`.
     stores: Vec<Store>,
-    /// The first region, as it was in the beginning. Where there is no scheduler, there is no other.
+    /// The initial state of the first region. Without a scheduler, it is the only region.
     region: Region,
-    /// The scheduler, where regions split and move.
+    /// The scheduler, in runs in which regions split and move.
     scheduler: Option<Scheduler>,
-    /// Guards and copies, where directories are lost or restored.
+    /// The restore guards and backups, in runs in which directories are lost or restored.
     restores: Option<Restores>,
-    /// Peers that have started or gone so far.
+    /// The number of peer starts and destructions so far.
     comings_and_goings: u64,
-    /// What passes between stores and world, and the checks on it.
+    /// The state shared with the stores' I/O hooks, including the checker.
     shared: Arc<Mutex<Shared>>,
-    /// The clients.
+    /// The raw clients.
     clients: Clients,
-    /// Clients that have transactions.
+    /// The transaction clients.
     tellers: Tellers,
-    /// Where in the play we are.
+    /// The current phase of the run.
     acts: Acts,
-    /// Messages that were sent in this virtual second.
+    /// The message count of the current virtual second, for detecting storms.
     messages: Messages,
     /// Digest of all events so far.
     hash: u64,
-    /// Most bytes that a store was seen to hold beyond its data.
+    /// The most bytes that any store was measured to hold besides its data.
     held_most: u64,
-    /// For the scorecard.
+    /// The work counters for the scorecard.
     cost: Cost,
-    /// Writes everything down, in runs that are to be told.
+    /// The event recorder, if this run produces an event log.
     recorder: Option<Box<Recorder>>,
-    /// What is being done.
+    /// The store and call that are currently running, for panic reports.
     doing: Place,
-    /// Machines are as slow as in the plan; otherwise never slow.
+    /// Whether the plan's processing delays apply. False once the faults have ended.
     slow_machines: bool,
-    /// Calls that each store had made to its disks when the faults ended.
+    /// The number of disk operations of each store at the time when the faults ended.
     disk_calls: Vec<u64>,
-    /// The bootstrap of every store was cut short there, and done again.
+    /// The point at which every store's first bootstrap is interrupted by a power loss, if any.
     bootstrap_cut: Option<Cut>,
 }
 
 impl<'a> World<'a> {
-    /// The world of a plan, before anything happened.
+    /// Returns the initial state for `plan`.
     fn new(plan: &'a Plan, layers: Layers) -> World<'a> {
         let noise = Noise(plan.noise);
         let nodes = plan.knobs.nodes;
@@ -154,10 +154,10 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Plays the plan to its end.
+    /// Runs the plan to its end.
     ///
     /// # Errors
-    /// What went wrong.
+    /// The rule violation or panic that ended the run.
     fn run(&mut self) -> Result<(), Stop> {
         let played = self.play();
         self.cost.messages = self.net.count;
@@ -197,7 +197,8 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    /// Puts what goes beyond the course into the queue.
+    /// Schedules the plan's other events: admin operations, transactions, heartbeats, liveness requirements
+    /// and memory checks.
     fn expect_beyond(&mut self) {
         for (index, operation) in self.plan.operations.iter().enumerate() {
             if !matches!(operation.what, Operation::Client(_) | Operation::Txn(_)) {
@@ -229,7 +230,7 @@ impl<'a> World<'a> {
         self.queue.push(first_us, Event::Tick { store });
     }
 
-    /// Does what is due.
+    /// Handles `event`, or defers it if its store is paused.
     fn dispatch(&mut self, event: Event) -> Result<(), Stop> {
         if let Some(i) = self.meets_paused(event) {
             self.stores[i].backlog.push(event);
@@ -266,7 +267,8 @@ impl<'a> World<'a> {
         }
     }
 
-    /// The paused store that the event is for. Ticks do not wait: a stopped process misses them.
+    /// Returns the store that `event` is for, if that store is paused. Ticks are never deferred: a paused
+    /// process misses them.
     fn meets_paused(&self, event: Event) -> Option<usize> {
         let store = match event {
             Event::Deliver { slot } => self.net.ends(slot).1,
@@ -280,7 +282,7 @@ impl<'a> World<'a> {
         self.stores.get(store).is_some_and(|store| store.paused > 0).then_some(store)
     }
 
-    /// Goes through what came up at a store while it was paused.
+    /// Handles the events that were deferred while store `i` was paused.
     fn catch_up(&mut self, i: usize) -> Result<(), Stop> {
         for event in std::mem::take(&mut self.stores[i].backlog) {
             self.dispatch(event)?;
@@ -288,22 +290,22 @@ impl<'a> World<'a> {
         Ok(())
     }
 
-    /// What all seams share.
+    /// Locks the state shared with the stores' I/O hooks.
     fn shared(&self) -> MutexGuard<'_, Shared> {
         self.shared.lock().expect("no code under test runs under this lock")
     }
 
-    /// The seams of a store in its present life.
+    /// Returns the I/O hooks of the current incarnation of store `i`.
     fn seam(&self, i: usize) -> Seam {
         Seam::new(self.shared.clone(), i, self.stores[i].life)
     }
 
-    /// State of the first region's peer on a store, if it runs.
+    /// Returns the status of the first region's peer on store `i`, if the store is running.
     fn status(&self, i: usize) -> Option<PeerStatus> {
         self.status_in(i, self.region.id)
     }
 
-    /// The same for its peer of any region.
+    /// Returns the status of the peer of `region` on store `i`, if the store is running.
     fn status_in(&self, i: usize, region: u64) -> Option<PeerStatus> {
         if !self.stores[i].is_up() {
             return None;
@@ -311,7 +313,7 @@ impl<'a> World<'a> {
         self.shared().stores[i].peers.get(&region).cloned()
     }
 
-    /// States of all peers on a store that runs, by region.
+    /// Returns the status of all peers on store `i`, in region order. Empty if the store is down.
     fn peers(&self, i: usize) -> Vec<PeerStatus> {
         if !self.stores[i].is_up() {
             return Vec::new();
@@ -319,17 +321,18 @@ impl<'a> World<'a> {
         self.shared().stores[i].peers.values().cloned().collect()
     }
 
-    /// What a store's peers have applied, all together, as far as is known.
+    /// Returns the sum of the applied indexes that the peers of store `i` have reported.
     fn applied(&self, i: usize) -> u64 {
         self.shared().stores[i].peers.values().map(|peer| peer.apply_state.applied_index).sum()
     }
 
-    /// States of all peers that run.
+    /// Returns the status of all peers on running stores.
     fn statuses(&self) -> impl Iterator<Item = PeerStatus> + '_ {
         (0..self.stores.len()).flat_map(|i| self.peers(i))
     }
 
-    /// For each region, the position of the store whose peer leads in the highest term; paused ones lead too.
+    /// Returns, for each region, the highest term with a leader and the position of that leader's store.
+    /// Paused stores count.
     fn leaders(&self) -> BTreeMap<u64, (u64, usize)> {
         let shared = self.shared();
         let mut leaders = BTreeMap::new();
@@ -344,7 +347,7 @@ impl<'a> World<'a> {
         leaders
     }
 
-    /// Position of the store that leads: of several regions, it is now one's turn and now another's.
+    /// Returns the position of a leader's store. With several regions, the choice rotates with time.
     fn leader(&self) -> Option<usize> {
         let leaders = self.leaders();
         let turn = (self.now / 1_000) as usize % leaders.len().max(1);

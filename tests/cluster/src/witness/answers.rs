@@ -1,4 +1,4 @@
-//! How the types of the store and of the scheduler are written down.
+//! The serialization of the store's and the scheduler's types in the recorded evidence.
 
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
@@ -94,7 +94,7 @@ answers! { OfCluster, enums:
     TxnError { 0 Storage(error) 1 Key(error) }
 }
 
-/// By its words: no test tells one kind from another.
+/// Serializes an engine error as its message, because no test distinguishes the kinds.
 impl Answer<OfCluster> for engine::Error {
     fn write(&self, out: &mut Vec<u8>) {
         Answer::<OfCluster>::write(&self.to_string(), out);
@@ -142,7 +142,7 @@ impl Answer<OfCluster> for WriteBatch {
     }
 }
 
-/// A [`RegionSnapshot`], by what it shows of its region.
+/// The serialized form of a [`RegionSnapshot`]: only the pairs within its region.
 struct View {
     pairs: WriteBatch,
     region: Arc<Region>,

@@ -1,9 +1,13 @@
-//! Evidence of stores and their pieces ([`harness::evidence`]). They answer little, and do much: so beside each answer, what they do to their
-//! surroundings is written down, as *deeds*. A judge has none of the code under test. It does the same in its place, to its own disks,
-//! network and checks.
+//! Records evidence of what stores and their components do ([`harness::evidence`]), so that a result can be
+//! re-verified.
 //!
-//! An exact test keeps to one rule: whatever runs code under test, or looks at what only that code changes, stands in a [`call`]; and what
-//! is right is decided outside. When students grade themselves, a call is just that.
+//! Stores act mostly through side effects, so these are recorded along with each return value. The *verifier*
+//! is a process that contains none of the code under test. It replays the recorded side effects on its own
+//! disks, network and checkers.
+//!
+//! A unit test follows one rule: anything that runs the code under test, or reads state that only that code
+//! changes, happens inside a [`call`], and correctness is decided outside it. When students run tests
+//! themselves, nothing is recorded and a `call` just runs its closure.
 
 mod answers;
 
@@ -16,30 +20,32 @@ use bytes::Bytes;
 use harness::answer::Answer;
 use harness::evidence::{self, Mode};
 
-/// Whose answers these are.
+/// The marker type that selects this crate's implementations of `Answer`.
 pub enum OfCluster {}
 
-/// What can be written down.
+/// A type that can be recorded as evidence.
 pub trait Evidence: Answer<OfCluster> {}
 
 impl<T: Answer<OfCluster>> Evidence for T {}
 
-/// Does a deed again, as it was written down.
+/// A function that replays one serialized side effect.
 type Repeat = Box<dyn Fn(&[u8])>;
 
 thread_local! {
-    /// Whether code is at work whose deeds are written down. What it does while it is taken down concerns nobody.
+    /// Whether side effects are being recorded. They are not while the code under test is being dropped.
     static IS_WATCHED: Cell<bool> = const { Cell::new(false) };
-    /// A judge's end of each [`Relay`].
+    /// The verifier's replay function for each [`Relay`], by relay id.
     static RELAYS: RefCell<BTreeMap<usize, Repeat>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// What code under test answers to `ask`, where it has no surroundings.
+/// Runs `ask`, which must have no side effects, and records its result. The verifier reads the result
+/// instead.
 pub fn answer<T: Evidence>(ask: impl FnOnce() -> T) -> T {
     evidence::answer(ask, T::write, T::read)
 }
 
-/// What code under test answers to `ask`. A judge does not ask: it has `repeat` do what that code did until it answered, or panicked.
+/// Runs `ask`, and records its side effects and result. The verifier does not run `ask`: it passes each side
+/// effect recorded before the return or panic to `repeat`, and reads the result.
 pub fn watch<T: Evidence, D: Evidence>(ask: impl FnOnce() -> T, repeat: &dyn Fn(D)) -> T {
     if evidence::mode() == Mode::Read {
         std::iter::from_fn(|| answer(|| None)).for_each(repeat);
@@ -50,14 +56,14 @@ pub fn watch<T: Evidence, D: Evidence>(ask: impl FnOnce() -> T, repeat: &dyn Fn(
     })
 }
 
-/// Code under test does something to its surroundings.
+/// Records a side effect of the code under test.
 pub fn note<D: Evidence>(deed: impl FnOnce() -> D) {
     if IS_WATCHED.get() {
         answer(|| Some(deed()));
     }
 }
 
-/// Deeds are written down until this goes, by a panic, too.
+/// A guard that records side effects until it is dropped, including by a panic.
 struct Watch;
 
 impl Watch {
@@ -70,36 +76,38 @@ impl Watch {
 impl Drop for Watch {
     fn drop(&mut self) {
         IS_WATCHED.set(false);
-        // Follows the last deed, whatever their type.
+        // Mark the end of the side effects. `None` has the same encoding for every type.
         answer(|| None::<()>);
     }
 }
 
-/// What code under test answers in an exact test. A call within another one is a part of that.
+/// Runs code under test in a unit test, and records its side effects and result. A nested call is part of the
+/// outer one.
 pub fn call<T: Evidence>(ask: impl FnOnce() -> T) -> T {
     let repeat = |(id, deed): (usize, Bytes)| RELAYS.with_borrow(|relays| relays[&id](&deed));
     if IS_WATCHED.get() { ask() } else { watch(ask, &repeat) }
 }
 
-/// Brings deeds from one of an exact test's disks, networks or clients to the same one of a judge.
+/// A channel that records the side effects on one of a unit test's disks, networks or clients, and replays
+/// them on its counterpart in the verifier.
 pub struct Relay<D> {
     id: usize,
     deed: PhantomData<fn(D)>,
 }
 
 impl<D: Evidence> Relay<D> {
-    /// A judge has `repeat` do each deed to `target`.
+    /// Returns a relay whose side effects the verifier applies to `target` with `repeat`.
     ///
     /// # Panics
-    /// Within a [`call`], where no judge comes by.
+    /// If called inside a [`call`], because the verifier does not run that code.
     pub fn to<T: 'static>(target: Weak<T>, repeat: impl Fn(&T, D) + 'static) -> Relay<D> {
-        assert!(!IS_WATCHED.get(), "surroundings are made outside of calls");
-        // Its place in the evidence, which no other has.
+        assert!(!IS_WATCHED.get(), "a relay must be created outside of a call");
+        // The current offset in the evidence serves as a unique id.
         let id = answer(evidence::length);
         if evidence::mode() == Mode::Read {
             let repeat = move |mut deed: &[u8]| {
                 if let Some(target) = target.upgrade() {
-                    repeat(&target, D::read(&mut deed).expect("the deed is of another kind"));
+                    repeat(&target, D::read(&mut deed).expect("the recorded side effect has another type"));
                 }
             };
             RELAYS.with_borrow_mut(|relays| relays.insert(id, Box::new(repeat)));
@@ -107,7 +115,7 @@ impl<D: Evidence> Relay<D> {
         Relay { id, deed: PhantomData }
     }
 
-    /// This is done to the target.
+    /// Records a side effect on the target.
     pub fn note(&self, deed: impl FnOnce() -> D) {
         note(|| {
             let mut written = Vec::new();
@@ -117,33 +125,34 @@ impl<D: Evidence> Relay<D> {
     }
 }
 
-/// An object of the code under test, which is reached by calls alone. As an answer it stays where it is: a judge gets an empty one.
+/// An object of the code under test that is accessible only through recorded calls. It is not serialized: the
+/// verifier gets an empty placeholder.
 pub struct Tested<T>(Option<T>);
 
-const NOBODY: &str = "a judge asks nobody";
+const NOBODY: &str = "the verifier must not run the code under test";
 
 impl<T> Tested<T> {
-    /// Keeps what a [`call`] has made.
+    /// Wraps an object that was created inside a [`call`].
     pub fn new(object: T) -> Tested<T> {
         Tested(Some(object))
     }
 
-    /// A [`call`] to it.
+    /// Runs `ask` on the object inside a [`call`].
     pub fn call<A: Evidence>(&self, ask: impl FnOnce(&T) -> A) -> A {
         call(|| ask(self.inner()))
     }
 
-    /// A [`call`] that may change it.
+    /// Runs `ask` on the object inside a [`call`], with mutable access.
     pub fn call_mut<A: Evidence>(&mut self, ask: impl FnOnce(&mut T) -> A) -> A {
         call(|| ask(self.0.as_mut().expect(NOBODY)))
     }
 
-    /// The object, within a [`call`].
+    /// Returns a reference to the object. Use it only inside a [`call`].
     pub fn inner(&self) -> &T {
         self.0.as_ref().expect(NOBODY)
     }
 
-    /// The same, for good.
+    /// Unwraps the object. Use it only inside a [`call`].
     pub fn into_inner(self) -> T {
         self.0.expect(NOBODY)
     }

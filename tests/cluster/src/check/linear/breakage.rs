@@ -1,51 +1,52 @@
 //! Planted bugs in the linearizability checker. They can be switched on only in its tests.
 
-/// Ways in which the checker can be broken on purpose, so that its tests can be tested. Each of them must be noticed.
+/// A bug that can be planted in the checker. The checker's tests must detect each of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Breakage {
     /// Two sets of done operations with the same state count as the same.
     CacheWithoutSet,
     /// Two states with the same set of done operations count as the same.
     CacheWithoutState,
-    /// Any order will do, also against time.
+    /// The real-time order of operations is ignored.
     NoRealTime,
     /// An operation that begins when another one ends counts as later.
     TouchingIsLater,
-    /// What has no answer has not happened.
+    /// An operation without a response is assumed to have had no effect.
     UnknownIsFailed,
-    /// What has no answer happened before it was given up.
+    /// An operation without a response is assumed to have taken effect before the client gave up.
     UnknownIsDone,
     /// An error without effect counts as an unknown outcome.
     FailedIsUnknown,
-    /// Unknown writes are left out although somebody saw them.
+    /// Writes of unknown outcome are dropped even if their value was observed.
     DropObserved,
-    /// Unknown writes count as seen by whoever saw that value, even if others wrote it too.
+    /// A write of unknown outcome counts as observed whenever its value was, even if other writes have the
+    /// same value.
     SharedValues,
     /// Only ok reads count as having seen a value, not compare-and-swaps that depend on it.
     SwapsSeeNothing,
-    /// Every read is fine.
+    /// Every read is accepted, whatever it returned.
     ReadsAlwaysFit,
     /// A compare-and-swap sets its key whatever it holds.
     SwapAlwaysSets,
-    /// A compare-and-swap that did not swap says nothing.
+    /// The value returned by a compare-and-swap that did not swap is not checked.
     RefusedSwapIsFree,
     /// A compare-and-swap of unknown outcome never takes effect.
     UnknownSwapIsFailed,
-    /// Keys that a scan should have found, and did not, are not looked at.
+    /// Keys that a scan omits are not checked for being absent.
     ScanSeesNoAbsence,
     /// A scan that its limit has cut short counts as one of its whole range.
     ScanIgnoresLimit,
     /// The order of a scan's pairs does not matter.
     ScanIgnoresOrder,
-    /// Scans are never judged as a whole.
+    /// Scans are checked only key by key, never as a whole.
     KeysOnly,
-    /// Going back in the search leaves the state as it is.
+    /// Backtracking does not restore the state.
     NoUndo,
     /// All keys are absent at the start.
     EmptyStart,
-    /// A budget that ran out means that all is well.
+    /// A search that exhausts its budget counts as a pass.
     BudgetIsOk,
-    /// Once an operation has been tried and failed, what was tried before it is not tried differently.
+    /// The search gives up at its first dead end.
     NoBacktracking,
 }
 

@@ -1,4 +1,5 @@
-//! The dumbest possible checker: tries every order of the operations on a map. For histories of a handful of operations.
+//! A brute-force linearizability checker that tries every order of the operations. Usable only for tiny
+//! histories.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,7 @@ use bytes::Bytes;
 
 use super::super::history::{Answer, Call, DataKey, History, Operation, Outcome};
 
-/// Whether some order of the operations, within their times, explains every answer.
+/// Returns whether some order of the operations respects real time and explains every response.
 pub fn is_linearizable(history: &History) -> bool {
     let operations: Vec<&Operation> =
         history.operations.iter().filter(|operation| operation.outcome != Outcome::Failed).collect();
@@ -38,7 +39,7 @@ fn search(operations: &[&Operation], done: &mut [bool], data: &BTreeMap<DataKey,
     false
 }
 
-/// Does what is asked for, and answers.
+/// Executes `call` on `data`, and returns its result.
 pub fn execute(call: &Call, data: &mut BTreeMap<DataKey, Bytes>) -> Answer {
     match call {
         Call::Get { key } => Answer::Value(data.get(key).cloned()),

@@ -87,7 +87,7 @@ fn diagnose(history: &History, reader: &Operation, key: &DataKey, value: Option<
     if !is_initial && !mine.iter().any(effective_ref(&effective)) {
         return Some(match mine.first() {
             Some((refused, _)) => {
-                format!("The only write of {told} to {key} was refused as without effect ({refused}).")
+                format!("The only write of {told} to {key} was rejected as having no effect ({refused}).")
             }
             None if value.is_none() => format!("{key} was never absent."),
             None => format!("No client ever wrote {told} to {key}."),

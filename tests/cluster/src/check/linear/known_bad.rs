@@ -119,13 +119,13 @@ cases! {
         fix 1 "1 20-30 del k ?" told "lost";
     "a write that was refused, and happened"
         ["1 0-10 put k a !" "2 20-30 get k -> a"]
-        fix 0 "1 0-10 put k a ?" told "refused";
+        fix 0 "1 0-10 put k a ?" told "rejected";
     "a value that nobody wrote"
         ["1 0-10 put k a" "2 20-30 get k -> b"]
-        fix 1 "2 20-30 get k -> a" told "Nobody ever wrote";
+        fix 1 "2 20-30 get k -> a" told "No client ever wrote";
     "a value of another key"
         ["1 0-10 put k a" "1 20-30 put l b" "2 40-50 get k -> b"]
-        fix 2 "2 40-50 get l -> b" told "Nobody ever wrote";
+        fix 2 "2 40-50 get l -> b" told "No client ever wrote";
     "a read from the future"
         ["2 0-10 get k -> a" "1 20-30 put k a"]
         fix 1 "1 10-30 put k a" told "future";
@@ -167,7 +167,7 @@ cases! {
         fix 2 "2 40-50 cas k b c -> yes b" told "stale";
     "a compare-and-swap that was refused has an effect"
         ["1 0-10 put k a" "2 20-30 cas k b c -> no a" "3 40-50 get k -> c"]
-        fix 2 "3 40-50 get k -> a" told "Nobody ever wrote";
+        fix 2 "3 40-50 get k -> a" told "No client ever wrote";
     "a compare-and-swap of unknown outcome that cannot have had an effect"
         ["1 0-10 put k a" "2 20-30 cas k b c ?" "3 40-50 get k -> c"]
         fix 1 "2 20-30 cas k a c ?" told "No order";

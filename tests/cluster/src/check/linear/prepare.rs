@@ -1,16 +1,18 @@
-//! From operations to what the search needs: small numbers instead of keys and values, and only what can matter.
+//! Converts a history into the search's input: keys and values become small integers, and irrelevant
+//! operations are dropped.
 //!
 //! # Operations of unknown outcome
 //!
-//! Such an operation may take effect at any later time, or never, which is what makes the search expensive. Most need not be
-//! kept open:
+//! Such an operation may take effect at any later time, or never, which is what makes the search expensive.
+//! Most need not be kept open:
 //!
-//! - A read is dropped: it has no effect and no answer.
-//! - A write whose value nobody saw is dropped, if nobody else wrote that value. Take any legal order that contains it. No
-//!   operation between it and the next change of its key saw the key (it would have seen the value), so without it they would
-//!   all give the same answers. A compare-and-swap of unknown outcome in between, which might take effect now, is left out of
-//!   the order just as well if it has had none.
-//! - A write whose value somebody saw did happen, before the earliest answer that shows it: that is its end.
+//! - A read is dropped, because it has neither an effect nor a result.
+//! - A write of a unique value that no operation observed is dropped. In any legal order that contains it, no
+//!   operation reads the key before its next change, or it would have seen the value. So removing the write
+//!   changes no result. A compare-and-swap of unknown outcome in between, which could now take effect, is
+//!   also left out of the order if it had no effect before.
+//! - A write of a unique value that some operation observed did take effect, no later than the earliest
+//!   response that shows it. That time becomes its return time.
 //!
 //! Deletes, and writes of values that have several writers, stay open.
 
@@ -20,55 +22,57 @@ use super::super::history::{Answer, Call, DataKey, History, Operation, Outcome, 
 use super::super::observe::Micros;
 use super::{Breakage, broken};
 
-/// A value as a number: equal values of a task have equal numbers.
+/// A value encoded as an integer. Within a task, equal values have equal numbers.
 pub(super) type Value = u32;
 
-/// The number of a key's absence.
+/// The number that represents an absent key.
 pub(super) const ABSENT: Value = 0;
 
-/// Keys that must be judged together.
+/// A set of keys that scans connect, and that must therefore be checked together.
 #[derive(Debug)]
 pub(super) struct Component {
-    /// Which.
+    /// The keys, in sorted order.
     pub keys: Vec<DataKey>,
 }
 
-/// What an operation needs, and does.
+/// The precondition and effect of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
-    /// Each of these keys has this value. Changes nothing.
+    /// Requires each of these keys to have the given value, and changes nothing.
     Read(Vec<(usize, Value)>),
     /// Sets a key.
     Write { key: usize, value: Value },
-    /// Sets a key that has the value `from`. If it has another one, the operation is impossible (`certain`), or has no effect.
+    /// Sets a key to `to` if it has the value `from`. Otherwise the operation is impossible if `certain`, and
+    /// has no effect if not.
     Swap { key: usize, from: Value, to: Value, certain: bool },
-    /// No state explains the answer.
+    /// No state can explain the response.
     Impossible,
 }
 
-/// An operation, for the search.
+/// An operation in the form that the search uses.
 #[derive(Clone, Debug)]
 pub(super) struct Op {
     /// Position in the history.
     pub source: usize,
-    /// When it was asked for.
+    /// The time of the request.
     pub invoked: Micros,
-    /// Must have happened by then; `None`: may happen at any time after `invoked`, or never.
+    /// The time by which the operation must have taken effect. `None` means any time after `invoked`, or
+    /// never.
     pub returned: Option<Micros>,
-    /// What it does.
+    /// The operation's precondition and effect.
     pub effect: Effect,
 }
 
-/// What is to be searched.
+/// The input of one search.
 #[derive(Debug)]
 pub(super) struct Task {
-    /// The operations.
+    /// The operations to order.
     pub ops: Vec<Op>,
-    /// The value of each key before the first of them.
+    /// The value of each key before the first operation.
     pub initial: Vec<Value>,
 }
 
-/// All keys of a history, those together that a scan saw together.
+/// Partitions the keys of a history so that keys covered by the same scan are in the same component.
 pub(super) fn components(history: &History) -> Vec<Component> {
     let keys: Vec<DataKey> = keys(history).into_iter().collect();
     let mut group: Vec<usize> = (0..keys.len()).collect();
@@ -107,11 +111,11 @@ fn keys(history: &History) -> BTreeSet<DataKey> {
     keys
 }
 
-/// Whether a scan with this answer says something about `key`: one that its limit has cut short says nothing about what lies
-/// behind its last pair.
+/// Returns whether a scan that returned `pairs` constrains `key`. A scan that reached its limit says nothing
+/// about keys after its last pair.
 pub(super) fn covers(range: &Range, pairs: &[(bytes::Bytes, bytes::Bytes)], key: &DataKey) -> bool {
     if !range.contains(key) {
-        // A pair that does not belong there is to be noticed, not overlooked.
+        // A returned key outside the range counts as covered, so that the error is detected.
         return range.cf == key.cf && pairs.iter().any(|(found, _)| *found == key.key);
     }
     if pairs.len() < range.limit || broken(Breakage::ScanIgnoresLimit) {
@@ -120,7 +124,7 @@ pub(super) fn covers(range: &Range, pairs: &[(bytes::Bytes, bytes::Bytes)], key:
     pairs.last().is_some_and(|(last, _)| if range.reverse { key.key >= *last } else { key.key <= *last })
 }
 
-/// The operations of a history that concern `keys`.
+/// Builds the search input from the operations of `history` that involve `keys`.
 pub(super) fn task(history: &History, keys: &[DataKey]) -> Task {
     let mut values = Values::default();
     let initial = |key: &DataKey| history.initial.get(key).filter(|_| !broken(Breakage::EmptyStart));
@@ -141,7 +145,8 @@ pub(super) fn task(history: &History, keys: &[DataKey]) -> Task {
     Task { ops, initial }
 }
 
-/// What `operation` needs and does; `None` if it concerns no key of `keys`, or cannot matter.
+/// Returns the precondition and effect of `operation`, or `None` if it involves none of `keys` or is
+/// irrelevant.
 fn effect(operation: &Operation, keys: &[DataKey], values: &mut Values) -> Option<Effect> {
     let place = |key: &DataKey| keys.binary_search(key).ok();
     let answer = match &operation.outcome {
@@ -192,7 +197,7 @@ fn swap_effect(key: usize, [from, to]: [Value; 2], told: Option<(bool, Value)>) 
     }
 }
 
-/// One get for each of the keys that the scan says something about.
+/// Converts a scan into one read of all the `keys` that it constrains.
 fn scan(
     range: &Range,
     pairs: &[(bytes::Bytes, bytes::Bytes)],
@@ -221,7 +226,7 @@ fn scan(
     (!reads.is_empty()).then_some(Effect::Read(reads))
 }
 
-/// Numbers for values.
+/// A table that assigns a number to each distinct value.
 #[derive(Default)]
 struct Values(BTreeMap<Vec<u8>, Value>);
 
@@ -237,10 +242,11 @@ impl Values {
     }
 }
 
-/// Drops open operations that cannot matter, and gives the others an end if there is one; see the head of this file.
+/// Drops open operations that are irrelevant, and gives the others a return time where possible. See the
+/// module documentation.
 fn close(ops: &mut Vec<Op>, initial: &[Value]) {
     let writers = writers(ops, initial);
-    // What is dropped or closed may decide about others, so it is repeated until nothing changes.
+    // Dropping or closing one operation can affect others, so repeat until nothing changes.
     loop {
         let seen = seen(ops);
         let mut changed = false;
@@ -261,7 +267,8 @@ fn close(ops: &mut Vec<Op>, initial: &[Value]) {
                     changed = true;
                     true
                 }
-                // Seen by an operation that is open itself, or before it was asked for: the search will tell.
+                // Observed only by an open operation, or before the write was requested: leave it to the
+                // search.
                 Some(_) if !broken(Breakage::DropObserved) => true,
                 _ => {
                     changed = true;
@@ -275,7 +282,7 @@ fn close(ops: &mut Vec<Op>, initial: &[Value]) {
     }
 }
 
-/// How many operations set a key to a value; its value at the start counts as one.
+/// Counts the operations that write each pair of key and value. The initial value counts as one write.
 fn writers(ops: &[Op], initial: &[Value]) -> BTreeMap<(usize, Value), usize> {
     let mut writers: BTreeMap<(usize, Value), usize> = BTreeMap::new();
     for key in initial.iter().copied().enumerate().chain(ops.iter().filter_map(|op| op.effect.sets())) {
@@ -284,7 +291,8 @@ fn writers(ops: &[Op], initial: &[Value]) -> BTreeMap<(usize, Value), usize> {
     writers
 }
 
-/// For each value of a key that an operation depends on, the earliest answer that shows it; `None` if no answer does.
+/// Returns, for each pair of key and value that an operation depends on, the time of the earliest response
+/// that shows it, or `None` if only open operations do.
 fn seen(ops: &[Op]) -> BTreeMap<(usize, Value), Option<Micros>> {
     let mut seen: BTreeMap<(usize, Value), Option<Micros>> = BTreeMap::new();
     for op in ops {
@@ -306,7 +314,7 @@ fn seen(ops: &[Op]) -> BTreeMap<(usize, Value), Option<Micros>> {
 }
 
 impl Effect {
-    /// The key that it sets, and to what.
+    /// Returns the key and value that this effect writes, if any.
     pub fn sets(&self) -> Option<(usize, Value)> {
         match *self {
             Effect::Write { key, value } | Effect::Swap { key, to: value, .. } => Some((key, value)),
@@ -315,7 +323,7 @@ impl Effect {
     }
 }
 
-/// Whether an operation ended well, so that it must be explained.
+/// Returns whether `operation` succeeded, so that any valid order must explain it.
 pub fn is_answered(operation: &Operation) -> bool {
     matches!(operation.outcome, Outcome::Ok(_))
 }

@@ -1,32 +1,33 @@
-//! The search for an order: Wing and Gong's algorithm on a linked list, with Lowe's memory of what was tried.
+//! The search for a linearization: Wing and Gong's algorithm on a linked list, with Lowe's memoization.
 //!
-//! Calls and returns stand in a list in the order of time. What may come next in the order is every call before the first
-//! return; an operation that is taken leaves the list with both its ends. A return at the head of the calls means that its
-//! operation was not taken in time: go back. Two ways to the same set of taken operations and the same state have the same
-//! future, so the second is not followed.
+//! Calls and returns are kept in a list in time order. Any call before the first return may come next in the
+//! order, and taking it removes both its call and its return from the list. If no call before the first
+//! return can be taken, the search backtracks. Two paths to the same set of taken operations and the same
+//! state have the same future, so the second is pruned.
 //!
-//! Reads that fit are taken at once and never reconsidered: they change nothing, so taking them later cannot help.
+//! Reads that match the current state are taken immediately and never reconsidered: they change nothing, so
+//! taking them later cannot help.
 
 use std::collections::HashSet;
 
 use super::prepare::{Effect, Op, Task, Value};
 use super::{Breakage, broken};
 
-/// How a search ended.
+/// The result of a search.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Found {
-    /// There is an order.
+    /// A valid order exists.
     Order,
-    /// There is none.
+    /// No valid order exists.
     Stuck {
-        /// The order that got furthest.
+        /// The partial order that got furthest.
         prefix: Vec<usize>,
-        /// The operation whose end it could not get past.
+        /// The operation whose return that partial order could not pass.
         stuck: usize,
     },
     /// The budget ran out.
     Exhausted {
-        /// Steps that were taken.
+        /// The number of steps taken.
         steps: u64,
     },
 }
@@ -83,7 +84,7 @@ struct Search<'a> {
     set_digest: u128,
     stack: Vec<Frame>,
     tried: HashSet<u128>,
-    /// Operations with an end that are not taken yet.
+    /// The number of operations with a return time that are not yet taken.
     waiting: usize,
     steps: u64,
     best: Best,
@@ -107,7 +108,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// A read that fits, among the operations that may come next.
+    /// Returns a read that may come next and matches the current state, if there is one.
     fn free_read(&mut self) -> Option<usize> {
         let mut at = self.list.first();
         while let Some(op) = self.list.call(at) {
@@ -120,7 +121,8 @@ impl<'a> Search<'a> {
         None
     }
 
-    /// The first operation from `at` on that may come next, has an effect, and leads to something new.
+    /// Returns the first write from node `at` on that may come next, is possible in the current state, and
+    /// leads to an unvisited configuration.
     fn candidate(&mut self, mut at: usize) -> Option<usize> {
         while let Some(op) = self.list.call(at) {
             self.steps += 1;
@@ -136,14 +138,14 @@ impl<'a> Search<'a> {
         match &self.ops[op].effect {
             Effect::Read(_) if broken(Breakage::ReadsAlwaysFit) => true,
             Effect::Read(reads) => reads.iter().all(|&(key, value)| self.state[key] == value),
-            // Without an end and without an effect, it may as well never happen.
+            // An open write that would not change the state can be treated as never happening.
             Effect::Write { key, value } => self.ops[op].returned.is_some() || self.state[*key] != *value,
             Effect::Swap { key, from, .. } => self.state[*key] == *from,
             Effect::Impossible => false,
         }
     }
 
-    /// Remembers where taking `op` leads; false if that was tried before.
+    /// Records the configuration that taking `op` leads to. Returns false if it was visited before.
     fn is_new(&mut self, op: usize) -> bool {
         let mut set = self.set_digest ^ set_key(op);
         let mut state = self.state_digest;
@@ -173,7 +175,7 @@ impl<'a> Search<'a> {
         old
     }
 
-    /// Undoes the last choice, and puts `cursor` behind it; false if there is none left.
+    /// Undoes the last choice, and moves `cursor` past it. Returns false if no choice is left.
     fn go_back(&mut self, cursor: &mut usize) -> bool {
         if broken(Breakage::NoBacktracking) {
             return false;
@@ -211,7 +213,7 @@ impl<'a> Search<'a> {
 struct List {
     next: Vec<usize>,
     previous: Vec<usize>,
-    /// Place of a node in the order of time.
+    /// The position of each node in time order.
     position: Vec<usize>,
     has_return: Vec<bool>,
     head: usize,
@@ -222,7 +224,7 @@ impl List {
         let head = 2 * ops.len();
         let mut events = Vec::with_capacity(head);
         for (op, Op { invoked, returned, .. }) in ops.iter().enumerate() {
-            // At the same moment calls come before returns: such operations overlap.
+            // At equal times, calls sort before returns, so such operations count as concurrent.
             let is_return = !broken(Breakage::TouchingIsLater);
             events.push((*invoked, !is_return, List::call_of(op)));
             events.extend(returned.map(|at| (at, is_return, List::call_of(op) + 1)));
@@ -261,7 +263,7 @@ impl List {
         self.next[node]
     }
 
-    /// The operation whose call `node` is; `None` for a return, and at the end.
+    /// Returns the operation whose call is `node`, or `None` for a return or the list's end.
     fn call(&self, node: usize) -> Option<usize> {
         (node != self.head && node.is_multiple_of(2)).then_some(node / 2)
     }
@@ -273,7 +275,7 @@ impl List {
         }
     }
 
-    /// Puts back what was lifted last.
+    /// Reinserts `op`, which must be the most recently removed operation.
     fn unlift(&mut self, op: usize) {
         if self.has_return[op] {
             self.link(List::call_of(op) + 1);
@@ -294,12 +296,13 @@ impl List {
     }
 }
 
-/// 128 random bits for each operation: the digest of a set is the exclusive or of its members' (Zobrist).
+/// Returns 128 pseudorandom bits for an operation. The digest of a set is the XOR of its members' bits
+/// (Zobrist hashing).
 fn set_key(op: usize) -> u128 {
     spread(op as u64, 0)
 }
 
-/// The same for each value of each key.
+/// Returns 128 pseudorandom bits for a key with a given value, for Zobrist hashing of states.
 fn state_key(key: usize, value: Value) -> u128 {
     spread(key as u64 + 1, u64::from(value) + 1)
 }

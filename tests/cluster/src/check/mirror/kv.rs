@@ -1,4 +1,4 @@
-//! A store's kvdb: what it says about each region, and the data as digests.
+//! The checker's copy of a store's kvdb: the states of each region, and digests of the data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,51 +17,54 @@ use super::super::observe::Db;
 use super::super::words;
 use super::Changes;
 
-/// What kvdb says about a region.
+/// The states that kvdb holds for one region.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct States {
     /// Applied index and truncated state.
     pub apply: Option<RaftApplyState>,
-    /// Range, epoch, peers, and whether it is installing a snapshot, or gone.
+    /// The region's range, epoch and peers, and whether its peer is normal, installing a snapshot, or a
+    /// tombstone.
     pub region: Option<Arc<RegionLocalState>>,
-    /// Raft state of the snapshot that it is installing.
+    /// The Raft state of the snapshot that is being installed.
     pub snapshot: Option<RaftLocalState>,
 }
 
 impl States {
-    /// Store of a peer, for readers; 0 for none.
+    /// Returns the id of the store that hosts `peer`, for reports. An unknown id, including 0, is returned
+    /// unchanged.
     pub fn store_of(&self, peer: u64) -> u64 {
         let region = self.region.as_ref().and_then(|state| state.region.as_ref());
         region.map_or(peer, |region| words::store_of(region, peer))
     }
 
-    /// Last applied index; 0 if nothing was.
+    /// Returns the applied index, or 0 if there is no apply state.
     pub fn applied(&self) -> Index {
         self.apply.as_ref().map_or(0, |state| state.applied_index)
     }
 
-    /// The log starts behind this entry.
+    /// Returns the index and term of the last compacted entry.
     pub fn truncated(&self) -> LogId {
         let state = self.apply.as_ref().and_then(|state| state.truncated_state);
         state.map_or(LogId::default(), |state| LogId { term: state.term, index: state.index })
     }
 
-    /// The region, if the store holds it.
+    /// Returns the region's metadata, unless it is missing or a tombstone.
     pub fn held(&self) -> Option<&Region> {
         self.region.as_ref().filter(|state| state.state() != PeerState::Tombstone)?.region.as_ref()
     }
 
-    /// Whether the store holds the region, and its data is whole.
+    /// Returns whether the region is in state `Normal`, so that its data is complete.
     pub fn is_normal(&self) -> bool {
         self.region.as_ref().is_some_and(|state| state.state() == PeerState::Normal && state.region.is_some())
     }
 
-    /// Whether a snapshot is being installed.
+    /// Returns whether a snapshot is being installed.
     pub fn is_applying(&self) -> bool {
         self.region.as_ref().is_some_and(|state| state.state() == PeerState::Applying)
     }
 
-    /// Whether the region state is still the one of `other`; says no if it was written again, even with the same contents.
+    /// Returns whether the region state is the same record as in `other`. A rewrite counts as different, even
+    /// with equal contents.
     pub fn has_region_of(&self, other: &States) -> bool {
         match (&self.region, &other.region) {
             (Some(a), Some(b)) => Arc::ptr_eq(a, b),
@@ -70,13 +73,13 @@ impl States {
         }
     }
 
-    /// Whether the peer is gone.
+    /// Returns whether the peer has been removed.
     pub fn is_tombstone(&self) -> bool {
         self.region.as_ref().is_some_and(|state| state.state() == PeerState::Tombstone)
     }
 }
 
-/// What a batch changes of one region's states. An inner `None` is a deletion.
+/// The changes that a batch makes to one region's states. `Some(None)` is a deletion.
 #[derive(Clone, Debug, Default)]
 pub struct Change {
     /// Applied index and truncated state.
@@ -88,7 +91,7 @@ pub struct Change {
 }
 
 impl Change {
-    /// What becomes of `states`.
+    /// Returns `states` with these changes applied.
     pub fn on(&self, states: &States) -> States {
         States {
             apply: self.apply.unwrap_or(states.apply),
@@ -98,10 +101,10 @@ impl Change {
     }
 }
 
-/// The data of a store, and what kvdb says about its regions.
+/// A copy of a store's kvdb: region states and data digests.
 #[derive(Clone, Debug, Default)]
 pub struct Mirror {
-    /// By region.
+    /// The states of each region, by region id.
     pub states: BTreeMap<u64, States>,
     /// Digest of each pair.
     pub data: BTreeMap<DataKey, Digest>,
@@ -110,10 +113,10 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// A database as it is.
+    /// Builds a mirror of the current contents of `db`.
     ///
     /// # Errors
-    /// What could not be read, in words.
+    /// A description of the record that could not be read.
     pub fn load(db: &dyn Read) -> Result<Mirror, String> {
         let mut all = Changes::default();
         for cf in Cf::ALL {
@@ -136,7 +139,7 @@ impl Mirror {
         Ok(mirror)
     }
 
-    /// The region of this store that holds `key`.
+    /// Returns the id of this store's region that holds `key`.
     pub fn region_of(&self, key: &DataKey) -> Option<u64> {
         let holds = |region: &Region| {
             (region.start_key.is_empty() || key.key >= region.start_key)
@@ -148,12 +151,12 @@ impl Mirror {
             .map(|(&region_id, _)| region_id)
     }
 
-    /// Sum of the digests of a region's data.
+    /// Returns the digest of a region's data.
     pub fn digest(&self, region_id: u64) -> Digest {
         self.digests.get(&region_id).copied().unwrap_or_default()
     }
 
-    /// Writes data.
+    /// Applies data changes, and updates the digests.
     pub fn write(&mut self, data: &[(DataKey, Option<Bytes>)]) {
         for (key, value) in data {
             let new = value.as_ref().map(|value| pair_digest(key, value));
@@ -168,7 +171,7 @@ impl Mirror {
         }
     }
 
-    /// Sums up the data of all regions anew, after a range has changed.
+    /// Recomputes the digests of all regions. Call it after a region's range has changed.
     pub fn sum_up(&mut self) {
         self.digests.clear();
         let sums: Vec<(u64, Digest)> =
@@ -180,10 +183,10 @@ impl Mirror {
     }
 }
 
-/// What a batch changes of each region's states.
+/// Returns the changes that a batch makes to each region's states.
 ///
 /// # Errors
-/// What could not be read, in words.
+/// A description of the record that could not be decoded.
 pub fn changes(changes: &Changes) -> Result<BTreeMap<u64, Change>, String> {
     let mut found: BTreeMap<u64, Change> = BTreeMap::new();
     for (key, value) in changes.local.values() {

@@ -1,5 +1,5 @@
-//! What each store has on its disks, as its batches tell: once as it reads them itself, and once as a power cut would leave
-//! them.
+//! The checker's copies of each store's databases, built from its write batches: one as the store reads them,
+//! and one as a power loss would leave them.
 
 pub mod kv;
 pub mod raft;
@@ -12,22 +12,22 @@ use bytes::Bytes;
 use super::keys::LocalKey;
 use super::observe::Db;
 
-/// A batch with the last change of each local key, and its data changes in order.
+/// A parsed write batch: the last change to each local key, and the data changes in order.
 #[derive(Debug, Default)]
 pub struct Changes {
     /// Local keys; `None` is a deletion.
     pub local: BTreeMap<SortedKey, (LocalKey, Option<Bytes>)>,
-    /// Data: family, key, new value.
+    /// The data changes, as key and new value; `None` is a deletion.
     pub data: Vec<(super::history::DataKey, Option<Bytes>)>,
-    /// A key that does not belong into this database.
+    /// A key that does not belong in this database, if the batch has one.
     pub misplaced: Option<Bytes>,
 }
 
-/// The bytes of a local key: they sort by region and index.
+/// An encoded local key. These keys sort by region and index.
 pub type SortedKey = Bytes;
 
 impl Changes {
-    /// Reads a batch.
+    /// Parses the operations of a batch written to `db`.
     pub fn of(db: Db, ops: &[Op]) -> Changes {
         let mut changes = Changes::default();
         for op in ops {

@@ -1,4 +1,4 @@
-//! A store's raftdb: for each region its log and its Raft state.
+//! The checker's copy of a store's raftdb: the log and Raft state of each region.
 
 use std::collections::BTreeMap;
 
@@ -18,41 +18,41 @@ use super::Changes;
 pub struct Slot {
     /// The entry.
     pub entry: Entry,
-    /// Digest of the log up to it, if all of it is known.
+    /// The digest of the log up to and including this entry, if that whole prefix is known.
     pub chain: Option<u64>,
 }
 
-/// The Raft part of one region.
+/// The log and Raft state of one region.
 #[derive(Clone, Debug, Default)]
 pub struct Group {
     /// Hard state and last index.
     pub state: Option<RaftLocalState>,
-    /// Entries, also those behind the last index, which do not count.
+    /// All stored entries, including any beyond the last index, which are not part of the log.
     pub log: BTreeMap<Index, Slot>,
 }
 
 impl Group {
-    /// Term, vote and commit index; zeros if there are none.
+    /// Returns the term, vote and commit index, or zeros if there is no Raft state.
     pub fn hard_state(&self) -> HardState {
         self.state.as_ref().and_then(|state| state.hard_state).unwrap_or_default()
     }
 
-    /// Last index that counts.
+    /// Returns the last index recorded in the Raft state, or 0.
     pub fn last_index(&self) -> Index {
         self.state.as_ref().map_or(0, |state| state.last_index)
     }
 
-    /// Term of the entry at `index`, if it is stored and counts.
+    /// Returns the term of the entry at `index`, if it is stored and not beyond the last index.
     pub fn term(&self, index: Index) -> Option<Term> {
         self.slot(index).map(|slot| slot.entry.term)
     }
 
-    /// The entry at `index`, if it is stored and counts.
+    /// Returns the entry at `index`, if it is stored and not beyond the last index.
     pub fn slot(&self, index: Index) -> Option<&Slot> {
         self.log.get(&index).filter(|_| index <= self.last_index())
     }
 
-    /// Does what a batch says about this region.
+    /// Applies a batch's changes to this region.
     pub fn apply(&mut self, change: &Change) {
         for index in &change.deleted {
             self.log.remove(index);
@@ -66,7 +66,7 @@ impl Group {
     }
 }
 
-/// What a batch changes of one region.
+/// The changes that a batch makes to one region's log and Raft state.
 #[derive(Clone, Debug, Default)]
 pub struct Change {
     /// Entries written, ascending.
@@ -77,10 +77,10 @@ pub struct Change {
     pub state: Option<Option<RaftLocalState>>,
 }
 
-/// What a batch changes, region by region.
+/// Returns the changes that a batch makes, by region id.
 ///
 /// # Errors
-/// What could not be read, in words.
+/// A description of the record that could not be decoded.
 pub fn changes(changes: &Changes) -> Result<BTreeMap<u64, Change>, String> {
     let mut found: BTreeMap<u64, Change> = BTreeMap::new();
     for (key, value) in changes.local.values() {
@@ -100,10 +100,10 @@ pub fn changes(changes: &Changes) -> Result<BTreeMap<u64, Change>, String> {
     Ok(found)
 }
 
-/// A database as it is.
+/// Reads the log and Raft state of every region in `db`.
 ///
 /// # Errors
-/// What could not be read, in words.
+/// A description of the record that could not be read.
 pub fn load(db: &dyn Read) -> Result<BTreeMap<u64, Group>, String> {
     let mut groups: BTreeMap<u64, Group> = BTreeMap::new();
     let pairs = db.range(Cf::Raft, std::ops::Bound::Unbounded, std::ops::Bound::Unbounded);

@@ -82,7 +82,7 @@ fn reads_fit_the_log_between_question_and_answer() {
     broken("H1", "known to clients", with(&[get(31, 40, Some("a"))]), &log());
     broken("H1", "known to clients", with(&[get(26, 27, Some("b")), get(28, 29, Some("a"))]), &log());
     broken("H1", "applied later", with(&[get(12, 15, Some("b"))]), &log());
-    broken("H1", "never says so", with(&[get(12, 15, Some("z"))]), &log());
+    broken("H1", "No position in the log", with(&[get(12, 15, Some("z"))]), &log());
 }
 
 #[test]
@@ -95,11 +95,11 @@ fn a_read_may_miss_what_was_applied_but_told_to_nobody() {
 fn every_acknowledged_write_is_in_the_log_once_and_in_its_time() {
     fine(vec![put(0, 5, "a"), put(25, 25, "b")], &log());
     broken("H2", "lost", vec![put(0, 10, "a"), put(20, 30, "b"), put(40, 50, "c")], &log());
-    broken("H2", "outside its time", vec![put(0, 4, "a"), put(20, 30, "b")], &log());
-    broken("H2", "outside its time", vec![put(6, 10, "a"), put(20, 30, "b")], &log());
+    broken("H2", "not between its request", vec![put(0, 4, "a"), put(20, 30, "b")], &log());
+    broken("H2", "not between its request", vec![put(6, 10, "a"), put(20, 30, "b")], &log());
     let twice = [log(), vec![set(8, 28, "k", Some("a"))]].concat();
     broken("H2", "twice", vec![put(0, 10, "a"), put(20, 30, "b")], &twice);
-    broken("H2", "nobody asked", vec![put(0, 10, "a")], &log());
+    broken("H2", "no client requested", vec![put(0, 10, "a")], &log());
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_refused_write_is_not_in_the_log_and_an_unknown_one_may_be() {
     fine(vec![unknown.clone(), b.clone()], &log());
     fine(vec![unknown.clone(), b.clone()], &log()[1..]);
     fine(vec![refused.clone(), b.clone()], &log()[1..]);
-    broken("H2", "refused", vec![refused, b], &log());
+    broken("H2", "rejected", vec![refused, b], &log());
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn a_scan_is_of_one_moment() {
         fine([&writes[..], &[scan(pairs)]].concat(), &log);
     }
     for pairs in [&[("l", "a")][..], &[("k", "a"), ("l", "b")], &[("k", "b")]] {
-        broken("H1", "never says so", [&writes[..], &[scan(pairs)]].concat(), &log);
+        broken("H1", "No position in the log", [&writes[..], &[scan(pairs)]].concat(), &log);
     }
 }
 

@@ -1,5 +1,5 @@
-//! Power cuts in the bootstrap of stores: before each call that it makes to a disk, and with whatever was not synced kept or lost.
-//! The store does it again from the beginning when the power is back, and the cluster has to come up as if nothing had been.
+//! Power losses during the bootstrap of stores, before each disk operation and with every choice of surviving
+//! unsynced writes. The store then repeats the bootstrap, and the cluster must start normally.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,16 +15,16 @@ use crate::sim::world::process::Disks;
 use crate::sim::world::stop::Stop;
 use crate::sim::world::store::first_region;
 
-/// Where the power goes in a bootstrap, and what it takes along.
+/// A power loss during a bootstrap: when it happens, and which writes survive.
 #[derive(Clone, Copy, Debug)]
 pub struct Cut {
-    /// Calls to the disks that go through.
+    /// The number of disk operations that succeed first.
     calls: u64,
-    /// Batches that are kept of those unsynced: of raftdb, of kvdb.
+    /// The number of unsynced batches that survive in raftdb and in kvdb.
     keep: [usize; 2],
 }
 
-/// All that can happen to a bootstrap.
+/// Returns every possible power loss during a bootstrap.
 pub fn cuts() -> Vec<Cut> {
     let region = first_region(1);
     let mut cuts = Vec::new();
@@ -39,10 +39,10 @@ pub fn cuts() -> Vec<Cut> {
     cuts
 }
 
-/// Plays a plan on stores whose bootstrap was cut short and done again.
+/// Runs `plan` on stores whose bootstrap was interrupted by `cut` and then repeated.
 ///
 /// # Errors
-/// Why the cluster did not get over it.
+/// A description of the rule violation or panic.
 pub fn play(plan: &Plan, cut: Cut) -> Result<(), String> {
     let told = |panic: Panic| format!("{cut:?}: panic at {}: {}", panic.place, panic.message);
     let mut world = World::new(plan, Layers::ALL);
@@ -62,7 +62,7 @@ impl World<'_> {
     }
 }
 
-/// The disks of a store whose bootstrap was cut short, and then done again.
+/// Returns the disks of a store whose bootstrap was interrupted by `cut` and then repeated.
 pub fn disks_after(cut: Cut, store: u64, region: &Region) -> Disks {
     let (mut disks, _) = stopped_bootstrap(store, region, cut.calls);
     disks.raft.lose_power(cut.keep[0]);
@@ -70,14 +70,15 @@ pub fn disks_after(cut: Cut, store: u64, region: &Region) -> Disks {
     disks.bootstrap(store, region, Arc::new(OpenGate)).expect("a bootstrap can be done again")
 }
 
-/// What is on the disks of a store that has lost its power after so many calls to them, and whether it did before its end.
+/// Runs a bootstrap that crashes after `calls` disk operations. Returns the disks, and whether it was
+/// interrupted.
 fn stopped_bootstrap(store: u64, region: &Region, calls: u64) -> (Disks, bool) {
     let fuse = Arc::new(Fuse { made: AtomicU64::new(0), calls });
     let disks = Disks::default().bootstrap(store, region, fuse.clone());
     (disks.expect("the disks are empty and sound"), fuse.made.load(Ordering::Relaxed) > calls)
 }
 
-/// Lets so many calls through.
+/// A gate that discards every disk operation after the first `calls`.
 struct Fuse {
     made: AtomicU64,
     calls: u64,

@@ -1,4 +1,4 @@
-//! Faults begin, and end.
+//! Starts and ends the faults of a plan.
 
 use harness::rng::Stream;
 use verdict::{Fault, StoreFault};
@@ -10,7 +10,7 @@ use crate::sim::world::stop::Stop;
 use crate::sim::world::story::What;
 
 impl World<'_> {
-    /// A fault of the plan begins.
+    /// Starts the plan's fault at `index`.
     pub fn on_fault(&mut self, index: usize) -> Result<(), Stop> {
         if self.acts.healed() {
             return Ok(());
@@ -36,7 +36,7 @@ impl World<'_> {
                 }
             }
             Fault::Campaign { node } => {
-                // Leases count on clocks: no time runs ahead where there are any.
+                // Leases rely on clocks, so do not fast-forward a store in runs that use them.
                 let leases = self.plan.knobs.store.read_mode > 1;
                 if let Some(i) = at(node).filter(|i| self.stores[*i].paused == 0 && !leases) {
                     return self.storm(i);
@@ -113,7 +113,8 @@ impl World<'_> {
         }
     }
 
-    /// A store will die after so many more calls to its surroundings.
+    /// Arranges for store `i` to lose power after `calls` more side effects, and stay down for `down_ms`
+    /// milliseconds.
     pub fn light_fuse(&mut self, i: usize, calls: u64, down_ms: u64) {
         if self.stores[i].is_up() {
             self.shared().stores[i].fuse = Some(calls);
@@ -121,7 +122,7 @@ impl World<'_> {
         }
     }
 
-    /// Time runs ahead at one store: whatever its election timeout is, it passes.
+    /// Ticks store `i` enough times at once for any election timeout to expire.
     fn storm(&mut self, i: usize) -> Result<(), Stop> {
         for _ in 0..2 * self.plan.knobs.election_ticks {
             self.at(i, "tick", |running| running.router.tick())?;
@@ -138,7 +139,7 @@ impl World<'_> {
         self.end_of(for_ms, End::Cut { index });
     }
 
-    /// Links that a fault cuts, by the positions of their ends.
+    /// Returns the directed links that `fault` cuts, as pairs of store positions.
     fn links_of(&self, fault: &Fault) -> Vec<(u64, u64)> {
         let nodes = self.stores.len() as u64;
         let between = |apart: &dyn Fn(u64) -> bool| {
@@ -171,7 +172,7 @@ impl World<'_> {
         self.queue.push(self.now + for_ms * 1_000, Event::End(what));
     }
 
-    /// A fault ends.
+    /// Ends a fault.
     pub fn on_end(&mut self, what: End) -> Result<(), Stop> {
         match what {
             End::Down { store, life } => {
@@ -214,7 +215,7 @@ impl World<'_> {
         self.told(usize::MAX, What::Mended(&fault));
     }
 
-    /// All that was held back arrives at once.
+    /// Delivers all messages that were held back for store `i` at once.
     pub fn unclog(&mut self, i: usize) {
         for slot in std::mem::take(&mut self.stores[i].clogged) {
             self.queue.push(self.now, Event::Deliver { slot });

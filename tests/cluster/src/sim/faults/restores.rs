@@ -23,7 +23,7 @@ use crate::sim::world::scheduler::Scheduler;
 /// A starting store reports again after this many microseconds, while the scheduler waits for other stores.
 const RETRY_US: u64 = 20_000;
 
-/// The state of a run that has these faults.
+/// The restore guards and backups of a run in which directories are lost or restored.
 #[derive(Default)]
 pub struct Restores {
     /// The guard of each store that has run, by position. It writes to a private copy of raftdb, so that its
@@ -35,7 +35,7 @@ pub struct Restores {
 }
 
 impl Restores {
-    /// Returns the state for a plan, if it has any of these faults.
+    /// Returns the initial state if `plan` has any restore fault.
     pub fn of(plan: &Plan) -> Option<Restores> {
         let is_ours = |fault: &Timed<Fault>| matches!(fault.what, Fault::Store(StoreFault::Restore(_)));
         plan.faults.iter().any(is_ours).then(Restores::default)
@@ -43,7 +43,7 @@ impl Restores {
 }
 
 impl World<'_> {
-    /// Applies one of the faults.
+    /// Applies a restore fault.
     pub fn on_restore_fault(&mut self, fault: RestoreFault) {
         let Some(scheduler) = &mut self.scheduler else { return };
         let now_ms = self.now / 1_000;
@@ -67,7 +67,7 @@ impl World<'_> {
         }
     }
 
-    /// Kills a store for a moment, and lets `act` at its disks.
+    /// Crashes a store briefly, and runs `act` on its disks while it is down.
     fn with_stopped_store(&mut self, node: u64, act: impl FnOnce(&mut Restores, usize, &mut Disks)) {
         let Some(i) = (node as usize).checked_sub(1).filter(|i| *i < self.stores.len()) else { return };
         self.die(i, false, 20);
@@ -110,7 +110,7 @@ impl World<'_> {
         false
     }
 
-    /// A running store sends its report.
+    /// Sends the periodic restore guard report of store `i` to the scheduler, if the store is running.
     pub fn send_report(&mut self, i: usize) {
         if self.restores.is_none() || !self.stores[i].is_up() || self.stores[i].paused > 0 {
             return;

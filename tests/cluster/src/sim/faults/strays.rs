@@ -1,5 +1,5 @@
-//! Messages of the past that come again. A network may double a message, and may hold it back for as long as it likes: so any
-//! message may arrive once more, terms later, in the middle of something that it has nothing to do with.
+//! Replays old messages. A network may duplicate a message and delay it arbitrarily, so any message may
+//! arrive again several terms later.
 
 use harness::rng::Stream;
 
@@ -7,24 +7,25 @@ use crate::sim::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::net::Flying;
 
-/// So many messages of the past are kept.
+/// The maximum number of old messages kept for replay.
 const KEPT: usize = 256;
-/// One message in so many is kept in the place of another.
+/// Once the sample is full, one in this many new messages replaces an old one.
 const KEPT_ONE_IN: usize = 8;
-/// Longest time from the message that brings the stray along to its arrival.
+/// The maximum delay of a replayed message, in microseconds.
 const WAY_US: u64 = 5_000;
 
-/// What is kept of all that was sent: a sample of the whole past, the older the thinner.
+/// A sample of all messages sent so far, which gets sparser with age.
 #[derive(Default)]
 pub struct Strays {
     kept: Vec<Flying>,
     drawn: u64,
-    /// Per million: how often one comes again while a fault has it so.
+    /// The replay rate per million sent messages while a replay fault is active.
     pub ppm: u32,
 }
 
 impl World<'_> {
-    /// A message is sent; now and then, one of the past comes again. Snapshots do not: their connections double nothing.
+    /// Samples a message that is being sent, and occasionally replays an old one. Snapshots are exempt,
+    /// because their connections never duplicate.
     pub fn stray(&mut self, sent: &Flying) {
         let usual = self.plan.knobs.store.beyond.stray_ppm;
         let ppm = usual.max(self.strays.ppm);
@@ -44,7 +45,8 @@ impl World<'_> {
         if !noise.chance(Stream::Stray, 0, draw + 1, ppm) {
             return;
         }
-        // The older of two: what is of an earlier term is what others have never thought of.
+        // Prefer the older of two samples: messages from earlier terms are the ones that implementations
+        // overlook.
         let (one, other) = (&kept[below(2, kept.len())], &kept[below(3, kept.len())]);
         let stray = if one.number < other.number { one.clone() } else { other.clone() };
         let at = self.now + 1 + below(4, WAY_US as usize) as u64;

@@ -1,11 +1,12 @@
-//! Draws what goes beyond the course: with dice of its own, so that nothing of it shifts the draws of a student's run.
+//! Adds features outside the course to a plan. They use a separate RNG, so they do not shift the draws of
+//! graded runs.
 
 use harness::rng::Dice;
 use verdict::{Demand, Fault, Knobs, Operation, Plan, StoreFault, Timed};
 
 use crate::sim::world::limits::LIMITS;
 
-/// What a store may hold beyond its data in a run that nobody floods, in bytes.
+/// The bytes that a store may hold besides its data in a run without a flood.
 const HELD_BYTES_MAX: u64 = 2 << 20;
 
 /// Adds a random choice of these features to a plan.
@@ -35,7 +36,7 @@ pub fn random(plan: &mut Plan, dice: &mut Dice) {
     }
 }
 
-/// Several pollers, and rounds of which some are long between their halves.
+/// Draws the number of pollers, and how often and how long rounds are suspended between their halves.
 pub fn draw_pollers(knobs: &mut Knobs, dice: &mut Dice) {
     let beyond = &mut knobs.store.beyond;
     beyond.pollers = dice.range(1, 3);
@@ -43,8 +44,8 @@ pub fn draw_pollers(knobs: &mut Knobs, dice: &mut Dice) {
     beyond.split_us = dice.pick(&[100, 1_000, 5_000, 20_000]);
 }
 
-/// Clocks and ticks that are not those of the others, and within what a lease rests on: no store's ticks are more than a tenth
-/// faster than another store's clock. Ticks may be as slow as they like.
+/// Draws clock and tick rates that differ between stores, within the bound that leases assume: no store's
+/// ticks are more than a tenth faster than another store's clock. Ticks may be arbitrarily slow.
 pub fn draw_skew(knobs: &mut Knobs, dice: &mut Dice) {
     let nodes = knobs.nodes;
     knobs.aligned_ticks = dice.one_in(8);
@@ -52,7 +53,7 @@ pub fn draw_skew(knobs: &mut Knobs, dice: &mut Dice) {
     knobs.store.beyond.clock_percent = (0..nodes).map(|_| dice.pick(&[91, 95, 100, 100, 100])).collect();
 }
 
-/// Leadership is asked to move, now and then twice at once.
+/// Adds leader transfers at random times, sometimes two at once.
 fn draw_transfers(plan: &mut Plan, dice: &mut Dice) {
     let gap_ms = dice.pick(&[50, 200, 600]);
     let mut at_us = dice.range(200_000, 500_000);
@@ -65,13 +66,13 @@ fn draw_transfers(plan: &mut Plan, dice: &mut Dice) {
     }
 }
 
-/// Leadership is asked to move to a store at random.
+/// Adds a leader transfer to a random store at `at_us`.
 pub fn transfer(plan: &mut Plan, dice: &mut Dice, at_us: u64) {
     let to = dice.range(1, plan.knobs.nodes);
     plan.operations.push(Timed { at_us, what: Operation::Transfer { to } });
 }
 
-/// One store is slow for long: its disk, or its applying.
+/// Draws a fault that slows one store's disk or apply poller for a long time.
 fn draw_slow_span(knobs: &Knobs, dice: &mut Dice) -> Timed<Fault> {
     let node = dice.range(1, knobs.nodes);
     let for_ms = dice.range(200, 1_500);
@@ -83,7 +84,7 @@ fn draw_slow_span(knobs: &Knobs, dice: &mut Dice) -> Timed<Fault> {
     Timed { at_us: dice.range(300, knobs.chaos_ms) * 1_000, what: Fault::Store(fault) }
 }
 
-/// Something that is demanded in the end of a time.
+/// Adds a liveness requirement that is checked at `at_ms`.
 pub fn demand(plan: &mut Plan, at_ms: u64, what: Demand) {
     plan.knobs.store.beyond.demands.push(Timed { at_us: at_ms * 1_000, what });
 }

@@ -1,5 +1,6 @@
-//! Draws what makes a run harsher still: limits in bytes that a few requests fill, a scheduler that starts again, a store that is lost for
-//! good. With dice of its own, and for simulations of their own, so that the seeds that have shown bugs keep their plans.
+//! Adds harsher conditions to a plan: byte limits that a few requests reach, scheduler restarts, and a
+//! permanently lost store. They use a separate RNG and separate simulations, so that regression seeds keep
+//! their plans.
 
 use harness::rng::{self, Dice};
 use verdict::{
@@ -9,18 +10,19 @@ use verdict::{
 use super::profile::{Regions, StoreTest, Story};
 use crate::sim::world::limits::BYTE_LIMITS;
 
-/// Longest entry, and entries of one message, in bytes. No client writes more at once.
+/// The maximum size of an entry, and of the entries in one message, in bytes. No client request is larger.
 const PIECE_BYTES: u64 = 4_000;
 
-/// Adds it to a plan.
+/// Adds the harsh conditions to `plan`.
 pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     if test.profile.story == Story::RegionSweep {
-        // The same for all seeds, and early enough for the scheduler to give that store up within the script.
+        // Use the same time for all seeds, early enough for the scheduler to declare the store down within
+        // the script.
         return replace_store(plan, 3, 300_000);
     }
     let mut dice = Dice::new(seed, rng::name(test.name) ^ rng::name("harsh"));
     let chaos_us = plan.knobs.chaos_ms * 1_000;
-    // Garbage of transactions goes in entries that are longer than these limits allow.
+    // MVCC garbage collection proposes entries that exceed these limits.
     if !test.profile.transactions {
         plan.knobs.store.value_bytes = dice.pick(&[100, 1_500, 3_000]);
         plan.knobs.store.chunk_bytes = plan.knobs.store.chunk_bytes.max(PIECE_BYTES);
@@ -48,8 +50,8 @@ fn draw_byte_limits(plan: &mut Plan, dice: &mut Dice) {
     }
 }
 
-/// Store `node`, one of the first three, is wiped, and its machine comes back as the last store: empty, and with an id of its own. The
-/// scheduler has the replicas made anew.
+/// Loses store `node`, one of the first three, and starts the last store as its empty replacement with its
+/// own id. The scheduler then recreates the replicas.
 fn replace_store(plan: &mut Plan, node: u64, at_us: u64) {
     prepare_replacement(plan, at_us);
     plan.faults.push(Timed { at_us, what: Fault::Store(StoreFault::Lost { node }) });
@@ -59,9 +61,9 @@ fn replace_store(plan: &mut Plan, node: u64, at_us: u64) {
 fn prepare_replacement(plan: &mut Plan, at_us: u64) {
     let regions = &mut plan.knobs.store.beyond.regions;
     (regions.replicas, regions.places) = (3, true);
-    // Regions that sleep miss their leader after three times as long.
+    // Hibernating regions take three times this long to notice a missing leader.
     plan.knobs.store.beyond.limits.insert("leader_missing_ticks".to_owned(), 50);
-    // Members that come and go at random could leave a region without a majority beside that store.
+    // Random membership changes could leave a region whose majority depends on the lost store.
     plan.operations.retain(|timed| {
         !matches!(timed.what, Operation::Region(RegionAct { change: RegionChange::Member { .. }, .. }))
     });

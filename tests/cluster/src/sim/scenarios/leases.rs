@@ -1,12 +1,12 @@
-//! The story of leases: clocks that differ as much as they may, and leaders that are cut off, deposed and replaced in the short
-//! time in which they may still think that they lead.
+//! The lease scenario: clocks drift as far as leases allow, and leaders are partitioned and replaced during
+//! the short time in which they may still believe that they lead.
 //!
-//! Three turns come again and again, with everything about them at random: whom they meet, and when.
+//! Three patterns repeat, with random stores and timing:
 //!
-//! - Two stores do not hear each other for a while. If one of them leads, the other campaigns in vain, and its term rises; then
-//!   the leader is cut off from all, while messages of the past come again.
-//! - Leadership is offered, perhaps taken back at once, and the leader hears nothing from then on.
-//! - The leader is cut off, and that is all.
+//! - The link between the leader and one follower is cut, so the follower campaigns in vain. Then the leader
+//!   is isolated while old messages are replayed.
+//! - A leader transfer starts and may be overridden at once, and then the leader receives no more messages.
+//! - The leader is simply isolated.
 
 use harness::rng::Dice;
 use verdict::{ClientRequest, Fault, Oddity, Operation, Plan, Request, StoreFault, Timed};
@@ -14,7 +14,7 @@ use verdict::{ClientRequest, Fault, Oddity, Operation, Plan, Request, StoreFault
 use super::beyond;
 use super::swarm;
 
-/// Writes the story into a plan.
+/// Writes the lease scenario into `plan`.
 pub fn tell(plan: &mut Plan, dice: &mut Dice) {
     let knobs = &mut plan.knobs;
     knobs.chaos_ms = dice.range(2_500, 5_000);
@@ -51,12 +51,13 @@ pub fn tell(plan: &mut Plan, dice: &mut Dice) {
     }
 }
 
-/// Election timeouts are so long, at the least.
+/// Returns the minimum election timeout, in microseconds.
 fn election_us(plan: &Plan) -> u64 {
     u64::from(plan.knobs.election_ticks) * 10_000
 }
 
-/// Two stores do not hear each other, and then the leader hears nobody.
+/// Cuts the link between the leader and one follower, and then isolates the leader. Returns the duration in
+/// microseconds.
 fn rival(plan: &mut Plan, dice: &mut Dice, at_us: u64) -> u64 {
     let election_us = election_us(plan);
     let alone_us = dice.range(election_us, 3 * election_us);
@@ -64,7 +65,7 @@ fn rival(plan: &mut Plan, dice: &mut Dice, at_us: u64) -> u64 {
     let for_ms = (alone_us + cut_us) / 1_000;
     let nth = dice.below(plan.knobs.nodes - 1);
     if !dice.one_in(4) {
-        // Whoever lacks an entry that the others have is elected by nobody.
+        // Drop writes in this period: a follower that lacks an entry could not be elected.
         plan.operations.retain(|timed| !writes_within(timed, (at_us - QUIET_US, at_us + alone_us)));
     }
     add(plan, at_us, Fault::Store(StoreFault::Rival { nth, for_ms }));
@@ -75,7 +76,7 @@ fn rival(plan: &mut Plan, dice: &mut Dice, at_us: u64) -> u64 {
     alone_us + cut_us
 }
 
-/// Writes that are asked for so long before a rival is cut off may still miss it.
+/// The time before a link is cut within which a write may still miss the follower, in microseconds.
 const QUIET_US: u64 = 10_000;
 
 fn writes_within(timed: &Timed<Operation>, (from_us, until_us): (u64, u64)) -> bool {
@@ -85,7 +86,8 @@ fn writes_within(timed: &Timed<Operation>, (from_us, until_us): (u64, u64)) -> b
     (from_us..until_us).contains(&timed.at_us)
 }
 
-/// Leadership is offered, and perhaps taken back before anything else happens; the leader does not hear what comes of it.
+/// Starts a leader transfer, perhaps overrides it at once, and then drops all messages to the leader. Returns
+/// the duration in microseconds.
 fn offer(plan: &mut Plan, dice: &mut Dice, at_us: u64) -> u64 {
     beyond::transfer(plan, dice, at_us);
     if dice.one_in(2) {
@@ -97,7 +99,7 @@ fn offer(plan: &mut Plan, dice: &mut Dice, at_us: u64) -> u64 {
     deaf_us + for_us
 }
 
-/// The leader is cut off, or hears nothing.
+/// Isolates the leader, or drops all messages to it. Returns the duration in microseconds.
 fn cut_off(plan: &mut Plan, dice: &mut Dice, at_us: u64) -> u64 {
     let for_us = dice.range(election_us(plan) / 2, 4 * election_us(plan));
     let for_ms = for_us / 1_000;
@@ -118,7 +120,8 @@ fn add(plan: &mut Plan, at_us: u64, what: Fault) {
     plan.faults.push(Timed { at_us, what });
 }
 
-/// Half of the clients only read, of whichever store; the others mostly write.
+/// Draws requests in which half of the clients mostly read and the others mostly write, often at a random
+/// store.
 fn requests(plan: &Plan, dice: &mut Dice) -> Vec<Timed<Operation>> {
     let knobs = &plan.knobs;
     let mut operations = Vec::new();
@@ -150,7 +153,8 @@ mod tests {
 
     use super::super::profile::{LEASES, PROFILES};
 
-    /// What a lease rests on: nobody's ticks are more than a tenth faster than anybody's clock.
+    /// Checks the bound that leases assume: no store's ticks are more than a tenth faster than any store's
+    /// clock.
     #[test]
     fn clocks_differ_no_more_than_a_lease_allows() {
         let extensions = PROFILES.iter().filter(|test| test.profile.extensions);

@@ -1,24 +1,25 @@
-//! Stories of one store that is slow, away or full while clients go on: what is demanded of the others, and of it.
+//! Scenarios in which one store is slow, unavailable or full while clients keep working, with their liveness
+//! requirements.
 
 use harness::rng::Dice;
 use verdict::{ClientRequest, Demand, Fault, Oddity, Operation, Plan, Request, StoreFault, Timed};
 
 use super::beyond::{self, demand};
 
-/// Clients may be without an answer for so many election timeouts while a minority is in trouble: a few elections, each of which
-/// may tie, and a client that waits for a leader that is none any more.
+/// The number of election timeouts for which clients may go unserved while a minority is faulty. It allows
+/// for several tied elections, and for a client that waits for a deposed leader.
 const ELECTIONS_WITHOUT_ANSWER: u64 = 20;
 
 fn gap_ms(plan: &Plan) -> u64 {
     ELECTIONS_WITHOUT_ANSWER * u64::from(plan.knobs.election_ticks) * 10
 }
 
-/// One store is slow for long, whichever it is; the others are well, and clients are served.
+/// Makes one random store slow for a long time, and requires that clients are still served.
 pub fn slow_store(plan: &mut Plan, dice: &mut Dice) {
     let knobs = &mut plan.knobs;
     knobs.chaos_ms = 6_000;
     knobs.store.clients = 4;
-    // Writes of one key wait for each other, longer than clients do.
+    // With few keys, writes would queue on latches for longer than the client timeout.
     knobs.store.keys = 16;
     if dice.one_in(2) {
         beyond::draw_pollers(knobs, dice);
@@ -27,14 +28,14 @@ pub fn slow_store(plan: &mut Plan, dice: &mut Dice) {
     let node = dice.range(1, knobs.nodes);
     let (since_ms, for_ms) = (500, 5_000);
     let fault = match dice.below(3) {
-        // A leader that is a little slow goes on leading, and whoever asks it waits as long: less than clients do.
+        // A slightly slow leader keeps leading, so its delay must stay below the client timeout.
         0 => StoreFault::SlowApply { node, wait_ms: dice.pick(&[50, 100, 200]), for_ms },
         1 => StoreFault::SlowDisk { node, write_ms: dice.pick(&[20, 40]), for_ms },
         _ => StoreFault::SlowDisk { node, write_ms: dice.pick(&[200, 400, 1_500]), for_ms },
     };
     plan.faults = vec![at(since_ms, Fault::Store(fault))];
     plan.operations = steady(plan, (50, since_ms + for_ms), 20, |turn| turn % 3 > 0);
-    // A client that waits for the slow store alone would say nothing of the others.
+    // A client that waits only for the slow store would show nothing about the other stores.
     plan.knobs.store.beyond.impatient_ms = 600;
     for timed in &mut plan.operations {
         if let Operation::Client(request) = &mut timed.what {
@@ -48,8 +49,8 @@ pub fn slow_store(plan: &mut Plan, dice: &mut Dice) {
     demand(plan, since_ms + for_ms, Demand::Running { since_ms: 0 });
 }
 
-/// A big region, and a store that was away while clients went on writing. A snapshot takes longer than the log lasts that the
-/// limits allow: without care for it, the log has moved on whenever one arrives.
+/// Partitions one store of a large region while clients write. A snapshot transfer outlasts the log that the
+/// limits retain, so the store catches up only if the leader keeps the log for the snapshot.
 pub fn away_under_writes(plan: &mut Plan) {
     let (back_ms, by_ms) = (2_500, 9_500);
     let knobs = &mut plan.knobs;
@@ -70,14 +71,15 @@ pub fn away_under_writes(plan: &mut Plan) {
     demand(plan, by_ms, caught_up);
 }
 
-/// Snapshots that a store may be sent until it has caught up: one may be lost to the cut, and one be overtaken.
+/// The maximum number of snapshots that a store may be sent while catching up. One may be lost to the
+/// partition, and one may become outdated.
 const SNAPSHOTS_MAX: u64 = 3;
 
-/// What stores keep free, in bytes.
+/// The disk space that stores keep free, in bytes.
 const RESERVE_BYTES: u64 = 40_000;
 
-/// The disk of one store has little room left while clients go on. Writes may be refused then, and nothing else; when somebody
-/// makes room, writes go on.
+/// Leaves one store with little free disk space. Writes may be rejected meanwhile, but reads must be served,
+/// and writes must resume once space is freed.
 pub fn full_disk(plan: &mut Plan, dice: &mut Dice) {
     let (full_ms, for_ms, end_ms) = (800, 2_500, 6_000);
     let knobs = &mut plan.knobs;
@@ -94,7 +96,7 @@ pub fn full_disk(plan: &mut Plan, dice: &mut Dice) {
     demand(plan, end_ms, Demand::Served { since_ms: full_ms + for_ms + 500, gap_ms, reads: false });
 }
 
-/// The limits that a flood meets.
+/// The byte limits of stores in the flood scenario.
 const FLOOD_LIMITS: [(&str, u64); 7] = [
     ("raft_entry_bytes_max", 8_000),
     ("mailbox_bytes_max", 32_000),
@@ -105,10 +107,11 @@ const FLOOD_LIMITS: [(&str, u64); 7] = [
     ("raft_log_bytes_max", 400_000),
 ];
 
-/// What a store may hold in a flood, in bytes: a few limits' worth.
+/// The bytes that a store may hold in the flood scenario, a small multiple of its limits.
 const FLOOD_HELD_BYTES_MAX: u64 = 1 << 20;
 
-/// Clients that wait for nothing write large values, while a store is slow or cut off: whatever they send has to stop somewhere.
+/// Floods the cluster with large writes from clients with very short timeouts, while a store is slow or
+/// isolated. Backpressure must bound memory use.
 pub fn flood(plan: &mut Plan, dice: &mut Dice) {
     let knobs = &mut plan.knobs;
     knobs.chaos_ms = 4_000;
@@ -121,7 +124,7 @@ pub fn flood(plan: &mut Plan, dice: &mut Dice) {
     knobs.store.beyond.held_bytes_max = FLOOD_HELD_BYTES_MAX;
     knobs.max_message_bytes = 16_000;
     knobs.store.chunk_bytes = 16_000;
-    // Writes of one key would wait for each other, and never get as far as the limits.
+    // With few keys, writes would queue on latches and never reach the limits.
     knobs.store.keys = 24;
     knobs.store.beyond.limits.extend(FLOOD_LIMITS.map(|(name, bytes)| (name.to_owned(), bytes)));
     let node = dice.range(1, knobs.nodes);
@@ -138,7 +141,8 @@ fn at(at_ms: u64, what: Fault) -> Timed<Fault> {
     Timed { at_us: at_ms * 1_000, what }
 }
 
-/// Requests of all clients, one about every `gap_ms` for each; `writes` says which turns write. Keys come in turn.
+/// Returns one request per client every `gap_ms` milliseconds, cycling through the keys. `writes` selects
+/// which requests are puts.
 fn steady(
     plan: &Plan,
     (from_ms, until_ms): (u64, u64),

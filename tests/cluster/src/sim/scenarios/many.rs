@@ -1,5 +1,5 @@
-//! Draws clusters whose regions split, move, and change their members while clients work: with dice of its own, so that nothing of it
-//! shifts the other draws.
+//! Adds splits, membership changes and leader transfers to a plan. They use a separate RNG, so they do not
+//! shift the other draws.
 
 use harness::rng::{self, Dice};
 use verdict::{Fault, Operation, Plan, RegionAct, RegionChange, RegionKnobs, SplitPlace, StoreFault, Timed};
@@ -7,7 +7,7 @@ use verdict::{Fault, Operation, Plan, RegionAct, RegionChange, RegionKnobs, Spli
 use super::profile::{Regions, StoreTest};
 use crate::sim::workloads::steady::steady;
 
-/// Adds it to a plan.
+/// Adds a scheduler and random region changes to `plan`.
 pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     let mut dice = Dice::new(seed, rng::name(test.name) ^ rng::name("regions"));
     let dice = &mut dice;
@@ -37,17 +37,17 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     plan.operations.sort_by_key(|operation| operation.at_us);
 }
 
-/// Write boundaries of the script below that a sweep tries at each store.
+/// The number of write boundaries at which the sweep cuts the power of each store.
 const BOUNDARIES: u64 = 1_200;
-/// Stores of the script.
+/// The number of stores in the sweep's script.
 const STORES: u64 = 4;
-/// So many seeds cut the power at every boundary, of each store in turn.
+/// The number of seeds needed to cut the power at every write boundary of every store.
 pub const SWEEP: u64 = STORES * BOUNDARIES;
 
-/// A short run in which regions split, and get, lose and replace peers. Seed `n` cuts the power of store `n mod 4` at the `n / 4`th
-/// boundary between its writes.
+/// Writes a short script in which regions split and add, remove and replace peers. Seed `n` cuts the power of
+/// store `n mod 4 + 1` at a write boundary derived from `n / 4`.
 pub fn sweep(seed: u64, plan: &mut Plan) {
-    // The script is the same for all seeds, and so is its noise: that is what makes the calls a sweep.
+    // All seeds of a sweep share the script and its random delays, so only the crash point varies.
     plan.noise = 1 + seed / SWEEP;
     let knobs = &mut plan.knobs;
     knobs.chaos_ms = 2_200;
@@ -63,7 +63,7 @@ pub fn sweep(seed: u64, plan: &mut Plan) {
         places: false,
     };
     knobs.store.beyond.limits.insert("leader_missing_ticks".to_owned(), 50);
-    // Calls far apart in the script first, so that a few seeds are a sample of all.
+    // Spread consecutive seeds across the script, so that a few seeds sample all of it.
     let calls = seed / STORES * 193 % BOUNDARIES;
     let cut = StoreFault::PowerLossAtWrite { node: 1 + seed % STORES, calls, down_ms: 60 };
     plan.faults = vec![Timed { at_us: 0, what: Fault::Store(cut) }];
@@ -97,14 +97,14 @@ fn draw_acts(regions: Regions, plan: &mut Plan, dice: &mut Dice) {
         let act =
             RegionAct { key: dice.below(plan.knobs.store.keys), change: draw_change(regions, plan, dice) };
         plan.operations.push(Timed { at_us, what: Operation::Region(act) });
-        // Now and then two at once: one change meets the other on its way.
+        // Sometimes issue two changes at once, so that they race.
         at_us += if dice.one_in(5) { 1 } else { 1_000 + dice.below(2_000 * gap_ms) };
     }
 }
 
 fn draw_change(regions: Regions, plan: &Plan, dice: &mut Dice) -> RegionChange {
     let store = dice.range(1, plan.knobs.nodes);
-    // Three of ten split, half of them change the members, and two hand over.
+    // Of ten kinds, three are splits, five are membership changes, and two are leader transfers.
     let kinds = match regions {
         Regions::Splits => 0..3,
         Regions::Members => 3..10,

@@ -1,5 +1,5 @@
-//! The modes that the product offers, drawn for a student's runs: reads without an entry, several pollers, logs that are cut for
-//! their size. With dice of their own, so that nothing of it shifts the other draws.
+//! Adds production modes to graded runs: read index, several pollers, and log compaction by size. They use a
+//! separate RNG, so they do not shift the other draws.
 
 use harness::rng::{self, Dice};
 use verdict::Plan;
@@ -7,17 +7,17 @@ use verdict::Plan;
 use super::beyond;
 use super::profile::{Kinds, StoreTest, Story};
 
-/// Bytes of a log from which on it is compacted, so few that runs come to it.
+/// Log size limits, in bytes, that are small enough for a run to reach.
 const LOG_BYTES: [u64; 3] = [1_000, 3_000, 20_000];
 
-/// Adds them to a plan.
+/// Adds a random choice of these modes to `plan`.
 pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     // The script of a sweep is the same for all its seeds.
     if matches!(test.profile.story, Story::PowerSweep | Story::NamedPlaces | Story::RegionSweep) {
         return;
     }
     let mut dice = Dice::new(seed, rng::name(test.name) ^ rng::name("modes"));
-    // Half of the runs read as the chapter does, the others as stores are run.
+    // Half of the runs read through the log, as the chapter does, and half use read index, as real stores do.
     plan.knobs.store.read_mode = dice.pick(&[0, 1]);
     if test.profile.story == Story::Random(Kinds::ALL) && dice.one_in(3) {
         beyond::draw_pollers(&mut plan.knobs, &mut dice);

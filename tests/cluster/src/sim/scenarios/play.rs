@@ -1,4 +1,4 @@
-//! Plays plans in the simulated world of stores, and judges what clients saw.
+//! Runs plans in the cluster simulator, and checks the clients' history.
 
 use harness::plan::CALMER;
 use harness::rule::Violation;
@@ -67,9 +67,9 @@ impl simulation::World for World<'_> {
         World::tell_last(self);
     }
 
-    /// From here on, what stores do while they are taken down concerns nobody.
+    /// Returns the run's result. Side effects of stores that are dropped afterwards are ignored.
     fn close(&mut self, result: Result<(), Wrong>) -> Played {
-        // A panic may have left the lock as it is; then nobody is heard any more anyway.
+        // A panic may have poisoned the lock, and then no side effect gets through anyway.
         if let Ok(mut shared) = self.shared.lock() {
             shared.stores.iter_mut().for_each(|store| store.up = false);
         }
@@ -85,7 +85,7 @@ impl simulation::World for World<'_> {
 }
 
 impl World<'_> {
-    /// What clients saw must be explained by the log, and by some order of its own.
+    /// Checks the clients' history against the committed log, and for linearizability.
     pub fn check_history(&mut self) -> Result<(), Stop> {
         if !self.layers.relation {
             return Ok(());
@@ -96,7 +96,8 @@ impl World<'_> {
         log_order::check(history, &log)?;
         match linear::check(history, linear::BUDGET) {
             linear::Verdict::Ok => Ok(()),
-            // Not known is not judged, and not passed off as good either: the order of the log has judged it, and it counts.
+            // An undecided search is neither a failure nor a pass. The log order check has passed, and the
+            // case is counted.
             linear::Verdict::Unknown { .. } => {
                 self.cost.undecided += 1;
                 Ok(())
@@ -108,7 +109,7 @@ impl World<'_> {
     }
 }
 
-/// What can be calmed down in a world of stores.
+/// The steps by which shrinking resets knobs to their fault-free values.
 const STORE_CALMER: &[Calmer] = &[
     |knobs, calm| CALMER.iter().for_each(|calmer| calmer(knobs, calm)),
     |knobs, calm| knobs.store.snapshot_loss_ppm = calm.store.snapshot_loss_ppm,

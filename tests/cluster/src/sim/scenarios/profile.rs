@@ -1,41 +1,43 @@
-//! What a simulated test may meet, part by part: no part meets what only a later part builds.
+//! The profiles that define what each simulated test may contain. A part never meets a feature that a later
+//! part builds.
 
 use harness::simulation::Simulation;
 
 /// A graded test that runs a simulated cluster over many seeds.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreTest {
-    /// Full name: part, `::`, name.
+    /// The test's full name, such as `2b::basic`. It seeds the test's plans.
     pub name: &'static str,
-    /// What may be in its plans.
+    /// The faults and features that the test's plans may contain.
     pub profile: Profile,
 }
 
 impl StoreTest {
-    /// The test of that full name.
+    /// Returns a test with this full name and profile.
     pub const fn new(name: &'static str, profile: Profile) -> StoreTest {
         StoreTest { name, profile }
     }
 }
 
-/// What may be in the plans of a test.
+/// The faults and features that the plans of a test may contain.
 #[derive(Clone, Copy, Debug)]
 pub struct Profile {
     /// Numbers of stores to draw from.
     pub stores: &'static [u64],
     /// Numbers of clients to draw from.
     pub clients: &'static [u64],
-    /// The story that the run tells.
+    /// The scenario of the run.
     pub story: Story,
-    /// Messages are lost, doubled and overtaken.
+    /// Whether messages are lost, duplicated and reordered.
     pub unreliable: bool,
-    /// Logs are compacted, so that a store which lags needs a snapshot.
+    /// Whether logs are compacted, so that a lagging store needs a snapshot.
     pub snapshots: bool,
-    /// What goes beyond the course may happen. Never in a student's run.
+    /// Whether features outside the course are used. Always false in graded runs.
     pub extensions: bool,
-    /// What becomes of the first region.
+    /// The changes that regions undergo.
     pub regions: Regions,
-    /// Some clients have transactions. Only where regions change, as there a scheduler gives timestamps.
+    /// Whether some clients run transactions. This requires changing regions, because only those runs have a
+    /// scheduler to issue timestamps.
     pub transactions: bool,
     /// Limits are tight, the scheduler restarts, and a store may be lost.
     pub harsh: bool,
@@ -43,77 +45,80 @@ pub struct Profile {
     pub restores: bool,
 }
 
-/// What regions do while clients work.
+/// The changes that regions undergo during a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Regions {
-    /// There is one, on all stores and for ever.
+    /// There is one region, on all stores, and it never changes.
     One,
-    /// They change their members, and who leads them.
+    /// Regions change their members and leaders.
     Members,
-    /// They split, and change who leads them.
+    /// Regions split and change their leaders.
     Splits,
-    /// All of that.
+    /// Regions split, and change their members and leaders.
     All,
-    /// All of that, and the scheduler moves them as well. Beyond the course.
+    /// Regions undergo all changes, and the scheduler also moves them. Not part of the course.
     Placed,
 }
 
-/// What happens to the stores of a run, and in what order.
+/// The scenario of a run: which faults occur, and in what order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Story {
-    /// Faults of these kinds, at random.
+    /// Random faults of these kinds.
     Random(Kinds),
-    /// A leader is cut off together with one follower of four, and comes back.
+    /// The leader is isolated, and later two of five stores are partitioned from the rest.
     OnePartition,
-    /// A leader that is cut off is still asked for values.
+    /// An isolated leader keeps receiving reads.
     DeposedLeader,
-    /// A follower that was away while the log was compacted catches up by a snapshot.
+    /// A follower that was partitioned while the log was compacted catches up from a snapshot.
     OneSnapshot,
-    /// A short script with a snapshot in it; the seed says at which call to its disks which store loses its power.
+    /// A short script in which the seed selects the store and the disk operation at which power fails.
     PowerSweep,
-    /// The same script; the seed says at which of the named places which store loses its power.
+    /// The script of `PowerSweep`, in which the seed selects the store and the fail point at which power
+    /// fails.
     NamedPlaces,
-    /// A short script in which regions split and change their members; the seed says at which call to its disks which store loses its
-    /// power.
+    /// A short script of splits and membership changes, in which the seed selects the store and the disk
+    /// operation at which power fails.
     RegionSweep,
-    /// Leaders are cut off and replaced while clocks differ. Beyond the course, as all that follow.
+    /// Leaders are isolated and replaced while clocks drift. This and the following scenarios are not part of
+    /// the course.
     Leases,
-    /// One store is slow for long.
+    /// One store is slow for a long time.
     SlowStore,
-    /// A follower of a big region was away, and returns under steady writes.
+    /// A follower of a large region returns from a partition under a steady write load.
     AwayUnderWrites,
     /// The disk of one store is nearly full for a while.
     FullDisk,
-    /// Clients that wait for nothing write, while a store is slow or cut off.
+    /// Clients with very short timeouts flood the cluster with writes while a store is slow or isolated.
     Flood,
 }
 
-/// Kinds of faults.
+/// The kinds of faults that a random scenario may draw.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kinds {
-    /// All stores stop, and start again together.
+    /// Whether all stores may stop and restart together.
     pub all_down: bool,
-    /// The network falls apart.
+    /// Whether the network may be partitioned.
     pub partitions: bool,
-    /// Everything else: stores killed, paused, without power, dying in the middle of a call; disks that fail.
+    /// Whether all other faults may occur: crashes (also in the middle of an operation), pauses, power losses
+    /// and disk failures.
     pub chaos: bool,
 }
 
 impl Kinds {
-    /// Nothing goes wrong.
+    /// No faults.
     pub const NONE: Kinds = Kinds { all_down: false, partitions: false, chaos: false };
-    /// All stores stop now and then.
+    /// Only restarts of all stores.
     pub const RESTARTS: Kinds = Kinds { all_down: true, ..Kinds::NONE };
-    /// The network falls apart now and then.
+    /// Only network partitions.
     pub const PARTITIONS: Kinds = Kinds { partitions: true, ..Kinds::NONE };
-    /// Both.
+    /// Restarts of all stores, and network partitions.
     pub const RESTARTS_AND_PARTITIONS: Kinds = Kinds { all_down: true, partitions: true, ..Kinds::NONE };
-    /// Whatever can go wrong.
+    /// All kinds of faults.
     pub const ALL: Kinds = Kinds { all_down: true, partitions: true, chaos: true };
 }
 
 impl Profile {
-    /// Five stores, one client, nothing goes wrong.
+    /// Five stores, one client, and no faults.
     pub const CALM: Profile = Profile {
         stores: &[5],
         clients: &[1],
@@ -126,7 +131,7 @@ impl Profile {
         harsh: false,
         restores: false,
     };
-    /// Whatever can go wrong with a log that is never compacted.
+    /// All kinds of faults, without log compaction.
     pub const CHAOS: Profile = Profile {
         stores: &[3, 3, 5],
         clients: &[4],
@@ -134,62 +139,63 @@ impl Profile {
         unreliable: true,
         ..Profile::CALM
     };
-    /// Whatever can go wrong, with snapshots.
+    /// All kinds of faults, with log compaction and snapshots.
     pub const SNAPSHOT_CHAOS: Profile = Profile { snapshots: true, ..Profile::CHAOS };
-    /// What the reference does beyond the course.
+    /// All kinds of faults, with the reference's features outside the course.
     pub const EXTENSIONS: Profile = Profile { extensions: true, ..Profile::SNAPSHOT_CHAOS };
 
-    /// Regions split, move, and change their members, whatever else goes wrong.
+    /// All kinds of faults, while regions split, move and change their members.
     pub const REGIONS: Profile =
         Profile { stores: &[3, 4, 5, 5], extensions: true, regions: Regions::All, ..Profile::SNAPSHOT_CHAOS };
 
-    /// One of the stories beyond the course.
+    /// Returns the three-store profile for a scenario outside the course.
     pub const fn beyond(story: Story) -> Profile {
         Profile { stores: &[3], snapshots: true, extensions: true, ..Profile::CALM }.story(story)
     }
 
-    /// The same with other clients.
+    /// Returns this profile with the client count drawn from `clients`.
     pub const fn clients(self, clients: &'static [u64]) -> Profile {
         Profile { clients, ..self }
     }
 
-    /// The same with another number of stores.
+    /// Returns this profile with the store count drawn from `stores`.
     pub const fn stores(self, stores: &'static [u64]) -> Profile {
         Profile { stores, ..self }
     }
 
-    /// The same with another story.
+    /// Returns this profile with another scenario.
     pub const fn story(self, story: Story) -> Profile {
         Profile { story, ..self }
     }
 
-    /// The same on a network that loses, doubles and reorders.
+    /// Returns this profile with a network that loses, duplicates and reorders messages.
     pub const fn unreliable(self) -> Profile {
         Profile { unreliable: true, ..self }
     }
 
-    /// The same with regions that change.
+    /// Returns this profile with the given region changes.
     pub const fn regions(self, regions: Regions) -> Profile {
         Profile { regions, ..self }
     }
 
-    /// The same with clients that have transactions.
+    /// Returns this profile with transaction clients.
     pub const fn transactions(self) -> Profile {
         Profile { transactions: true, ..self }
     }
 
-    /// The same with tight limits, a scheduler that starts again, and, where that places regions, a store that is lost.
+    /// Returns this profile with tight limits, scheduler restarts and, if the scheduler places regions, a
+    /// lost store.
     pub const fn harsh(self) -> Profile {
         Profile { harsh: true, ..self }
     }
 
-    /// The same with logs that are compacted.
+    /// Returns this profile with log compaction and snapshots.
     pub const fn snapshots(self) -> Profile {
         Profile { snapshots: true, ..self }
     }
 }
 
-/// A simulation of every kind of story, and of what the reference does beyond the course: for measuring and for testing ourselves.
+/// A representative set of simulations, used for benchmarks and for testing the simulator itself.
 pub const PROFILES: [StoreTest; 9] = [
     StoreTest::new("soak::calm", Profile::CALM),
     StoreTest::new("soak::restarts", Profile::CALM.clients(&[5]).story(Story::Random(Kinds::RESTARTS))),
@@ -208,9 +214,9 @@ pub const PROFILES: [StoreTest; 9] = [
     ),
 ];
 
-/// Regions that split and move.
+/// The soak test in which regions split and move.
 pub static REGIONS: StoreTest = StoreTest::new("soak::regions", Profile::REGIONS);
-/// Regions that a scheduler places.
+/// The soak test in which the scheduler places regions.
 pub static PLACED: StoreTest = StoreTest::new("soak::placement", Profile::REGIONS.regions(Regions::Placed));
 /// Transactions over regions that split and move.
 pub static TRANSACTIONS: StoreTest =
@@ -220,20 +226,20 @@ pub static RESTORES: StoreTest = StoreTest::new(
     "soak::restores",
     Profile { restores: true, ..Profile::REGIONS.regions(Regions::Placed).stores(&[4, 5]).transactions() },
 );
-/// Leases, with clocks that differ as much as they may.
+/// The soak test of lease reads under the maximum allowed clock drift.
 pub static LEASES: StoreTest =
     StoreTest::new("soak::leases", Profile::beyond(Story::Leases).stores(&[3, 3, 3, 5]));
-/// One store is slow for long.
+/// The soak test in which one store is slow for a long time.
 pub static SLOW_STORE: StoreTest = StoreTest::new("soak::slow_store", Profile::beyond(Story::SlowStore));
-/// A store was away, and returns under steady writes.
+/// The soak test in which a store returns from a partition under a steady write load.
 pub static AWAY: StoreTest =
     StoreTest::new("soak::away_under_writes", Profile::beyond(Story::AwayUnderWrites));
 /// The disk of a store is nearly full for a while.
 pub static FULL_DISK: StoreTest = StoreTest::new("soak::full_disk", Profile::beyond(Story::FullDisk));
-/// Clients that wait for nothing write.
+/// The soak test in which clients flood the cluster with writes.
 pub static FLOOD: StoreTest = StoreTest::new("soak::flood", Profile::beyond(Story::Flood));
 
-/// Prints how fast clusters of the first profiles, those of random faults, are.
+/// Prints the simulation speed of the profiles with random faults, over `seeds` seeds.
 pub fn bench(seeds: u64) {
     let sized = PROFILES[..4].iter().chain([&REGIONS, &TRANSACTIONS]).map(|test| {
         [&[3u64] as &[u64], &[5]].map(|stores| {

@@ -1,4 +1,4 @@
-//! Stories that are told the same way in every run, but for delays and timeouts.
+//! Scripted scenarios, which are the same in every run apart from delays and timeouts.
 
 use verdict::{Demand, FailPoint, Fault, Oddity, Operation, Plan, StoreFault, Timed};
 
@@ -7,7 +7,7 @@ use super::{beyond, many};
 #[doc(hidden)]
 pub use crate::sim::workloads::steady::steady;
 
-/// Puts a story into a plan that was drawn for it.
+/// Writes the profile's scripted scenario, if it has one, into a randomly drawn plan.
 pub fn tell(profile: &Profile, seed: u64, plan: &mut Plan) {
     match profile.story {
         Story::Random(_) => {}
@@ -17,18 +17,20 @@ pub fn tell(profile: &Profile, seed: u64, plan: &mut Plan) {
         Story::PowerSweep => power_sweep(profile.snapshots, seed, plan),
         Story::NamedPlaces => named_places(seed, plan),
         Story::RegionSweep => many::sweep(seed, plan),
-        // Told with dice of their own.
+        // These scenarios are added later, with their own RNG.
         Story::Leases | Story::SlowStore | Story::AwayUnderWrites | Story::FullDisk | Story::Flood => {}
     }
 }
 
-/// Longest time without a write while a majority is well: several elections, and clients who have to find the new leader.
+/// The longest time without a successful write while a majority is healthy, in milliseconds. It allows for
+/// several elections, and for clients to find the new leader.
 const UNSERVED_MS: u64 = 900;
 
-/// A leader and a follower of five stores are cut off, while clients go on asking on both sides.
+/// Isolates the leader, and later partitions two of five stores from the rest, while clients keep sending
+/// requests.
 fn one_partition(plan: &mut Plan) {
     plan.knobs.chaos_ms = 3_200;
-    // Whoever leads, a minority with the leader in it is among these two halves.
+    // The first fault always leaves the leader in the minority, whichever store leads.
     let (first, second) = (600, 2_000);
     plan.faults = vec![
         fault(first, Fault::IsolateLeader { for_ms: 1_200 }),
@@ -41,7 +43,7 @@ fn one_partition(plan: &mut Plan) {
     plan.operations = steady(plan, 3_100, 25);
 }
 
-/// A leader is cut off, first in one direction only, while half of the requests still go to whoever they went to.
+/// Isolates the leader twice, while half of the requests go to a random store.
 fn deposed_leader(plan: &mut Plan) {
     plan.knobs.chaos_ms = 3_000;
     plan.faults = vec![
@@ -56,7 +58,7 @@ fn deposed_leader(plan: &mut Plan) {
     }
 }
 
-/// A store is away while the log grows far beyond its limits, and comes back.
+/// Partitions a store while the log grows far beyond its limits, so that it needs a snapshot.
 fn one_snapshot(plan: &mut Plan) {
     plan.knobs.chaos_ms = 3_500;
     plan.knobs.compact_entries = 5;
@@ -65,11 +67,13 @@ fn one_snapshot(plan: &mut Plan) {
     plan.faults = vec![
         fault(500, Fault::Partition { side: 0b001, for_ms: 1_000 }),
         fault(2_000, Fault::Store(StoreFault::AllDown { power: false, down_ms: 50 })),
-        // The others get what the leader proposes last, and commit it without its knowing; by a snapshot it learns of that.
+        // The followers commit the leader's last proposals without its knowledge. It then catches up from a
+        // snapshot that covers them.
         fault(2_300, Fault::Store(StoreFault::DeafLeader { for_ms: 800 })),
         fault(2_330, Fault::IsolateLeader { for_ms: 770 }),
     ];
-    // Half of the clients wait for the deaf leader in vain. The others rest until there is a new one, and make its log grow.
+    // Half of the clients wait for the isolated leader in vain. The others pause until there is a new leader,
+    // and then make its log grow.
     plan.knobs.store.clients = 6;
     plan.operations = steady(plan, 3_400, 20);
     plan.operations.retain(|timed| !rests(timed));
@@ -88,20 +92,20 @@ fn rests(timed: &Timed<Operation>) -> bool {
     request.client > 3 && (2_200_000..2_700_000).contains(&timed.at_us)
 }
 
-/// Write boundaries of the script below that a sweep tries at each store.
+/// The number of write boundaries at which a sweep cuts the power of each store.
 const BOUNDARIES: u64 = 750;
-/// How often a store passes a named place, at the most, before its power is cut there.
+/// The number of different pass counts at which a sweep cuts the power at each fail point.
 const NAMED_PASSES: u64 = 60;
-/// So many seeds cut the power at every boundary, of each store in turn.
+/// The number of seeds needed to cut the power at every write boundary of every store.
 pub const SWEEP: u64 = 3 * BOUNDARIES;
-/// So many seeds cut it at every named place, after each number of passes, of each store in turn.
+/// The number of seeds needed to cut the power at every fail point, pass count and store.
 pub const NAMED: u64 = 3 * FailPoint::ALL.len() as u64 * NAMED_PASSES;
 
-/// A short run of three stores, with a snapshot in it if there are any. Seed `n` cuts the power of store `n mod 3` at the
-/// `n / 3`th boundary between its writes.
+/// Writes a short script for three stores, which needs a snapshot if `snapshots` is set. Seed `n` cuts the
+/// power of store `n mod 3 + 1` at a write boundary derived from `n / 3`.
 fn power_sweep(snapshots: bool, seed: u64, plan: &mut Plan) {
     let store = 1 + seed % 3;
-    // Seeds far apart in the script first, so that a few of them are a sample of all.
+    // Spread consecutive seeds across the script, so that a few seeds sample all of it.
     let calls = seed / 3 * 193 % BOUNDARIES;
     plan.knobs.chaos_ms = 1_400;
     if snapshots {
@@ -111,7 +115,7 @@ fn power_sweep(snapshots: bool, seed: u64, plan: &mut Plan) {
     }
     plan.knobs.store.clients = 3;
     plan.knobs.store.keys = 6;
-    // The script is the same for all seeds, and so is its noise: that is what makes the calls a sweep.
+    // All seeds of a sweep share the script and its random delays, so only the crash point varies.
     plan.noise = 1 + seed / SWEEP;
     plan.faults = vec![
         fault(0, Fault::Store(StoreFault::PowerLossAtWrite { node: store, calls, down_ms: 60 })),
@@ -121,7 +125,8 @@ fn power_sweep(snapshots: bool, seed: u64, plan: &mut Plan) {
     plan.operations = steady(plan, 1_300, 25);
 }
 
-/// The same run, but the power of a store is cut at one of the named places instead of a boundary.
+/// Writes the script of `power_sweep`, but cuts a store's power at a named fail point instead of a write
+/// boundary.
 fn named_places(seed: u64, plan: &mut Plan) {
     power_sweep(true, 0, plan);
     let point = FailPoint::ALL[(seed / 3) as usize % FailPoint::ALL.len()];

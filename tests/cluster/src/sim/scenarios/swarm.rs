@@ -1,7 +1,8 @@
 //! Draws the plan of a run from its seed: sizes, knobs, faults, requests ("swarm testing").
 //!
-//! As with Raft groups, half of the seeds under chaos have every kind of fault, the other half each kind with a chance of one
-//! half; and the knobs matter more than the faults: one entry per message, one message per poll, workers that lag.
+//! As in the Raft simulations, half of the chaos seeds enable every kind of fault, and the other half enable
+//! each kind with probability one half. Extreme knobs matter more than the faults: one entry per message, one
+//! message per round, or workers that lag.
 
 use harness::plan::{PLAN_VERSION, calm_knobs};
 use harness::rng::{self, Dice, Noise, Stream};
@@ -30,7 +31,7 @@ pub fn draw_base(test: &StoreTest, seed: u64) -> Plan {
     }
 }
 
-/// Parameters of a calm cluster.
+/// Returns the knobs of a fault-free cluster of `nodes` stores.
 pub fn calm_store_knobs(nodes: u64) -> Knobs {
     Knobs { chaos_ms: 2_000, ..calm_knobs(nodes) }
 }
@@ -55,7 +56,7 @@ fn draw_knobs(profile: &Profile, kinds: Kinds, dice: &mut Dice, everything: bool
     }
     knobs.store = draw_store_knobs(profile, kinds, dice, everything);
     if knobs.store.read_mode > 1 {
-        // Leases count on clocks that run about equally fast.
+        // Leases rely on clocks that run at about the same rate.
         knobs.tick_percent.fill(100);
     }
     if profile.snapshots {
@@ -103,7 +104,8 @@ fn draw_store_knobs(profile: &Profile, kinds: Kinds, dice: &mut Dice, everything
         knobs.entry_cache_bytes = dice.pick(&[1, 100, 1_000, 16 << 20]);
     }
     if profile.snapshots {
-        // A compaction is an entry too: asked for again and again before the first is applied, it would feed on itself.
+        // A compaction is itself a log entry. If it were proposed again before being applied, it would keep
+        // triggering more compactions.
         knobs.log_gc_ticks = dice.range(5, 12) as u32;
         knobs.log_gc_count_limit = dice.pick(&[6, 10, 20, 50]);
         knobs.chunk_bytes = dice.pick(&[1, 40, 200, 1 << 20]).max(knobs.keys * knobs.value_bytes / 40);
@@ -117,7 +119,7 @@ fn draw_store_knobs(profile: &Profile, kinds: Kinds, dice: &mut Dice, everything
     knobs
 }
 
-/// Kinds of faults under chaos: of them, a run has each or only some.
+/// The number of fault kinds in a chaos run. A run enables all of them or a random subset.
 pub const CHAOS_KINDS: u64 = 10;
 
 fn draw_faults(kinds: Kinds, knobs: &Knobs, dice: &mut Dice, everything: bool) -> Vec<Timed<Fault>> {
@@ -141,7 +143,7 @@ fn draw_faults(kinds: Kinds, knobs: &Knobs, dice: &mut Dice, everything: bool) -
         let at_us = at_ms * 1_000 + dice.below(1_000);
         let what = draw_fault(dice.pick(&on), knobs.nodes, dice);
         faults.push(Timed { at_us, what });
-        // Now and then two at once: a crash during a partition is another run than one after it.
+        // Sometimes start two faults at once: a crash during a partition differs from one after it.
         at_ms += if dice.one_in(6) { 1 } else { 1 + dice.below(2 * gap_ms) };
     }
     faults
@@ -152,7 +154,7 @@ const CUT_ONE_WAY: u64 = 11;
 const ISOLATE_LEADER: u64 = 12;
 const ALL_DOWN: u64 = 13;
 
-/// A fault of one kind, about a store at random.
+/// Draws a fault of the given kind for a random store.
 pub fn draw_fault(kind: u64, nodes: u64, dice: &mut Dice) -> Fault {
     let node = dice.range(1, nodes);
     let long = dice.one_in(4);
@@ -184,14 +186,14 @@ pub fn draw_fault(kind: u64, nodes: u64, dice: &mut Dice) -> Fault {
     }
 }
 
-/// Which requests the clients of a run like.
+/// The relative weights of the request types in a run.
 struct Taste {
     gets: u64,
     puts: u64,
     deletes: u64,
     swaps: u64,
     scans: u64,
-    /// One in so many requests is odd.
+    /// One in this many requests is deliberately misaddressed.
     odd: u64,
 }
 

@@ -26,7 +26,7 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
         plan.operations.push(Timed { at_us: dice.range(100_000, plan.knobs.chaos_ms * 1_000), what });
     }
     if test.profile.extensions && dice.one_in(3) {
-        // All of them, or the lists would not tell who has written them.
+        // Convert all transactions, because a list reveals its writers only if every write appends.
         for timed in &mut plan.operations {
             if let Operation::Txn(act) = &mut timed.what {
                 (act.appends, act.removes) = (true, 0);
@@ -34,7 +34,7 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
         }
     }
     if test.profile.extensions && dice.one_in(2) {
-        // Somebody who does nothing else.
+        // Add a client that only runs garbage collection.
         plan.knobs.store.beyond.tellers += 1;
         let (ttl_ms, gap_ms) = (dice.pick(&[1, 10, 60]), dice.range(15, 120));
         for at_us in (100_000..plan.knobs.chaos_ms * 1_000).step_by(gap_ms as usize * 1_000) {
@@ -42,14 +42,15 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
             plan.operations.push(Timed { at_us, what: Operation::Txn(act) });
         }
     }
-    // Not in the one simulation whose seeds are pinned.
+    // Skip this in `soak::transactions`, whose regression seeds must keep their plans.
     if test.profile.harsh || !test.profile.extensions {
         draw_habits(plan, dice);
     }
     plan.operations.sort_by_key(|operation| operation.at_us);
 }
 
-/// Some values are long, some clocks wrong, and in some runs all keys are accounts.
+/// Makes some values long and some client clocks drift, and in some runs turns all transactions into bank
+/// transfers.
 fn draw_habits(plan: &mut Plan, dice: &mut Dice) {
     let is_bank = dice.one_in(3);
     for timed in &mut plan.operations {

@@ -1,8 +1,9 @@
-//! The clients: each has one request under way, tries again where it is told to, and gives up after a while.
+//! The simulated raw clients. Each has one request in flight, follows redirects, and gives up after a
+//! timeout.
 //!
-//! A request is put to one store after another as long as each refuses it; a refusal promises that nothing has happened. Once
-//! a store leaves the outcome open (no answer in time, a broken connection), the client does not know whether its request
-//! took effect, or ever will. It must not try again: it takes a new name, and goes on with the next request.
+//! A client retries a request as long as stores reject it, because a rejection guarantees that it had no
+//! effect. After a timeout or a broken connection, the client cannot know whether a write took effect or ever
+//! will, so it must not retry. It takes a new client id and continues with its next request.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -27,85 +28,85 @@ use crate::sim::world::reply::Reply;
 use crate::sim::world::stop::Stop;
 use crate::sim::world::word::Word;
 
-/// No region has this id.
+/// A region id that does not exist.
 const NO_REGION: u64 = 1 << 40;
-/// Longest way between a client and a store.
+/// The maximum network delay between a client and a store, in microseconds.
 const WAY_US: u64 = 1_500;
-/// Longest rest before a client asks elsewhere; longer and longer after many refusals.
+/// The maximum backoff after the first rejection, in microseconds. It grows with further rejections.
 const REST_US: u64 = 10_000;
-/// Shortest rest.
+/// The minimum backoff, in microseconds.
 const REST_LEAST_US: u64 = 500;
-/// Longest rest of a client that has no patience.
+/// The maximum backoff of a client with a short timeout, in microseconds.
 const IMPATIENT_REST_US: u64 = 1_000;
 /// The wait before a client asks the scheduler again for a region.
 const LOOK_UP_AGAIN_US: u64 = 10_000;
-/// How long a client is told nothing of a broken connection.
+/// The maximum time before a client notices a broken connection, in microseconds.
 const BREAK_US: u64 = 20_000;
 
-/// All clients of a run.
+/// All raw clients of a run.
 pub struct Clients {
-    /// By position.
+    /// The clients, by position.
     pub all: Vec<Client>,
-    /// What they asked for, and what came of it.
+    /// The history of requests and their outcomes.
     pub history: History,
     attempts: Vec<Attempt>,
-    /// Values written so far.
+    /// The counter from which unique values are made.
     values: u64,
-    /// Requests that nobody answered in time since the faults ended.
+    /// Descriptions of the requests that timed out in the final fault-free phase.
     pub unanswered: Vec<String>,
 }
 
-/// One client.
+/// One simulated raw client.
 pub struct Client {
-    /// Its name; a client that does not know what became of a request takes another.
+    /// The client's id in the history. It changes after each request of unknown outcome.
     name: u64,
-    /// What it will ask for, and not before when.
+    /// The planned requests, each with its earliest start time.
     todo: VecDeque<(u64, ClientRequest)>,
     current: Option<Current>,
-    /// Number of its last request.
+    /// The number of the client's latest request.
     requests: u64,
-    /// Store that it takes for the leader.
+    /// The position of the store that the client believes to be the leader.
     believes: usize,
-    /// What it knows of the regions, where there are several.
+    /// The client's region cache, used when there are several regions.
     routing: Routing,
-    /// Values that it saw last, by key.
+    /// The last value that the client saw for each key, used as the expected value of a compare-and-swap.
     seen: BTreeMap<u64, Option<bytes::Bytes>>,
-    /// Draws made so far.
+    /// The number of random draws made so far.
     draws: u64,
 }
 
-/// A request under way.
+/// A request in progress.
 struct Current {
     number: u64,
     request: ClientRequest,
-    /// All that is wanted.
+    /// The whole request.
     wanted: Call,
-    /// What is asked for: of a scan, what one region holds.
+    /// The part that is being sent: for a scan, the part within one region.
     call: Call,
-    /// What is left of a scan then.
+    /// The part of a scan that remains for other regions.
     rest: Option<Range>,
     invoked: u64,
     tries: u64,
     retry: Retry,
-    /// The attempt that is out.
+    /// The number of the attempt in flight, if any.
     attempt: Option<usize>,
 }
 
-/// A request on its way to one store, or back.
+/// One attempt to send a request to a store, with its response.
 struct Attempt {
     client: usize,
     store: usize,
-    /// Life of the store that took it; 0 before.
+    /// The incarnation of the store that received the attempt; 0 until it arrives.
     life: u64,
     oddity: Oddity,
-    /// For whom it is meant, where there are several regions.
+    /// The region and peer that the attempt is addressed to, if there are several regions.
     address: Option<Route>,
     call: Call,
     reply: Option<Reply>,
 }
 
 impl Client {
-    /// What is still to be scanned after this answer.
+    /// Returns the range that remains to be scanned after `answer`, if any.
     fn rest_after(&self, answer: &Answer) -> Option<Range> {
         let Answer::Pairs(pairs) = answer else { return None };
         let rest = self.current.as_ref()?.rest.clone()?;
@@ -115,7 +116,7 @@ impl Client {
 }
 
 impl Clients {
-    /// The clients of a plan.
+    /// Returns the raw clients of `plan`.
     pub fn new(plan: &Plan) -> Clients {
         let clients = plan.knobs.store.clients.max(1);
         let mut all: Vec<Client> = (0..clients)
@@ -140,33 +141,34 @@ impl Clients {
         Clients { all, history, attempts: Vec::new(), values: 0, unanswered: Vec::new() }
     }
 
-    /// Nobody asks for anything any more, beyond what is under way.
+    /// Discards all planned requests. Requests in progress continue.
     pub fn forget_plans(&mut self) {
         self.all.iter_mut().for_each(|client| client.todo.clear());
     }
 
-    /// Whether nothing is under way, and nothing is to come.
+    /// Returns whether no request is in progress or planned.
     pub fn are_idle(&self) -> bool {
         self.all.iter().all(|client| client.current.is_none() && client.todo.is_empty())
     }
 
-    /// Requests that have come to an end.
+    /// Returns the number of finished requests.
     pub fn done(&self) -> usize {
         self.history.operations.len()
     }
 
-    /// Position of the store that an attempt goes to.
+    /// Returns the position of the store that an attempt is sent to.
     pub fn store_of(&self, attempt: usize) -> usize {
         self.attempts[attempt].store
     }
 
-    /// Name of a client, and what it is asking for.
+    /// Returns a client's id, its current request, and the position of the store that it believes to be the
+    /// leader.
     pub fn asking(&self, at: usize) -> Option<(u64, &Call, usize)> {
         let client = &self.all[at];
         client.current.as_ref().map(|current| (client.name, &current.call, client.believes))
     }
 
-    /// What is under way, in words.
+    /// Describes the requests in progress.
     pub fn under_way(&self) -> Vec<String> {
         let current = self.all.iter().filter_map(|client| Some((client, client.current.as_ref()?)));
         current.map(|(client, now)| format!("client {}: {}", client.name, now.call)).collect()
@@ -174,7 +176,7 @@ impl Clients {
 }
 
 impl World<'_> {
-    /// A client takes up its next request if it has none, or tries its request again.
+    /// Starts the next request of the client at position `at`, or retries its current one.
     pub fn on_ask(&mut self, at: usize) -> Result<(), Stop> {
         let client = &mut self.clients.all[at];
         if client.current.is_none() {
@@ -190,7 +192,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Gives a client something more to ask for.
+    /// Appends `request` to the planned requests of the client at position `at`.
     pub fn add_request(&mut self, at: usize, request: Request) {
         let client = &mut self.clients.all[at];
         let request = ClientRequest { client: at as u64 + 1, request, oddity: Oddity::None };
@@ -226,7 +228,7 @@ impl World<'_> {
             Some(Current { number, request, wanted, call, rest, invoked, tries: 0, retry, attempt: None });
     }
 
-    /// Puts the request at hand to a store.
+    /// Sends the client's current request to a store.
     fn attempt(&mut self, at: usize) {
         let stores = self.stores.len() as u64;
         let way = self.client_draw(at, WAY_US);
@@ -284,7 +286,7 @@ impl World<'_> {
         self.queue.push(self.now + if is_usable { 1 } else { LOOK_UP_AGAIN_US }, Event::Ask { client: at });
     }
 
-    /// A request arrives at a store.
+    /// Passes a client's request to the store's handlers, or fails it if the store is down.
     pub fn on_arrive(&mut self, attempt: usize) -> Result<(), Stop> {
         let store = self.clients.attempts[attempt].store;
         if !self.stores[store].is_up() {
@@ -295,7 +297,7 @@ impl World<'_> {
         let call = self.clients.attempts[attempt].call.clone();
         let context = self.context(attempt);
         let seam = self.seam(store);
-        self.at(store, "a client's request", |running| {
+        self.at(store, "handles a client request", |running| {
             request::put_to(&running.service, &call, context, seam, attempt);
         })
     }
@@ -319,7 +321,7 @@ impl World<'_> {
         Context { region_id: region.id, region_epoch: region.region_epoch, peer, term: 0 }
     }
 
-    /// A store has answered; the answer is on its way.
+    /// Sends a store's response back to the client.
     pub fn reply(&mut self, attempt: usize, stall_us: u64, reply: Reply) {
         let client = self.clients.attempts[attempt].client;
         self.clients.attempts[attempt].reply = Some(reply);
@@ -327,7 +329,7 @@ impl World<'_> {
         self.queue.push(self.now + stall_us + 1 + way, Event::Answer { attempt });
     }
 
-    /// A store is gone: who waits for it will hear that the connection broke.
+    /// Fails the requests that were pending on a crashed store with a broken connection.
     pub fn break_connections(&mut self, store: usize, life: u64) {
         for at in 0..self.clients.all.len() {
             let Some(attempt) = self.clients.all[at].current.as_ref().and_then(|current| current.attempt)
@@ -342,7 +344,7 @@ impl World<'_> {
         }
     }
 
-    /// An answer arrives at its client.
+    /// Handles a response at its client, which finishes or retries the request.
     pub fn on_answer(&mut self, attempt: usize) -> Result<(), Stop> {
         let Attempt { client: at, store, oddity, ref mut reply, ref address, .. } =
             self.clients.attempts[attempt];
@@ -367,7 +369,8 @@ impl World<'_> {
             && self.layers.liveness
         {
             let seen = format!(
-                "all stores run, every message arrives, and yet {} is answered with an error that tells a client nothing: {why:?}",
+                "{} failed with an error that leaves its outcome unknown, although all stores are running \
+                 and every message arrives: {why:?}",
                 current.call
             );
             return Err(Violation { rule: &laws::ANSWERS, node, seen }.into());
@@ -381,11 +384,11 @@ impl World<'_> {
         Ok(())
     }
 
-    /// What is wrong must be refused.
+    /// Fails the run if a store has served a request that was deliberately misaddressed.
     fn check_oddity(&self, store: usize, oddity: Oddity) -> Result<(), Stop> {
         let what = match oddity {
             Oddity::None | Oddity::AnyStore => return Ok(()),
-            Oddity::StaleEpoch => "an epoch that is over",
+            Oddity::StaleEpoch => "an outdated epoch",
             Oddity::OtherStore => "the peer of another store",
             Oddity::OtherRegion => "a region that does not exist",
         };
@@ -394,7 +397,7 @@ impl World<'_> {
         Err(Violation { rule: &laws::REFUSES, node, seen }.into())
     }
 
-    /// A client has its answer; of a scan that goes on elsewhere, the first piece.
+    /// Finishes a successful request, and continues a scan in the next region if part of it remains.
     fn end_with(&mut self, at: usize, answer: Answer) {
         let client = &self.clients.all[at];
         let rest = client.rest_after(&answer).zip(client.current.as_ref().map(|current| current.request));
@@ -420,7 +423,7 @@ impl World<'_> {
         self.queue.push(self.now + wait_us, Event::Ask { client: at });
     }
 
-    /// A client has waited long enough for this request.
+    /// Gives up the client's request number `request`, if it is still in progress.
     pub fn on_timeout(&mut self, at: usize, request: u64) {
         let client = &self.clients.all[at];
         let Some(current) = client.current.as_ref().filter(|current| current.number == request) else {
@@ -456,7 +459,7 @@ impl World<'_> {
         self.queue.push(self.now + 1, Event::Ask { client: at });
     }
 
-    /// What is still under way when the run ends has an unknown outcome.
+    /// Records the requests that are in progress at the end of the run with an unknown outcome.
     pub fn close_history(&mut self) {
         for client in &mut self.clients.all {
             let Some(Current { call, invoked, .. }) = client.current.take() else { continue };

@@ -1,5 +1,5 @@
-//! The way of a simulated transaction to the world. Its program is that of the real client ([`kv::client`]): whatever it waits for lies on a
-//! desk until the world has seen to it.
+//! The simulated link on which transactions run. They use the real client code ([`kv::client`]), and each of
+//! its requests waits in a shared slot until the simulation fulfils it.
 
 use std::future::{Future, poll_fn};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,67 +14,67 @@ use proto::kvrpcpb::Context;
 
 use crate::sim::world::reply::Reply;
 
-/// Attempts of a client before it gives up.
+/// The number of attempts after which a client gives up.
 const ATTEMPTS_MAX: u32 = 60;
 
-/// What a program waits for.
+/// A request from a client program to the simulation.
 pub enum Want {
-    /// A timestamp.
+    /// A request for a timestamp.
     Timestamp,
-    /// The end of the region that holds a key.
+    /// A request for the end key of the region that holds this key.
     RegionEnd(Bytes),
-    /// An answer of the region that holds a key.
+    /// An RPC to the region that holds this key.
     Answer(Bytes, Serve),
-    /// A little time, after so many attempts.
+    /// A backoff after this many attempts.
     Rest(u32),
-    /// That the safe point moves.
+    /// A request to advance the GC safe point to this timestamp.
     SafePoint(u64),
 }
 
-/// Has a store serve a request; then tells the answer, encoded, or why there is none.
+/// A function that runs an RPC on a store, and passes the encoded response or the failure to a callback.
 pub type Serve = Box<dyn FnOnce(&KvService, Context, Box<dyn FnOnce(Result<Bytes, Reply>) + Send>) + Send>;
 
-/// What it gets.
+/// The simulation's response to a client program.
 #[derive(Debug)]
 pub enum Got {
     /// A timestamp.
     Timestamp(u64),
-    /// The end of a region.
+    /// The end key of a region.
     RegionEnd(Bytes),
-    /// An answer, encoded.
+    /// The encoded response to an RPC.
     Answer(Bytes),
-    /// None.
+    /// The failure of a request.
     Lost(Lost),
-    /// It has rested.
+    /// The end of a backoff.
     Rested,
 }
 
-/// A desk.
+/// The slot through which a client program and the simulation exchange requests and responses.
 #[derive(Default)]
 pub struct Desk {
-    /// What is wanted.
+    /// The request that the simulation has not yet taken.
     pub want: Option<Want>,
-    /// What has come.
+    /// The response that the program has not yet taken.
     pub got: Option<Got>,
-    /// The time.
+    /// The virtual time, in microseconds.
     pub now_us: u64,
-    /// What the client's clock gains, in percent.
+    /// The drift of the client's clock, in percent.
     pub skew_percent: i8,
-    /// Answers that have come so far.
+    /// The number of responses that the program has received.
     pub answers: u64,
 }
 
-/// A desk as both sides hold it.
+/// A handle to the slot, shared by the client program and the simulation.
 #[derive(Clone, Default)]
 pub struct SharedDesk(Arc<Mutex<Desk>>);
 
 impl SharedDesk {
-    /// The desk.
+    /// Locks the slot.
     pub fn lock(&self) -> MutexGuard<'_, Desk> {
         self.0.lock().expect("no code under test runs under this lock")
     }
 
-    /// Has the scheduler move the safe point.
+    /// Asks the scheduler to advance the GC safe point.
     pub async fn move_safe_point(&self, safe_point: u64) {
         self.ask(Want::SafePoint(safe_point)).await;
     }

@@ -1,5 +1,5 @@
-//! Old versions go in simulated clusters, too, by the code that real stores run: the safe point moves, stores hear of it one after the other, and
-//! each removes what the one before it allows.
+//! MVCC garbage collection in simulated clusters, using the production code. The safe point advances, stores
+//! learn of it at different times, and each then collects up to the previous safe point.
 
 use kv::client::{Link, resolve_locks};
 use kv::txn::time;
@@ -11,23 +11,23 @@ use crate::sim::World;
 use crate::sim::world::event::Bell;
 use crate::sim::world::stop::Stop;
 
-/// Every store has heard of a safe point after so long, …
+/// The maximum time until a store learns of a new safe point, in microseconds.
 const HEARD_US: u64 = 5_000;
-/// … and the next one comes after this at the earliest.
+/// The minimum interval between two safe points, in microseconds. It exceeds `HEARD_US`.
 const APART_US: u64 = 12_000;
 
-/// The safe point of a cluster.
+/// The GC safe point of a cluster.
 #[derive(Clone, Copy, Default)]
 pub struct SafePoint {
-    /// Where it is.
+    /// The current safe point.
     pub now: u64,
-    /// Where it was before.
+    /// The previous safe point.
     before: u64,
-    /// When it has moved.
+    /// The virtual time at which the safe point last advanced.
     moved_us: u64,
 }
 
-/// Has transactions end that are older than the act says, and moves the safe point there.
+/// Resolves the locks of transactions older than `act.ttl_ms`, and advances the safe point up to them.
 pub async fn run(mut desk: SharedDesk, act: TxnAct) {
     let Ok(now) = desk.timestamp().await else { return };
     let wanted = time::at_ms(time::physical_ms(now).saturating_sub(act.ttl_ms));
@@ -37,7 +37,8 @@ pub async fn run(mut desk: SharedDesk, act: TxnAct) {
 }
 
 impl World<'_> {
-    /// The scheduler moves the safe point, and tells everybody.
+    /// Advances the safe point if it is higher and enough time has passed, and schedules its delivery to
+    /// every store.
     pub fn move_safe_point(&mut self, teller: usize, safe_point: u64) {
         let known = self.tellers.safe_point;
         if safe_point <= known.now || (known.now > 0 && self.now < known.moved_us + APART_US) {
@@ -50,15 +51,15 @@ impl World<'_> {
         }
     }
 
-    /// A store hears of the safe point, if it is up.
+    /// Gives a running store the new safe point, and collects garbage in the regions that it leads.
     pub fn hear_safe_point(&mut self, store: usize) -> Result<(), Stop> {
         let SafePoint { now, before, .. } = self.tellers.safe_point;
         let mut led = self.peers(store);
         led.retain(|peer| peer.raft.role == Role::Leader && before > 0);
-        self.at(store, "collect garbage", |running| {
+        self.at(store, "collects garbage", |running| {
             running.service.set_safe_point(now);
             for peer in &led {
-                // What fails is done next time.
+                // A failed collection is repeated at the next safe point.
                 running.service.collect_garbage(peer, before, Box::new(|_| {}));
             }
         })

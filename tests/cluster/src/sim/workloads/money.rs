@@ -21,52 +21,52 @@ use crate::check::rules::ALL_OR_NOTHING;
 use crate::sim::World;
 use crate::sim::world::stop::Stop;
 
-/// Where a plan names keys of all clients, those of transactions have numbers from here on.
+/// The offset of transactional keys in a plan's key numbers. Lower numbers are keys of raw clients.
 pub const TXN_KEYS: u64 = 1_000;
-/// All keys of transactions begin so, and no others.
+/// The prefix of all transactional keys, and of no others.
 const PREFIX: &str = "t";
-/// Keys of transactions.
+/// The number of transactional keys.
 pub const KEYS: u64 = 8;
 
-/// The key with this number.
+/// Returns the transactional key with this number.
 pub fn key(number: u64) -> Bytes {
     format!("{PREFIX}{number:03}").into()
 }
 
-/// The keys of a set.
+/// Returns the keys whose bits are set in `set`.
 fn keys(set: u64) -> impl Iterator<Item = Bytes> {
     (0..KEYS).filter(move |number| set >> number & 1 == 1).map(key)
 }
 
-/// How a client has seen the end of its transaction.
+/// The outcome of a transaction, as its client saw it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Told {
-    /// It has not.
+    /// The client does not know the outcome.
     #[default]
     Nothing,
-    /// It has taken effect, then.
+    /// The transaction committed at this timestamp.
     Committed(u64),
-    /// It has had no effect.
+    /// The transaction had no effect.
     Failed,
 }
 
-/// A transaction, as its client remembers it.
+/// A client's record of one transaction.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
-    /// What it saw.
+    /// The transaction's timestamps, reads and writes.
     pub seen: Seen,
-    /// What it was told in the end.
+    /// The outcome that the client saw.
     pub told: Told,
 }
 
-/// Where a program notes what happens. It may end anywhere.
+/// A transaction's shared record. It is updated step by step, because the client may crash at any point.
 pub type Notes = Arc<Mutex<Memory>>;
 
-/// Does what the plan says, as a program with the real client would.
+/// Runs the transaction `act` with the real client, and records it in `notes`.
 pub async fn run(mut desk: SharedDesk, act: TxnAct, notes: Notes) {
     desk.lock().skew_percent = act.skew_percent;
     let told = transact(&mut desk, act, &notes).await;
-    notes.lock().expect("nobody panics with it").told = match told {
+    notes.lock().expect("no panic poisons this lock").told = match told {
         Ok(commit_ts) => Told::Committed(commit_ts),
         Err(Error::Unknown(_)) => Told::Nothing,
         Err(_) => Told::Failed,
@@ -74,7 +74,7 @@ pub async fn run(mut desk: SharedDesk, act: TxnAct, notes: Notes) {
 }
 
 async fn transact(desk: &mut SharedDesk, act: TxnAct, notes: &Notes) -> kv::client::Result<u64> {
-    let note = |change: &dyn Fn(&mut Seen)| change(&mut notes.lock().expect("nobody panics with it").seen);
+    let note = |change: &dyn Fn(&mut Seen)| change(&mut notes.lock().expect("no panic poisons this lock").seen);
     let mut txn = Transaction::begin(desk).await?;
     let start_ts = txn.start_ts();
     note(&|seen| seen.start_ts = start_ts);
@@ -86,7 +86,7 @@ async fn transact(desk: &mut SharedDesk, act: TxnAct, notes: &Notes) -> kv::clie
     if act.scans {
         let pairs = txn.scan(&key(0), &key(KEYS), KEYS as usize + 1).await?;
         let pairs: BTreeMap<Bytes, Bytes> = pairs.into_iter().collect();
-        // What does not come has no value; what comes and is no key of ours would be found here as well.
+        // Record missing keys as absent. Also record any unexpected keys that the scan returned.
         let all = keys(u64::MAX).chain(pairs.keys().cloned());
         let reads: Vec<(Bytes, Option<Bytes>)> =
             all.map(|key| (key.clone(), pairs.get(&key).cloned())).collect();
@@ -120,23 +120,23 @@ async fn transact(desk: &mut SharedDesk, act: TxnAct, notes: &Notes) -> kv::clie
     note(&|seen| seen.writes = writes.clone());
     let committed = txn.commit().await?;
     let commit_ts = committed.commit_ts;
-    notes.lock().expect("nobody panics with it").told = Told::Committed(commit_ts);
+    notes.lock().expect("no panic poisons this lock").told = Told::Committed(commit_ts);
     committed.tidy(desk).await;
     Ok(commit_ts)
 }
 
-/// A list with one more name.
+/// Returns `list` with the transaction id `name` appended.
 fn append(list: Option<&Bytes>, name: u64) -> String {
     list.map_or_else(|| name.to_string(), |list| format!("{} {name}", list.escape_ascii()))
 }
 
-/// The names of a list.
+/// Parses the transaction ids in a list.
 fn names(list: Option<&Bytes>) -> Vec<u64> {
     let text = list.and_then(|list| std::str::from_utf8(list).ok()).unwrap_or_default();
     text.split_whitespace().filter_map(|name| name.parse().ok()).collect()
 }
 
-/// Whoever looks at everything when all is over.
+/// The transaction that reads all keys at the end of a run.
 pub const AUDIT: TxnAct = TxnAct { client: 1, scans: true, ttl_ms: 1, ..NOTHING };
 
 /// A transaction that reads and writes nothing.
@@ -155,7 +155,7 @@ pub const NOTHING: TxnAct = TxnAct {
     collects: false,
 };
 
-/// Whether an entry is that of a transaction: other clients know nothing of it.
+/// Returns whether `entry` changes transactional keys, which raw clients never access.
 pub fn is_of_transactions(entry: &Applied) -> bool {
     let is_ours = |key: &Bytes| key.starts_with(PREFIX.as_bytes());
     entry.changes.iter().any(|change| match change {
@@ -165,7 +165,7 @@ pub fn is_of_transactions(entry: &Applied) -> bool {
 }
 
 impl World<'_> {
-    /// What transactions have seen must be explained by when each began and was committed, and what is left by the last of them.
+    /// Checks the MVCC records, snapshot isolation, and the final data.
     pub fn check_transactions(&self) -> Result<(), Stop> {
         if self.tellers.notes.is_empty() || !self.layers.relation {
             return Ok(());
@@ -174,7 +174,7 @@ impl World<'_> {
         records::check(log.iter().filter(|entry| is_of_transactions(entry)))?;
         let (mut history, commits) = (Vec::new(), commits(&log));
         for notes in &self.tellers.notes {
-            let memory = notes.lock().expect("nobody panics with it").clone();
+            let memory = notes.lock().expect("no panic poisons this lock").clone();
             let primary = memory.seen.writes.keys().next().map(|key| encode_key(key)).unwrap_or_default();
             let commit_ts = commits.get(&(memory.seen.start_ts, primary)).copied().unwrap_or(0);
             let seen = Seen { commit_ts, ..memory.seen };
@@ -196,10 +196,10 @@ impl World<'_> {
 }
 
 impl World<'_> {
-    /// What transactions saw that append to lists.
+    /// Returns the history of list-append transactions, for the cycle checker.
     fn appenders(&self) -> Vec<Appender> {
         let appender = |notes: &Notes| {
-            let Memory { seen, told } = notes.lock().expect("nobody panics with it").clone();
+            let Memory { seen, told } = notes.lock().expect("no panic poisons this lock").clone();
             let reads = seen.reads.iter().map(|(key, list)| (key.clone(), names(list.as_ref()))).collect();
             Appender { name: seen.start_ts, has_failed: told == Told::Failed, reads }
         };
@@ -207,7 +207,7 @@ impl World<'_> {
     }
 }
 
-/// When transactions were committed, as the log tells of each key that they have written: by their start, and the key, encoded.
+/// Returns the commit timestamps in the log, by start timestamp and encoded key.
 fn commits(log: &[Applied]) -> BTreeMap<(u64, Vec<u8>), u64> {
     let changes = log.iter().flat_map(|entry| &entry.changes);
     let commit = |change: &Change| {
@@ -219,16 +219,18 @@ fn commits(log: &[Applied]) -> BTreeMap<(u64, Vec<u8>), u64> {
     changes.filter_map(commit).collect()
 }
 
-/// What a client was told of its transaction is what its primary key says.
+/// Checks that the outcome that a client saw matches the transaction's primary key.
 fn check_told(seen: &Seen, told: Told) -> Result<(), Violation> {
     let (start_ts, is) = (seen.start_ts, seen.commit_ts);
     let seen = match told {
         Told::Committed(ts) if ts != is && !seen.writes.is_empty() => format!(
-            "the client of the transaction of {start_ts} was told that it is committed at {ts}; at its primary key, {}",
-            if is == 0 { "it is not".to_owned() } else { format!("it is committed at {is}") }
+            "the client of transaction {start_ts} was told that it committed at {ts}, but on its primary \
+             key {}",
+            if is == 0 { "it is not committed".to_owned() } else { format!("it is committed at {is}") }
         ),
         Told::Failed if is > 0 => format!(
-            "the client of the transaction of {start_ts} was told that it has had no effect; at its primary key, it is committed at {is}"
+            "the client of transaction {start_ts} was told that it had no effect, but on its primary key \
+             it is committed at {is}"
         ),
         _ => return Ok(()),
     };

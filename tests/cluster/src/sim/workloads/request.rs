@@ -1,4 +1,4 @@
-//! Requests of clients as the store's handlers take them, and answers as histories keep them.
+//! Converts planned requests into handler requests, and handler responses into history entries.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +17,14 @@ use crate::check::history::{Answer, Call, DataKey, Range};
 use crate::sim::world::reply::Reply;
 use crate::sim::world::seam::Seam;
 
-/// The key with this number: most are of the default family, every fourth is of another.
+/// Returns the key with this number. Every fourth key is in the write column family, and the rest in the
+/// default one.
 pub fn data_key(key: u64) -> DataKey {
     let cf = if key % 4 == 3 { Cf::Write } else { Cf::Default };
     DataKey { cf, key: Bytes::from(format!("k{key:03}")) }
 }
 
-/// A value that nobody else writes.
+/// Returns a value that is unique in the run, padded to at least `bytes` bytes.
 pub fn unique_value(client: u64, number: u64, bytes: u64) -> Bytes {
     let mut value = format!("{client}.{number}");
     while (value.len() as u64) < bytes {
@@ -32,7 +33,8 @@ pub fn unique_value(client: u64, number: u64, bytes: u64) -> Bytes {
     Bytes::from(value)
 }
 
-/// What a request of the plan asks for, by a client that has last seen these values; `value` is used if it writes.
+/// Converts a planned request into a call. `seen` supplies the expected value of a compare-and-swap, and
+/// `value` is the value to write.
 pub fn call_of(request: &Request, seen: &BTreeMap<u64, Option<Bytes>>, value: Bytes) -> Call {
     match *request {
         Request::Get { key } => Call::Get { key: data_key(key) },
@@ -50,7 +52,7 @@ pub fn call_of(request: &Request, seen: &BTreeMap<u64, Option<Bytes>>, value: By
     }
 }
 
-/// Whether a call can change anything.
+/// Returns whether `call` can change data.
 pub fn writes(call: &Call) -> bool {
     match call {
         Call::Put { .. } | Call::Delete { .. } | Call::Cas { .. } => true,
@@ -58,7 +60,7 @@ pub fn writes(call: &Call) -> bool {
     }
 }
 
-/// Puts a call to a store. Its answer comes through the seam, for the given attempt.
+/// Passes `call` to a store's handlers. The response goes through `seam`, tagged with `attempt`.
 pub fn put_to(service: &KvService, call: &Call, context: Context, seam: Seam, attempt: usize) {
     let context = Some(context);
     match call {
@@ -112,7 +114,7 @@ pub fn put_to(service: &KvService, call: &Call, context: Context, seam: Seam, at
 
 fn scan(service: &KvService, range: &Range, context: Option<Context>, seam: Seam, attempt: usize) {
     let Range { cf, start, end, limit, reverse } = range.clone();
-    // Running backwards, kvproto's bounds change places: the scan starts below `start_key` and ends at `end_key`.
+    // kvproto swaps the bounds of a reverse scan: it starts below `start_key` and ends at `end_key`.
     let (start_key, end_key) = if reverse { (end, start) } else { (start, end) };
     let request = RawScanRequest {
         context,

@@ -1,5 +1,4 @@
-//! Regions are asked to split, to take other members, and to be led by others: whatever the plan says, through the leader that the
-//! scheduler knows.
+//! Sends the plan's splits, membership changes and leader transfers to the leader that the scheduler knows.
 
 use bytes::Bytes;
 use kv::codec::encode_key;
@@ -21,7 +20,7 @@ use crate::sim::world::stop::Stop;
 use crate::sim::world::story::What;
 
 impl World<'_> {
-    /// Somebody asks the leader to hand over, if there is one; or a region to change.
+    /// Runs the plan's admin operation at `index`: a leader transfer, or a change to a region.
     pub fn on_operation(&mut self, index: usize) -> Result<(), Stop> {
         if let Operation::Region(act) = self.plan.operations[index].what {
             return self.change_region(act);
@@ -32,10 +31,11 @@ impl World<'_> {
         };
         let Some(command) = transfer_leader(&self.region, i, to as usize - 1) else { return Ok(()) };
         self.told(i, What::Transfer { to });
-        self.at(i, "a wish to hand over", |running| running.router.send_command(command))
+        self.at(i, "handles a leader transfer request", |running| running.router.send_command(command))
     }
 
-    /// Asks for a change of a region, if its leader is there to be asked. It may be refused: what the scheduler knows is a little old.
+    /// Sends a planned change to the region's leader, if one is known. It may be rejected, because the
+    /// scheduler's information can be stale.
     pub fn change_region(&mut self, act: RegionAct) -> Result<(), Stop> {
         if self.acts.healed() {
             return Ok(());
@@ -49,14 +49,14 @@ impl World<'_> {
         self.ask_leader(&info.region, leader, admin)
     }
 
-    /// Asks the leader of a region to change it, if it is there to be asked.
+    /// Sends an admin command to `leader`, unless its store is down or paused.
     pub fn ask_leader(&mut self, region: &Region, leader: Peer, admin: AdminCommand) -> Result<(), Stop> {
         let i = leader.store_id as usize - 1;
         if !self.stores[i].is_up() || self.stores[i].paused > 0 {
             return Ok(());
         }
         self.told(i, What::Change { region: region.id, admin: &admin });
-        // Handing over is no entry: there is nothing to compare its answer with.
+        // A leader transfer has no log entry against which the checker could verify its response.
         let is_watched = !matches!(admin, AdminCommand::TransferLeader { .. });
         let header = RaftRequestHeader {
             region_id: region.id,
@@ -64,17 +64,18 @@ impl World<'_> {
             region_epoch: region.region_epoch,
             ..RaftRequestHeader::default()
         };
-        // A split where a region begins makes no sense before it gets there.
+        // Skip commands that are malformed, such as a split at an empty key.
         let Ok(command) = Command::new(header, CommandBody::Admin(admin)) else { return Ok(()) };
         let command = RaftCommand { command, guard_term: 0, callback: Callback::none() };
         let seam = self.seam(i);
-        self.at(i, "a change of a region", |running| {
+        self.at(i, "handles an admin command", |running| {
             running.router.send_command(if is_watched { seam.watch(command) } else { command });
         })
     }
 }
 
-/// The command that asks the store at a position to hand leadership over to that at another. Nobody waits for its answer.
+/// Returns a command that asks the store at position `at` to transfer leadership to the store at position
+/// `to`. Its response is ignored.
 fn transfer_leader(region: &Region, at: usize, to: usize) -> Option<RaftCommand> {
     let header = RaftRequestHeader {
         region_id: region.id,
@@ -111,7 +112,7 @@ fn command(scheduler: &mut Scheduler, info: &RegionInfo, act: RegionAct) -> Opti
     }
 }
 
-/// Where a region is to be cut.
+/// Returns the split keys for a planned split.
 fn cuts(region: &Region, key: u64, place: SplitPlace, more: u64) -> Vec<Bytes> {
     let mut keys = vec![match place {
         SplitPlace::Key => key_at(key),
@@ -123,7 +124,7 @@ fn cuts(region: &Region, key: u64, place: SplitPlace, more: u64) -> Vec<Bytes> {
     keys
 }
 
-/// Where a key stands that a plan names: numbers from [`TXN_KEYS`] on are those of transactions.
+/// Returns the stored key for a plan's key number. Numbers from [`TXN_KEYS`] on are transactional keys.
 fn key_at(key: u64) -> Bytes {
     key.checked_sub(TXN_KEYS).map_or_else(|| data_key(key).key, |key| encode_key(&money::key(key)).into())
 }

@@ -7,7 +7,8 @@ use proto::metapb::Region;
 
 use crate::check::history::{Call, DataKey, Range};
 
-/// The key that decides where a call begins; for one that runs backwards, the keys right below it.
+/// Returns the key by which `call` is routed, and whether to use the region just below it, as a reverse scan
+/// does.
 pub fn first_key(call: &Call) -> (Bytes, bool) {
     match call {
         Call::Get { key: DataKey { key, .. } }
@@ -21,7 +22,7 @@ pub fn first_key(call: &Call) -> (Bytes, bool) {
     }
 }
 
-/// What of a call `region` can answer, and what is left of it for other regions.
+/// Splits `call` into the part that `region` can serve and the range that remains for other regions.
 pub fn cut_to(call: &Call, region: &Region) -> (Call, Option<Range>) {
     let Call::Scan(range) = call else { return (call.clone(), None) };
     let (mut here, mut rest) = (range.clone(), range.clone());

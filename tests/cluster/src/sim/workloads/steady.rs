@@ -2,7 +2,7 @@
 
 use verdict::{ClientRequest, Oddity, Operation, Plan, Request, Timed};
 
-/// Requests of all clients up to a moment, one about every `gap_ms` for each.
+/// Returns a fixed mix of requests, one per client every `gap_ms` milliseconds until `until_ms`.
 pub fn steady(plan: &Plan, until_ms: u64, gap_ms: u64) -> Vec<Timed<Operation>> {
     let (clients, keys) = (plan.knobs.store.clients, plan.knobs.store.keys);
     let mut operations = Vec::new();

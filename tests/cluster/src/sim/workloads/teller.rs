@@ -1,4 +1,5 @@
-//! Clients that have transactions: each runs the program of one after the other, and dies now and then in the middle of it.
+//! The simulated transaction clients. Each runs one transaction after another, and sometimes crashes in the
+//! middle of one.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -22,45 +23,45 @@ use crate::sim::world::reply::Reply;
 use crate::sim::world::stop::Stop;
 use crate::sim::world::word::Word;
 
-/// Longest way between a client and a store, or the scheduler.
+/// The maximum network delay between a client and a store, in microseconds.
 const WAY_US: u64 = 1_500;
-/// A client waits so long for an answer.
+/// The timeout of a request, in microseconds.
 const PATIENCE_US: u64 = 200_000;
-/// Longest rest of a client.
+/// The maximum random backoff, in microseconds.
 const REST_US: u64 = 40_000;
 
 type Program = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// All of them.
+/// All transaction clients of a run.
 #[derive(Default)]
 pub struct Tellers {
-    /// By position.
+    /// The clients, by position.
     pub all: Vec<Teller>,
-    /// What became of their transactions, in the order in which these began.
+    /// The records of all transactions, in the order in which they started.
     pub notes: Vec<Notes>,
-    /// What began up to it is over.
+    /// The GC safe point. All transactions that started before it have ended.
     pub safe_point: SafePoint,
     letters: Slab<Letter>,
 }
 
-/// One of them.
+/// One transaction client.
 #[derive(Default)]
 pub struct Teller {
     todo: VecDeque<(u64, TxnAct)>,
     program: Option<(Program, TxnAct)>,
     desk: SharedDesk,
-    /// Number of what it waits for.
+    /// The number of the client's current wait. Responses to earlier waits are ignored.
     wish: u64,
-    /// What it waits for, until it knows whom to ask.
+    /// The request that is on hold until its region has been looked up.
     held: Option<Want>,
     routing: Routing,
-    /// The route of the request that it waits for.
+    /// The route of the request in flight.
     sent: Option<Route>,
     tries: u64,
     draws: u64,
 }
 
-/// A request on its way to a store, or back.
+/// A transaction's request in flight to a store, or its response.
 struct Letter {
     teller: usize,
     wish: u64,
@@ -71,7 +72,7 @@ struct Letter {
 }
 
 impl Tellers {
-    /// Those of a plan.
+    /// Returns the transaction clients of `plan`.
     pub fn new(plan: &Plan) -> Tellers {
         let teller = |at| Teller { routing: Routing::new(plan, at), ..Teller::default() };
         let mut all: Vec<Teller> = (0..plan.knobs.store.beyond.tellers).map(teller).collect();
@@ -86,24 +87,24 @@ impl Tellers {
         Tellers { all, ..Tellers::default() }
     }
 
-    /// Nobody begins anything any more.
+    /// Discards all planned transactions. Transactions in progress continue.
     pub fn forget_plans(&mut self) {
         self.all.iter_mut().for_each(|teller| teller.todo.clear());
     }
 
-    /// Whether nothing is under way, and nothing is to come.
+    /// Returns whether no transaction is in progress or planned.
     pub fn are_idle(&self) -> bool {
         self.all.iter().all(|teller| teller.program.is_none() && teller.todo.is_empty())
     }
 
-    /// Position of the store that a request goes to.
+    /// Returns the position of the store that the request in `slot` is sent to.
     pub fn store_of(&self, slot: usize) -> usize {
         self.letters.get(slot).store
     }
 }
 
 impl World<'_> {
-    /// The first of them looks at everything.
+    /// Makes the first client run a final transaction that reads all keys.
     pub fn audit(&mut self) {
         if let Some(teller) = self.tellers.all.first_mut() {
             teller.todo.push_back((self.now, AUDIT));
@@ -111,12 +112,12 @@ impl World<'_> {
         }
     }
 
-    /// Something will happen to a client.
+    /// Schedules an event for a transaction client, `after_us` microseconds from now.
     pub fn ring(&mut self, teller: usize, after_us: u64, what: Bell) {
         self.queue.push(self.now + after_us, Event::Teller { teller, what });
     }
 
-    /// Something happens to a client that has transactions.
+    /// Handles an event for the transaction client at position `at`.
     pub fn on_bell(&mut self, at: usize, what: Bell) -> Result<(), Stop> {
         match what {
             Bell::Next => self.begin_transaction(at),
@@ -169,7 +170,7 @@ impl World<'_> {
         self.go_on(at)
     }
 
-    /// Gives a program what it has waited for, unless it waits for something else by now.
+    /// Resumes a client program with a response, unless the wait `wish` has already ended.
     fn give(&mut self, at: usize, wish: u64, got: Got) -> Result<(), Stop> {
         let teller = &mut self.tellers.all[at];
         let Some((_, act)) = teller.program.as_ref().filter(|_| teller.wish == wish) else { return Ok(()) };
@@ -180,7 +181,7 @@ impl World<'_> {
             desk.answers
         };
         if answers == act.dies_after {
-            // What it has locked stays, and what it has sent arrives.
+            // The client crashes: its locks stay, and its requests in flight still arrive.
             teller.program = None;
             teller.wish += 1;
             self.ring(at, 1, Bell::Next);
@@ -189,7 +190,7 @@ impl World<'_> {
         self.go_on(at)
     }
 
-    /// A program goes on until it waits for the world, or has ended.
+    /// Runs a client program until it waits for the simulation or ends.
     fn go_on(&mut self, at: usize) -> Result<(), Stop> {
         loop {
             let teller = &mut self.tellers.all[at];
@@ -208,7 +209,7 @@ impl World<'_> {
         }
     }
 
-    /// Sees to a wish. Returns what can be given at once.
+    /// Starts serving a program's request. Returns the response if it is available immediately.
     fn see_to(&mut self, at: usize, want: Want) -> Option<Got> {
         let wish = self.tellers.all[at].wish;
         if let Want::Rest(attempts) = want {
@@ -239,7 +240,7 @@ impl World<'_> {
         None
     }
 
-    /// Sends a request to the region that holds `key`, or asks first which one that is.
+    /// Sends a request to the region that holds `key`, after looking the region up if it is not cached.
     fn post(&mut self, at: usize, wish: u64, key: Bytes, serve: Serve) {
         let way = 1 + self.teller_draw(at, WAY_US);
         let teller = &mut self.tellers.all[at];
@@ -261,7 +262,7 @@ impl World<'_> {
         self.give(at, wish, Got::Timestamp(ts))
     }
 
-    /// The scheduler has told where a key is.
+    /// Caches the result of a region lookup, and continues the request that was on hold.
     pub fn find_region(&mut self, at: usize, wish: u64, info: Option<RegionInfo>) -> Result<(), Stop> {
         let teller = &mut self.tellers.all[at];
         if teller.wish != wish || teller.program.is_none() {
@@ -287,7 +288,7 @@ impl World<'_> {
         }
     }
 
-    /// A request arrives at a store, whoever still waits for it.
+    /// Passes a transaction's request to a store, even if the client no longer waits for it.
     fn on_letter(&mut self, slot: usize) -> Result<(), Stop> {
         let letter = self.tellers.letters.get_mut(slot);
         let (store, context) = (letter.store, letter.route.context());
@@ -297,12 +298,12 @@ impl World<'_> {
             return Ok(());
         }
         let seam = self.seam(store);
-        self.at(store, "a request of a transaction", |running| {
+        self.at(store, "handles a transaction's request", |running| {
             serve(&running.service, context, Box::new(move |answer| seam.serve(slot, answer)));
         })
     }
 
-    /// A store has answered; the answer is on its way.
+    /// Sends a store's response back to the transaction client.
     pub fn on_served(&mut self, slot: usize, stall_us: u64, answer: Result<Bytes, Reply>) {
         let letter = self.tellers.letters.get_mut(slot);
         letter.answer = answer;
@@ -311,7 +312,7 @@ impl World<'_> {
         self.ring(at, stall_us + way, Bell::Answer { slot });
     }
 
-    /// A number below a limit, by chance.
+    /// Draws a random number less than `below` from the client's own stream.
     pub fn teller_draw(&mut self, at: usize, below: u64) -> u64 {
         let teller = &mut self.tellers.all[at];
         teller.draws += 1;

@@ -1,4 +1,4 @@
-//! What a simulated store does to its surroundings, and how that is written down for a judge ([`crate::witness`]).
+//! The side effects of a simulated store, and their serialization for re-verification ([`crate::witness`]).
 
 use std::sync::Arc;
 
@@ -17,38 +17,38 @@ use crate::check::history::Answer;
 use crate::check::observe::{CommandId, Db, FileEvent, SnapshotFile};
 use crate::witness::OfCluster;
 
-/// A call of a store to its seams.
-#[expect(clippy::large_enum_variant, reason = "there is one at a time")]
+/// One side effect of a store.
+#[expect(clippy::large_enum_variant, reason = "only one value exists at a time")]
 pub enum Deed {
-    /// It writes to a database.
+    /// The store writes a batch to a database.
     Write(Db, WriteBatch),
-    /// It syncs one.
+    /// The store syncs a database.
     Sync(Db),
-    /// It wants room for so many bytes of a file.
+    /// The store requests disk space for this many bytes of a file.
     Grow(u64),
-    /// It changes a file.
+    /// The store modifies a file.
     Change,
-    /// It opens, closes or deletes a snapshot.
+    /// The store opens, closes or deletes a snapshot file.
     File(SnapshotFile, FileEvent),
-    /// It sends a message.
+    /// The store sends a Raft message.
     Send(RaftMessage),
-    /// It tells of an event.
+    /// The store reports an event.
     Tell(StoreEvent),
-    /// It shows a peer.
+    /// The store reports a peer's status.
     Show(PeerStatus),
-    /// It comes by a named place.
+    /// The store passes a named fail point.
     ComeBy(&'static str),
-    /// It asks the scheduler for a split.
+    /// The store asks the scheduler for a split.
     AskSplit(Arc<Region>, Peer, Vec<Bytes>),
-    /// It asks the scheduler whether a peer is a member.
+    /// The store asks the scheduler whether a peer is still a member.
     Validate(Arc<Region>, Peer),
-    /// It takes a command.
+    /// The store receives a command.
     Command(RaftCmdRequest),
-    /// It answers one, or drops it.
+    /// The store responds to a command, or drops its callback (`None`).
     Result(CommandId, Option<CmdResult>),
-    /// It answers an attempt of a client.
+    /// The store responds to an attempt of a raw client.
     Answer(usize, Reply),
-    /// It answers a request of a transaction.
+    /// The store responds to a request of a transaction.
     Serve(usize, Result<Bytes, Reply>),
 }
 

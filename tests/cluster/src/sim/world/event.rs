@@ -1,211 +1,212 @@
-//! What happens in a world of stores.
+//! The events of a cluster simulation.
 
 use harness::links::Report;
 use kv::raftstore::system::OpenRound;
 
-/// Something that is going to happen. Stores, clients and the like are told by their positions.
+/// A scheduled event. Stores and clients are identified by their positions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A store's clock ticks. One chain of ticks per store, which goes on while the store is down.
+    /// A store's clock ticks. Each tick schedules the next one, even while the store is down.
     Tick {
-        /// Which.
+        /// The position of the store.
         store: usize,
     },
-    /// A store does some of what it has to do.
+    /// A store runs one round of a poller, or one task of a worker.
     Work {
-        /// Which.
+        /// The position of the store.
         store: usize,
-        /// Life of the store in which it was due.
+        /// The incarnation of the store that scheduled the work.
         life: u64,
-        /// What.
+        /// The poller or worker to run.
         duty: Duty,
     },
-    /// Something arrives at a store.
+    /// A Raft message arrives at a store.
     Deliver {
         /// Slot of the message in the network.
         slot: usize,
     },
-    /// The next piece of a snapshot arrives.
+    /// The next chunk of a snapshot arrives.
     Piece {
-        /// The transfer that it belongs to.
+        /// The number of the snapshot transfer.
         transfer: usize,
     },
-    /// The transport tells a sender how a message fared.
+    /// The transport reports the outcome of a message to its sender.
     Report {
-        /// The sender.
+        /// The position of the sending store.
         store: usize,
-        /// Life of the sender.
+        /// The incarnation of the store that sent the message.
         life: u64,
         /// Region of the message.
         region: u64,
         /// Peer that the message was for.
         peer: u64,
-        /// What became of it.
+        /// The outcome of the message.
         what: Report,
     },
-    /// A client takes up its next request, or the one at hand again.
+    /// A client starts its next request, or retries the current one.
     Ask {
-        /// Which.
+        /// The position of the client.
         client: usize,
     },
     /// A request arrives at a store.
     Arrive {
-        /// Which.
+        /// The number of the client's attempt.
         attempt: usize,
     },
-    /// An answer arrives at a client.
+    /// A response arrives at a client.
     Answer {
-        /// Which.
+        /// The number of the client's attempt.
         attempt: usize,
     },
-    /// Something happens to a client that has transactions.
+    /// An event for a transaction client.
     Teller {
-        /// Which.
+        /// The position of the transaction client.
         teller: usize,
-        /// What.
+        /// The client's event.
         what: Bell,
     },
-    /// A client has waited long enough.
+    /// A client's request times out.
     Timeout {
-        /// Which.
+        /// The position of the client.
         client: usize,
-        /// The request that it was waiting for.
+        /// The number of the request.
         request: u64,
     },
     /// A fault of the plan begins.
     Fault {
-        /// Its place in the plan.
+        /// The index of the fault in the plan.
         index: usize,
     },
     /// A fault ends.
     End(End),
-    /// A round of a store's poller goes into its second half.
+    /// A poller round that was suspended runs its second half.
     Finish {
-        /// Which.
+        /// The position of the store.
         store: usize,
-        /// Life of the store in which it began.
+        /// The incarnation of the store that began the round.
         life: u64,
-        /// The round.
+        /// The suspended round.
         round: OpenRound,
     },
-    /// Somebody asks for something that is no request of a client.
+    /// An admin operation of the plan is due, such as a split or leader transfer.
     Operation {
-        /// Its place in the plan.
+        /// The index of the operation in the plan.
         index: usize,
     },
-    /// A demand of the plan is due.
+    /// A liveness requirement of the plan is due to be checked.
     Demand {
-        /// Its place in the plan.
+        /// The index of the requirement in the plan.
         index: usize,
     },
-    /// What stores hold is weighed.
+    /// The memory and disk usage of all stores is measured.
     Weigh,
-    /// A word to the scheduler, or from it, arrives.
+    /// A message to or from the scheduler arrives.
     Word {
-        /// Which.
+        /// The slot that holds the message.
         slot: usize,
     },
-    /// The leaders on a store tell the scheduler of their regions.
+    /// The leaders on a store send region heartbeats to the scheduler.
     Heartbeat {
-        /// Which store.
+        /// The position of the store.
         store: usize,
     },
-    /// The acts look at the cluster.
+    /// The driver checks the cluster's progress, and advances the run's phase.
     Watch,
 }
 
-/// What a store has to do.
+/// A poller or worker of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Duty {
-    /// Peers and the store itself handle their messages.
+    /// The Raft poller, in which peers and the store FSM handle their messages.
     Raft,
-    /// Committed entries are applied.
+    /// The apply poller, which applies committed entries.
     Apply,
-    /// The worker that makes snapshots runs a task.
+    /// The worker that generates snapshots.
     Snapshot,
-    /// The worker that installs them, and clears ranges, runs a task.
+    /// The worker that installs snapshots and deletes ranges.
     Region,
-    /// The worker that deletes log entries runs the tasks that wait.
+    /// The worker that deletes compacted log entries.
     RaftLogGc,
 }
 
 impl Duty {
-    /// All of them.
+    /// All pollers and workers.
     pub const ALL: [Duty; 5] = [Duty::Raft, Duty::Apply, Duty::Snapshot, Duty::Region, Duty::RaftLogGc];
 }
 
-/// What happens to a client that has transactions. Its wishes are numbered: what concerns an earlier one comes too late.
+/// An event for a transaction client. Each wait of a client has a number (`wish`), and events for an earlier
+/// wait are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bell {
-    /// It is time for its next transaction.
+    /// The client may start its next transaction.
     Next,
-    /// Its request arrives at a store.
+    /// The client's request arrives at a store.
     Arrive {
-        /// Where the request is kept.
+        /// The slot that holds the request.
         slot: usize,
     },
-    /// An answer arrives.
+    /// A response arrives at the client.
     Answer {
-        /// Where the request was kept.
+        /// The slot that holds the request and its response.
         slot: usize,
     },
-    /// It has rested.
+    /// The client's backoff has ended.
     Rested {
-        /// Since this wish.
+        /// The number of the wait that ends.
         wish: u64,
     },
-    /// It has waited long enough.
+    /// The client's wait times out.
     Timeout {
-        /// For this wish.
+        /// The number of the wait that times out.
         wish: u64,
     },
-    /// What it has done about the safe point reaches a store.
+    /// A store learns of the GC safe point that the client advanced.
     SafePoint {
         /// Position of the store.
         store: usize,
     },
 }
 
-/// What ends.
+/// The end of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// A store that is down starts again.
+    /// A store that is down restarts.
     Down {
-        /// Which.
+        /// The position of the store.
         store: usize,
-        /// Life that ended.
+        /// The incarnation of the store that crashed.
         life: u64,
     },
-    /// A stopped store goes on.
+    /// A paused store resumes.
     Pause {
-        /// Which.
+        /// The position of the store.
         store: usize,
     },
-    /// A cut of the plan is mended.
+    /// A network partition heals.
     Cut {
-        /// Place of the fault in the plan.
+        /// The index of the fault in the plan.
         index: usize,
     },
-    /// A clogged store gets its messages.
+    /// A store's held-back messages are released.
     Clog {
-        /// Which.
+        /// The position of the store.
         store: usize,
     },
-    /// The disk of a store is as fast as ever.
+    /// A store's disk returns to normal speed.
     SlowDisk {
-        /// Which.
+        /// The position of the store.
         store: usize,
     },
-    /// A store applies as fast as ever.
+    /// A store's apply poller returns to normal speed.
     SlowApply {
-        /// Which.
+        /// The position of the store.
         store: usize,
     },
-    /// Messages of the past come again as seldom as ever.
+    /// The replay of old messages returns to its base rate.
     Strays,
-    /// Somebody makes room on the disk of a store.
+    /// Space is freed on a store's full disk.
     FullDisk {
-        /// Which.
+        /// The position of the store.
         store: usize,
     },
 }

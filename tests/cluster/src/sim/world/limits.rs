@@ -1,17 +1,18 @@
-//! Limits of a store that a run may draw so small that they are hit. One more is one more line.
+//! The store limits that a plan can set low enough to be reached. Adding a limit takes one table row.
 
 use kv::config::RaftStoreConfig;
 
 /// One limit of [`RaftStoreConfig`].
 pub struct Limit {
-    /// Its name.
+    /// The name of the configuration option.
     pub name: &'static str,
-    /// What it may be, in its own unit. Never so small that a cluster cannot go on with it.
+    /// The values that a plan may draw, in the option's unit. None is too small for a cluster to make
+    /// progress.
     pub values: &'static [u64],
     set: fn(&mut RaftStoreConfig, u64),
 }
 
-/// All that are drawn. Those that a student's run draws as well have knobs of their own.
+/// The limits that soak tests draw at random. Most limits that graded runs vary have their own knobs instead.
 #[rustfmt::skip]
 pub const LIMITS: &[Limit] = &[
     Limit { name: "raft_log_gc_bytes_limit", values: &[300, 2_000, 20_000], set: |config, value| config.raft_log_gc_bytes_limit = value },
@@ -21,7 +22,7 @@ pub const LIMITS: &[Limit] = &[
     Limit { name: "snap_bytes_max", values: &[64 << 10, 1 << 20], set: |config, value| config.snap_bytes_max = value },
 ];
 
-/// Those that a few values of some kilobytes fill.
+/// The byte limits that a few values of some kilobytes can reach.
 #[rustfmt::skip]
 pub const BYTE_LIMITS: &[Limit] = &[
     Limit { name: "raft_uncommitted_bytes_max", values: &[4_000, 10_000], set: |config, value| config.raft_uncommitted_bytes_max = value },
@@ -33,7 +34,7 @@ pub const BYTE_LIMITS: &[Limit] = &[
     Limit { name: "apply_batch_bytes_max", values: &[1, 4_000], set: |config, value| config.apply_batch_bytes_max = value as usize },
 ];
 
-/// Those that a story sets to what it needs.
+/// The limits that only specific scenarios set, to values of their own.
 #[rustfmt::skip]
 const OF_STORIES: &[Limit] = &[
     Limit { name: "raft_entry_bytes_max", values: &[], set: |config, value| config.raft_entry_bytes_max = value },
@@ -42,7 +43,7 @@ const OF_STORIES: &[Limit] = &[
     Limit { name: "disk_reserve_bytes", values: &[], set: |config, value| config.disk_reserve_bytes = value },
 ];
 
-/// Those that only matter where regions split and move.
+/// The limits that matter only when regions split and move.
 #[rustfmt::skip]
 const OF_REGIONS: &[Limit] = &[
     Limit { name: "region_bytes_max", values: &[100, 300, 1_000], set: |config, value| config.region_bytes_max = value },
@@ -53,7 +54,7 @@ const OF_REGIONS: &[Limit] = &[
     Limit { name: "leader_missing_ticks", values: &[50, 100, 200], set: |config, value| config.leader_missing_ticks = value as u32 },
 ];
 
-/// Sets the limit of this name; a plan may know more of them than the store.
+/// Sets the limit `name` to `value`. Unknown names are ignored.
 pub fn set(config: &mut RaftStoreConfig, name: &str, value: u64) {
     if let Some(limit) =
         [LIMITS, BYTE_LIMITS, OF_STORIES, OF_REGIONS].into_iter().flatten().find(|limit| limit.name == name)

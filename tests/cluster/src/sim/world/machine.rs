@@ -1,4 +1,4 @@
-//! The machine of a store while it is on. The world reaches the code under test through [`Machine::ask`] alone.
+//! A running store's machine. The simulation reaches the store's code only through [`Machine::ask`].
 
 use std::sync::Arc;
 
@@ -16,12 +16,12 @@ use crate::witness::{self, Evidence};
 
 /// Two open disks, and the process that uses them.
 pub struct Machine {
-    /// raftdb.
+    /// The engine of raftdb.
     pub raft: Arc<SimEngine>,
-    /// kvdb.
+    /// The engine of kvdb.
     pub kv: Arc<SimEngine>,
     seam: Seam,
-    /// A judge has none.
+    /// The store's process; `None` in the verifier, which only replays evidence.
     running: Option<Box<Running>>,
 }
 
@@ -29,7 +29,7 @@ impl Machine {
     /// Opens the disks, and starts a process on them.
     ///
     /// # Errors
-    /// Why the store refuses to start.
+    /// The error with which the store fails to start.
     pub fn start(
         disks: Disks,
         seam: Seam,
@@ -45,20 +45,21 @@ impl Machine {
         Ok(Machine { raft, kv, seam, running })
     }
 
-    /// Has the process do something, and returns what it answers.
+    /// Runs `act` on the process as a recorded call, and returns its result.
     pub fn ask<T: Evidence>(&mut self, act: impl FnOnce(&mut Running) -> T) -> T {
         let Machine { raft, kv, seam, running } = self;
-        let act = || act(running.as_mut().expect("a judge asks nobody"));
+        let act = || act(running.as_mut().expect("the verifier must not run the code under test"));
         witness::watch(act, &|deed| repeat(deed, seam, [raft, kv]))
     }
 
-    /// The process ends here: what the disks hold.
+    /// Ends the process, and returns its disks.
     pub fn stop(self) -> Disks {
         Disks { raft: self.raft.disk(), kv: self.kv.disk() }
     }
 }
 
-/// Does what a store has done. What the store made of the outcome is in its next deeds.
+/// Replays one recorded side effect. Results are ignored, because the store's reaction is among the later
+/// side effects.
 fn repeat(deed: Deed, seam: &Seam, engines: [&SimEngine; 2]) {
     match deed {
         Deed::Write(db, batch) => _ = engines[db as usize].write(batch),

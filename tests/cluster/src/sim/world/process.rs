@@ -31,9 +31,9 @@ const CLUSTER: u64 = 42;
 /// The two disks of a store.
 #[derive(Default)]
 pub struct Disks {
-    /// Of raftdb.
+    /// The disk of raftdb.
     pub raft: Disk,
-    /// Of kvdb.
+    /// The disk of kvdb.
     pub kv: Disk,
 }
 
@@ -41,20 +41,21 @@ pub struct Disks {
 pub struct Running {
     /// The store itself.
     pub store: ManualStore,
-    /// Its mailboxes.
+    /// The router to the store's mailboxes.
     pub router: RaftRouter,
-    /// Its request handlers.
+    /// The store's request handlers.
     pub service: KvService,
-    /// Its clock.
+    /// The store's clock.
     pub clock: Arc<ManualClock>,
-    /// Snapshots that it sends, by the number of their transfer.
+    /// The snapshots that the store is sending, by transfer number.
     pub sending: BTreeMap<usize, SnapSender>,
-    /// Those that it receives.
+    /// The snapshots that the store is receiving, by transfer number.
     pub receiving: BTreeMap<usize, SnapReceiver>,
 }
 
 impl Disks {
-    /// The disks of a store that has joined the cluster, and has never run. It has the first region if it is a member.
+    /// Returns the disks of a bootstrapped store that has never run. They hold `region` if the store is a
+    /// member of it.
     pub fn new(store: u64, region: &Region) -> Disks {
         let disks = if region.peers.iter().any(|peer| peer.store_id == store) {
             Disks::default().bootstrap(store, region, Arc::new(OpenGate))
@@ -64,17 +65,17 @@ impl Disks {
         disks.expect("the disks are empty and sound")
     }
 
-    /// Has a store join the cluster, without any region.
+    /// Bootstraps a store without any region.
     fn join(self, store: u64) -> Result<Disks> {
         let [raft, kv] = [self.raft, self.kv].map(|disk| Arc::new(SimEngine::open(disk, Arc::new(OpenGate))));
         bootstrap_store(&Engines { raft: raft.clone(), kv: kv.clone() }, CLUSTER, store)?;
         Ok(Disks { raft: raft.disk(), kv: kv.disk() })
     }
 
-    /// Has a store join the cluster, or do so again.
+    /// Bootstraps a store with `region`, or repeats an interrupted bootstrap.
     ///
     /// # Errors
-    /// The store's.
+    /// The error of a failed bootstrap step.
     pub fn bootstrap(self, store: u64, region: &Region, gate: Arc<dyn Gate>) -> Result<Disks> {
         let [raft, kv] = [self.raft, self.kv].map(|disk| Arc::new(SimEngine::open(disk, gate.clone())));
         let engines = Engines { raft: raft.clone(), kv: kv.clone() };
@@ -85,16 +86,16 @@ impl Disks {
     }
 }
 
-/// How a store is run, in all of its lives.
+/// Settings of a store that stay the same across restarts.
 #[derive(Clone, Copy, Debug)]
 pub struct Mode {
-    /// Reads under a lease are served beside the peers.
+    /// Whether lease reads are served by the local reader, bypassing the peers.
     pub reads_beside: bool,
-    /// There is a scheduler to ask.
+    /// Whether the cluster has a scheduler.
     pub has_scheduler: bool,
 }
 
-/// Commands pass the seam on their way from the storage layer to the raftstore.
+/// A wrapper that shows the checker each command that the storage layer sends to the raftstore.
 struct WatchedCommands {
     seam: Seam,
     commands: Box<dyn Commands>,
@@ -114,7 +115,7 @@ impl Running {
     /// Starts a store from its disks.
     ///
     /// # Errors
-    /// The store's, with which it refuses to start.
+    /// The error with which the store fails to start.
     pub fn start(
         store: u64,
         engines: Engines,
@@ -151,7 +152,8 @@ impl Running {
         }))
     }
 
-    /// Does some of a duty, if there is anything to do; of a round, the first half. With many state machines ready, `choose` may leave some out.
+    /// Runs one task of a worker, or the first half of a poller round, if there is work. `choose` selects
+    /// which of the ready state machines the round includes.
     pub fn begin(
         &mut self,
         duty: Duty,
@@ -168,7 +170,7 @@ impl Running {
     }
 }
 
-/// The configuration of a store in one life.
+/// Returns the store configuration for `knobs`, with `seed` for this incarnation's election timeouts.
 pub fn config(knobs: &Knobs, seed: u64) -> RaftStoreConfig {
     let store = &knobs.store;
     let compacts = store.log_gc_ticks > 0;

@@ -5,16 +5,16 @@ use proto::errorpb;
 
 use crate::check::history::Answer;
 
-/// What a client hears.
+/// The outcome of one attempt of a client.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
-    /// The answer.
+    /// A successful response.
     Answer(Answer),
     /// A region error, which guarantees that the request had no effect.
     RegionError(Box<errorpb::Error>),
     /// The store was down, so the request never arrived.
     Unreachable,
-    /// An error that leaves open whether anything happens, now or later.
+    /// An error that leaves open whether the request takes effect, now or later.
     Open(String),
     /// The connection broke.
     Broken,

@@ -1,7 +1,7 @@
-//! The scheduler in the simulated world: its real core, at the other end of a network that delays words and loses some.
+//! The simulated scheduler: the real scheduler core, reached over a network that delays and loses messages.
 //!
-//! Leaders tell it of their regions; stores and clients ask it, and whoever gets no answer asks again. When it starts again, it
-//! knows only what it has saved.
+//! Leaders send it region heartbeats. Stores and clients query it, and retry if they get no response. After a
+//! restart, it knows only what it has persisted.
 
 use harness::rng::Stream;
 use harness::slab::Slab;
@@ -20,18 +20,18 @@ use super::word::{Process, Word};
 use crate::sim::World;
 use crate::witness::{Evidence, Tested, call};
 
-/// A client that gets no answer asks again so much later.
+/// The time after which a client retries a lost region lookup, in microseconds.
 const AGAIN_US: u64 = 30_000;
-/// Longest way of a word when all is well.
+/// The maximum delay of a scheduler message after the faults have ended, in microseconds.
 const CALM_US: u64 = 2_000;
 
-/// The scheduler.
+/// The scheduler core and its messages in flight.
 pub struct Scheduler {
     /// The code under test. Even its start enters a hole, so it is reachable only through recorded calls.
     core: Tested<Core>,
-    /// Words on their way to it, and from it.
+    /// The messages in flight to and from the scheduler.
     words: Slab<Word>,
-    /// Draws made so far.
+    /// The number of random draws made so far.
     draws: u64,
 }
 
@@ -51,7 +51,7 @@ impl Scheduler {
         self.core.call(Core::regions)
     }
 
-    /// Position of the store that a word is for, if it is for one.
+    /// Returns the position of the store that the message in `slot` is for, if it is for a store.
     pub fn receiver(&self, slot: usize) -> Option<usize> {
         match self.words.get(slot) {
             Word::SplitIds { to, .. } | Word::Gone { to, .. } | Word::Instruct { to, .. } => Some(to.store),
@@ -61,7 +61,7 @@ impl Scheduler {
 }
 
 impl World<'_> {
-    /// Says a word to the scheduler, or has it say one. Nothing happens in a world without one.
+    /// Sends a message to or from the scheduler. Does nothing in a run without a scheduler.
     pub fn say(&mut self, word: Word) {
         let (knobs, noise) = (&self.plan.knobs.store.beyond.regions, self.noise);
         let is_calm = self.acts.healed();
@@ -80,12 +80,12 @@ impl World<'_> {
         self.queue.push(self.now + after_us, Event::Word { slot });
     }
 
-    /// A word arrives.
+    /// Delivers a message to or from the scheduler.
     pub fn on_word(&mut self, slot: usize) -> Result<(), Stop> {
         let Some(scheduler) = &mut self.scheduler else { return Ok(()) };
         match scheduler.words.take(slot) {
             Word::SplitIds { to, region, leader, split } => {
-                self.at_process(to, "ids for a split", |running| {
+                self.at_process(to, "handles the new ids for a split", |running| {
                     let refused = running.router.split_region(
                         &region,
                         leader,
@@ -96,7 +96,7 @@ impl World<'_> {
                 })
             }
             Word::Gone { to, region_id, peer_id, since } => {
-                self.at_process(to, "word that a peer is gone", |running| {
+                self.at_process(to, "handles the scheduler's notice that a peer was removed", |running| {
                     running.router.report_gone(region_id, peer_id, since);
                 })
             }
@@ -135,7 +135,7 @@ impl World<'_> {
         if self.stores[to.store].life != to.life { Ok(()) } else { self.at(to.store, call, act) }
     }
 
-    /// The leaders on a store tell of their regions, now and from time to time.
+    /// Sends the periodic heartbeats of store `i`, and schedules the next ones.
     pub fn on_heartbeat(&mut self, i: usize) {
         let heartbeat_ms = self.plan.knobs.store.beyond.regions.heartbeat_ms;
         self.queue.push(self.now + heartbeat_ms * 1_000, Event::Heartbeat { store: i });
@@ -147,7 +147,7 @@ impl World<'_> {
         self.tell_regions(i);
     }
 
-    /// The leaders on a store tell of their regions.
+    /// Sends a region heartbeat for each leader on store `i`.
     pub fn tell_regions(&mut self, i: usize) {
         if self.scheduler.is_none() || self.stores[i].paused > 0 {
             return;

@@ -22,9 +22,9 @@ use super::word::Word;
 
 /// The first id for regions and peers. It is above all store ids, so no number in an event log is ambiguous.
 const FIRST_ID: u64 = 1_000;
-/// Room on a store's disk, as it tells the scheduler.
+/// The disk capacity that each store reports to the scheduler, in bytes.
 const DISK: u64 = 1 << 30;
-/// A scheduler that does in a second what others do in an hour.
+/// Scheduler options with very short timeouts, so that it acts within a simulated run.
 const HASTY: Options = Options {
     is_manual: false,
     repairs: true,
@@ -40,7 +40,7 @@ const HASTY: Options = Options {
     warm_up_ms: 300,
 };
 
-/// What a scheduler has saved.
+/// The scheduler's persisted key-value pairs.
 type Saved = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// The scheduler's core and its disk.
@@ -147,14 +147,14 @@ impl Core {
         reply
     }
 
-    /// The region that holds a key, or the keys right below it.
+    /// Returns the region that holds `key`, or the keys just below it if `below` is set.
     pub fn find(&self, key: &[u8], below: bool) -> Option<RegionInfo> {
         let at = self.cluster.region_at(key).ok()?;
         if below && at.region.start_key == key { self.cluster.region_before(key).ok() } else { Some(at) }
             .cloned()
     }
 
-    /// Answers a word, if it is to be answered.
+    /// Handles a message, and returns the response if it needs one.
     fn reply(&mut self, word: Word, now_ms: u64) -> Option<Word> {
         if !self.is_informed(now_ms) && !matches!(word, Word::Where { .. } | Word::Find { .. }) {
             return None;
@@ -162,7 +162,7 @@ impl Core {
         match word {
             Word::Heartbeat { from: to, info } => {
                 let (region, leader) = (info.region.clone(), info.leader?);
-                // An error is old news: those who know better have been heard already.
+                // An error means that the heartbeat is stale: a newer one has already been accepted.
                 self.cluster.region_heartbeat(info).ok()?;
                 let instruction = self.cluster.instruct(region.id, now_ms)?;
                 Some(Word::Instruct { to, region, leader, instruction })

@@ -1,8 +1,9 @@
-//! The seams of the stores: whatever a store does to its surroundings passes through here.
+//! The I/O hooks (*seams*) through which every side effect of a simulated store passes.
 //!
-//! Each call first asks whether it goes through: the crash fuse of its store may burn down at it, and a disk may fail. What goes
-//! through is shown to the checks at once, inside the call, and left for the world as an [`Effect`]. After the fuse has burnt,
-//! the store is a *zombie* for the rest of the event: it notices nothing, and nothing that it does has any effect.
+//! Each hook first decides whether the operation takes effect: the store's crash countdown (its *fuse*) may
+//! expire there, or a disk may fail. An operation that takes effect is shown to the checker immediately, and
+//! queued for the simulation as an [`Effect`]. Once its fuse has expired, the store is a *zombie* for the
+//! rest of the event: it keeps running unaware, but nothing that it does has any effect.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -26,89 +27,90 @@ use crate::disk::{Gate, Passage};
 use crate::files::FileGate;
 use crate::witness::note;
 
-/// Longest time that a slow sync takes.
+/// The maximum duration of a slow sync, in microseconds.
 const SLOW_MOST_US: u64 = 30_000;
 
-/// What a store has done to its surroundings.
+/// A side effect of a store that the simulation still has to process.
 #[derive(Debug)]
 pub enum Effect {
-    /// It sent a message.
+    /// The store sent a Raft message.
     Send(Box<RaftMessage>),
-    /// It answered a request of a client.
+    /// The store responded to a raw client.
     Answer {
-        /// Which.
+        /// The number of the client's attempt.
         attempt: usize,
-        /// What it said.
+        /// The response.
         reply: Reply,
     },
-    /// It answered a request of a transaction.
+    /// The store responded to a transaction client.
     Served {
-        /// Where the request is kept.
+        /// The slot that holds the request.
         slot: usize,
-        /// The answer, encoded, or why there is none.
+        /// The encoded response, or the failure.
         answer: Result<Bytes, Reply>,
     },
-    /// It told of something.
+    /// The store reported an event.
     Told(StoreEvent),
-    /// It synced a database.
+    /// The store synced a database.
     Synced(Db),
-    /// It asked the scheduler.
+    /// The store sent a request to the scheduler.
     Ask(Box<Word>),
 }
 
-/// What all seams of a run share.
+/// The state shared by the I/O hooks of all stores in a run.
 pub struct Shared {
-    /// The checks.
+    /// The invariant checker.
     pub checker: Checker,
-    /// The stores, by position.
+    /// The hook state of each store, by position.
     pub stores: Vec<StoreSeam>,
-    /// What the store at work has done, with the time that it has lost by then to a slow disk.
+    /// The side effects of the current event, each with the delay in microseconds that slow syncs had caused
+    /// by then.
     pub effects: Vec<(u64, Effect)>,
-    /// Calls since the event began.
+    /// The number of side effects since the event began.
     pub calls: u64,
-    /// Commands that were handed to stores so far.
+    /// The number of commands submitted to stores so far.
     pub commands: u64,
-    /// Batches that stores have written so far.
+    /// The number of batches that stores have written so far.
     pub writes: u64,
-    /// Syncs of their databases so far.
+    /// The number of database syncs so far.
     pub syncs: u64,
     noise: Noise,
     slow_disk_ppm: u32,
 }
 
-/// What the seams know of one store.
+/// The fault injection state of one store.
 #[derive(Default)]
 pub struct StoreSeam {
-    /// Life whose calls count; others are those of a store that is gone.
+    /// The store's current incarnation. Calls from earlier incarnations are ignored.
     pub life: u64,
-    /// The store runs.
+    /// Whether the store is running.
     pub up: bool,
-    /// Its fuse has burnt down: it is a zombie.
+    /// Whether the store has crashed during the current event, so that its further calls have no effect.
     pub zombie: bool,
-    /// So many more calls go through.
+    /// The number of further side effects after which the store crashes.
     pub fuse: Option<u64>,
-    /// So many more calls to its disks go through, and then it dies.
+    /// The number of further disk operations after which the store crashes.
     pub disk_fuse: Option<u64>,
-    /// It dies at this place, after so many more passes.
+    /// The fail point at which the store crashes, and the number of times that it passes there first.
     pub point_fuse: Option<(FailPoint, u64)>,
-    /// So many more calls to its disks go through, and then one fails.
+    /// The number of further disk operations after which the disk fails.
     pub failing: Option<u64>,
-    /// It lost so much time to a slow disk in the event at hand.
+    /// The delay that slow syncs have caused in the current event, in microseconds.
     pub stall_us: u64,
-    /// States of its peers after the last round, by region.
+    /// The latest status of each of the store's peers, by region id.
     pub peers: BTreeMap<u64, PeerStatus>,
-    /// It said that it cannot go on.
+    /// The reason for the store's fatal error, if it has reported one.
     pub fatal: Option<String>,
-    /// Its disk has failed.
+    /// Whether the store's disk has failed.
     pub failed: bool,
-    /// Bytes that still have room on its disk; none: as many as it likes.
+    /// The free disk space in bytes; `None` means unlimited.
     pub room: Option<u64>,
-    /// Calls to its disks in this life.
+    /// The number of disk operations in this incarnation.
     pub disk_calls: u64,
     syncs: u64,
 }
 
-/// The seams of one store, in one life.
+/// The I/O hooks of one incarnation of one store.
 #[derive(Clone)]
 pub struct Seam {
     shared: Arc<Mutex<Shared>>,
@@ -117,7 +119,7 @@ pub struct Seam {
 }
 
 impl Shared {
-    /// Seams of a run with so many stores, watched by `checker`.
+    /// Returns the shared state for a run with `stores` stores, checked by `checker`.
     pub fn new(stores: u64, noise: Noise, slow_disk_ppm: u32, checker: Checker) -> Arc<Mutex<Shared>> {
         Arc::new(Mutex::new(Shared {
             checker,
@@ -132,7 +134,7 @@ impl Shared {
         }))
     }
 
-    /// From now on, no disk is slow.
+    /// Ends all disk faults, and cancels all pending crashes.
     pub fn heal(&mut self) {
         self.slow_disk_ppm = 0;
         for store in &mut self.stores {
@@ -141,13 +143,13 @@ impl Shared {
         }
     }
 
-    /// A store starts a new life.
+    /// Resets the state of `store` for its new incarnation `life`.
     pub fn begin_life(&mut self, store: usize, life: u64) {
         let StoreSeam { syncs, room, .. } = self.stores[store];
         self.stores[store] = StoreSeam { life, up: true, syncs, room, ..StoreSeam::default() };
     }
 
-    /// A store is about to do something; says whether it may die in the middle of it.
+    /// Starts an event on `store`. Returns whether the store may crash during it.
     pub fn begin_event(&mut self, store: usize) -> bool {
         self.calls = 0;
         let seam = &mut self.stores[store];
@@ -155,7 +157,7 @@ impl Shared {
         seam.fuse.is_some() || seam.disk_fuse.is_some() || seam.point_fuse.is_some() || seam.zombie
     }
 
-    /// Whether what a store says in this life still counts.
+    /// Returns whether side effects of this incarnation of `store` still count.
     fn hears(&self, store: usize, life: u64) -> bool {
         let seam = &self.stores[store];
         seam.life == life && seam.up && !seam.zombie
@@ -202,7 +204,7 @@ impl Shared {
         }
     }
 
-    /// Whether so many bytes still have room on the disk of a store; if so, they are on it from now on.
+    /// Consumes disk space on `store` if enough is free, and returns whether it was.
     fn take_room(&mut self, store: usize, life: u64, bytes: impl FnOnce() -> u64) -> bool {
         if !self.hears(store, life) {
             return true;
@@ -213,7 +215,7 @@ impl Shared {
         left.is_some()
     }
 
-    /// A store comes by a named place, and may die there.
+    /// Handles `store` passing the fail point `name`, at which it may crash.
     fn come_by(&mut self, store: usize, life: u64, name: &str) {
         if !self.hears(store, life) {
             return;
@@ -242,17 +244,17 @@ impl Shared {
 }
 
 impl Seam {
-    /// Seams of the store at a position, in the given life.
+    /// Returns the hooks for incarnation `life` of the store at position `store`.
     pub fn new(shared: Arc<Mutex<Shared>>, store: usize, life: u64) -> Seam {
         Seam { shared, store, life }
     }
 
-    /// What all seams share.
+    /// Locks the state shared by all hooks.
     pub fn lock(&self) -> MutexGuard<'_, Shared> {
         self.shared.lock().expect("no code under test runs under this lock")
     }
 
-    /// The store answers a client's request.
+    /// Passes on the store's response to a raw client.
     pub fn answer(&self, attempt: usize, reply: Reply) {
         note(|| Deed::Answer(attempt, reply.clone()));
         let mut shared = self.lock();
@@ -261,7 +263,7 @@ impl Seam {
         }
     }
 
-    /// The store answers a request of a transaction.
+    /// Passes on the store's response to a transaction client.
     pub fn serve(&self, slot: usize, answer: Result<Bytes, Reply>) {
         note(|| Deed::Serve(slot, answer.clone()));
         let mut shared = self.lock();
@@ -275,7 +277,7 @@ impl Seam {
     }
 }
 
-/// What a batch takes up on a disk.
+/// Returns the disk space that `batch` consumes, in bytes.
 fn batch_bytes(batch: &WriteBatch) -> u64 {
     let bytes = |op: &Op| match op {
         Op::Put { key, value, .. } => key.len() + value.len(),
@@ -284,17 +286,17 @@ fn batch_bytes(batch: &WriteBatch) -> u64 {
     batch.ops().iter().map(bytes).sum::<usize>() as u64
 }
 
-/// The seam between a store and one of its disks.
+/// The I/O hooks for one of a store's two disks.
 pub struct DiskSeam {
-    /// The store's seams.
+    /// The store's hooks.
     pub seam: Seam,
-    /// Which disk.
+    /// The database on this disk.
     pub db: Db,
 }
 
 impl Gate for DiskSeam {
     fn has_room(&self, batch: &WriteBatch) -> bool {
-        // Every write begins with this question.
+        // Record the write here, because every write calls this hook first.
         note(|| Deed::Write(self.db, batch.clone()));
         let Seam { store, life, .. } = self.seam;
         self.seam.lock().take_room(store, life, || batch_bytes(batch))
@@ -405,7 +407,8 @@ impl Seam {
         }
     }
 
-    /// A command on its way into the store: stamped, so that it is known again in the log, and its answer watched.
+    /// Tags a command with an id that identifies it in the log, and wraps its callback so that the checker
+    /// sees the response.
     pub fn watch(&self, command: RaftCommand) -> RaftCommand {
         self.on_fail_point(FailPoint::RaftkvAsyncWrite.name());
         let Some(id) = self.on_command(command.command.to_request()) else { return command };
@@ -421,7 +424,8 @@ impl Seam {
         RaftCommand { command, guard_term, callback }
     }
 
-    /// The store takes a command. Returns what it is to be stamped with, unless the store is dead.
+    /// Shows the checker a command that the store receives. Returns its id, or `None` if the store has
+    /// crashed.
     pub fn on_command(&self, mut request: RaftCmdRequest) -> Option<CommandId> {
         note(|| Deed::Command(request.clone()));
         let mut shared = self.lock();
@@ -435,7 +439,7 @@ impl Seam {
         Some(id)
     }
 
-    /// The store answers a command, or drops it.
+    /// Shows the checker the store's response to a command, or that its callback was dropped.
     pub fn on_result(&self, id: CommandId, result: Result<&CmdResult, Dropped>) {
         note(|| Deed::Result(id, result.ok().cloned()));
         let mut shared = self.lock();
@@ -458,7 +462,8 @@ impl FileGate for Seam {
 
     fn before_change(&self) -> Passage {
         note(|| Deed::Change);
-        // A file that cannot be written costs a snapshot, not the store.
+        // Injected disk failures do not apply to files: a failed file write would only lose a snapshot, not
+        // stop the store.
         match self.lock().pass_disk(self.store, self.life) {
             Passage::Shut => Passage::Shut,
             Passage::Open | Passage::Fails => Passage::Open,

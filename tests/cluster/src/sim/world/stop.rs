@@ -3,10 +3,10 @@
 use harness::panics::Panic;
 use harness::rule::Violation;
 
-/// Why the world stopped in the middle of an event.
+/// The reason why a run stopped in the middle of an event.
 #[derive(Debug)]
 pub enum Stop {
-    /// A promise was broken.
+    /// A rule was violated.
     Broken(Box<Violation>),
     /// Code under test panicked.
     Panicked(Box<Panic>),

@@ -1,4 +1,4 @@
-//! The world's record of one store, through all its restarts.
+//! The simulation's record of one store, across all its restarts.
 
 use kv::raftstore::{INIT_EPOCH_CONF_VER, INIT_EPOCH_VERSION};
 use proto::metapb::{Peer, Region, RegionEpoch};
@@ -8,56 +8,58 @@ use super::machine::Machine;
 use super::process::Disks;
 use crate::files::Directory;
 
-/// The region that all stores hold.
+/// The id of the first region in a run without a scheduler.
 pub const REGION: u64 = 7;
 
-/// A store through all its lives.
+/// The simulation's state of one store, across restarts.
 pub struct Store {
-    /// Its id.
+    /// The store id.
     pub id: u64,
-    /// None while it is down.
+    /// The running machine; `None` while the store is down.
     pub machine: Option<Machine>,
-    /// What is left of its databases; none while it runs.
+    /// The store's disks while it is down; `None` while it runs.
     pub disks: Option<Disks>,
-    /// Its snapshot files.
+    /// The store's snapshot files.
     pub directory: Directory,
-    /// How often it was started.
+    /// The store's incarnation: the number of times that it has been started.
     pub life: u64,
-    /// How many pauses hold it at the moment.
+    /// The number of pause faults currently in effect.
     pub paused: u32,
-    /// What came up while it was paused.
+    /// The events deferred while the store is paused.
     pub backlog: Vec<Event>,
-    /// How many clogs hold its messages back at the moment.
+    /// The number of faults that currently hold back the store's messages.
     pub clogs: u32,
     /// Slots of the messages that are held back.
     pub clogged: Vec<usize>,
-    /// What it is about to do.
+    /// Whether each poller and worker already has a work event scheduled.
     pub due: [bool; Duty::ALL.len()],
-    /// For how long it will be down when its fuse has burnt down, or its disk has failed.
+    /// The downtime after an injected crash or disk failure, in milliseconds.
     pub down_ms: u64,
-    /// Length of its ticks.
+    /// The interval between the store's ticks, in microseconds.
     pub tick_us: u64,
-    /// Its clock runs as if its ticks were always so long.
+    /// The tick interval that determines the speed of the store's clock, in microseconds. It stays fixed for
+    /// the whole run.
     pub clock_us: u64,
-    /// Work done since something last came in from outside or was applied.
+    /// The number of rounds since the store last received input or applied an entry.
     pub busy_rounds: u32,
-    /// What it had applied then.
+    /// The sum of the store's applied indexes after its last round.
     pub applied: u64,
-    /// Draws made for its duties.
+    /// The number of random draws made for the store's pollers and workers.
     pub draws: u64,
-    /// What a round writes takes so long to be written.
+    /// The injected duration of a round's write, in microseconds; 0 if the disk is not slow.
     pub slow_write_us: u64,
-    /// A round of applying waits so long.
+    /// The injected delay before each apply round, in microseconds; 0 if there is none.
     pub slow_apply_us: u64,
-    /// When snapshots were sent to it.
+    /// The times at which snapshots were sent to the store.
     pub snapshots: Vec<u64>,
-    /// When it last stopped by itself.
+    /// The time at which the store last stopped with a fatal error.
     pub stopped_at: Option<u64>,
-    /// It never starts again.
+    /// Whether the store is permanently lost and never restarts.
     pub is_lost: bool,
 }
 
-/// The first region of a cluster with so many stores. A peer's id is never that of its store.
+/// Returns the first region, with a voter on each of `stores` stores. Peer ids differ from store ids, to
+/// expose mix-ups.
 pub fn first_region(stores: u64) -> Region {
     Region {
         id: REGION,
@@ -67,13 +69,13 @@ pub fn first_region(stores: u64) -> Region {
     }
 }
 
-/// Id of the peer that a store has.
+/// Returns the id of the first region's peer on `store`.
 pub fn peer_of(store: u64) -> u64 {
     store + 100
 }
 
 impl Store {
-    /// A store that has never run.
+    /// Returns a store that has never run.
     pub fn new(id: u64, disks: Disks, tick_us: u64) -> Store {
         Store {
             id,
@@ -100,7 +102,7 @@ impl Store {
         }
     }
 
-    /// Whether its process runs, paused or not.
+    /// Returns whether the store's process is running, paused or not.
     pub fn is_up(&self) -> bool {
         self.machine.is_some()
     }

@@ -1,4 +1,5 @@
-//! Snapshots on their way from store to store: the file travels in pieces, and the message is delivered when it is there.
+//! Snapshot transfers between stores. The file is sent in chunks, and the Raft message is delivered once it
+//! has arrived.
 
 use std::collections::VecDeque;
 
@@ -14,27 +15,27 @@ use super::stop::Stop;
 use super::story::What;
 use crate::sim::World;
 
-/// Longest time between two pieces.
+/// The default maximum delay between two chunks, in microseconds.
 const PIECE_US: u64 = 1_000;
 
-/// A snapshot on its way.
+/// A snapshot transfer in progress.
 pub struct Transfer {
     flying: Flying,
     pieces: VecDeque<Bytes>,
-    /// Life of the receiver.
+    /// The incarnation of the receiving store.
     life: u64,
     sent: u64,
 }
 
 impl Transfer {
-    /// Position of the receiver.
+    /// Returns the position of the receiving store.
     pub fn to(&self) -> usize {
         self.flying.to
     }
 }
 
 impl World<'_> {
-    /// A snapshot message has arrived: its file follows.
+    /// Starts transferring the file of a snapshot message that has reached its destination.
     pub fn begin_transfer(&mut self, flying: Flying) -> Result<(), Stop> {
         let Flying { from, to, life, .. } = flying;
         let snapshot = flying.message.message.as_ref().and_then(|message| message.snapshot.clone());
@@ -55,7 +56,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Returns the pieces of the file, if both stores go along.
+    /// Opens the transfer on both stores. Returns the file's chunks, or `None` if either store rejects it.
     fn open_ends(
         &mut self,
         number: usize,
@@ -64,21 +65,21 @@ impl World<'_> {
     ) -> Result<Option<Vec<Bytes>>, Stop> {
         let Ok(key) = SnapKey::of(snapshot) else { return Ok(None) };
         let chunk = self.plan.knobs.store.chunk_bytes.max(1) as usize;
-        let pieces = self.ask(from, "sending a snapshot", |running| {
+        let pieces = self.ask(from, "opens a snapshot for sending", |running| {
             let mut sender = running.store.snap_manager().open_for_sending(&key).ok()?;
             let pieces: Vec<Bytes> = std::iter::from_fn(|| sender.next_chunk(chunk).ok()?).collect();
             running.sending.insert(number, sender);
             Some(pieces)
         })?;
         let Some(pieces) = pieces.flatten() else { return Ok(None) };
-        let is_taken = self.ask(to, "a snapshot", |running| {
+        let is_taken = self.ask(to, "begins to receive a snapshot", |running| {
             let receiver = running.store.snap_manager().begin_receiving(snapshot);
             receiver.map(|receiver| running.receiving.insert(number, receiver)).is_ok()
         })?;
         Ok((is_taken == Some(true)).then_some(pieces))
     }
 
-    /// Both stores let go of what they still hold of a transfer.
+    /// Drops the sender's and the receiver's handles of a transfer.
     fn close_ends(&mut self, number: usize, flying: &Flying) {
         for i in [flying.from, flying.to] {
             if let Some(machine) = &mut self.stores[i].machine {
@@ -89,7 +90,7 @@ impl World<'_> {
         }
     }
 
-    /// The next piece of a snapshot arrives, or the message that it belongs to.
+    /// Delivers the next chunk of a snapshot, or its Raft message after the last chunk.
     pub fn on_piece(&mut self, number: usize) -> Result<(), Stop> {
         let Some(mut transfer) = self.transfers[number].take() else { return Ok(()) };
         let (from, to) = (transfer.flying.from, transfer.flying.to);
@@ -112,7 +113,7 @@ impl World<'_> {
         let Some(piece) = transfer.pieces.pop_front() else {
             return self.end_transfer(number, transfer.flying);
         };
-        let is_taken = self.ask(to, "a piece of a snapshot", |running| {
+        let is_taken = self.ask(to, "receives a snapshot chunk", |running| {
             running.receiving.get_mut(&number).is_some_and(|receiver| receiver.append(&piece).is_ok())
         })?;
         if is_taken != Some(true) {
@@ -130,7 +131,7 @@ impl World<'_> {
     }
 
     fn end_transfer(&mut self, number: usize, flying: Flying) -> Result<(), Stop> {
-        let has_arrived = self.ask(flying.to, "the end of a snapshot", |running| {
+        let has_arrived = self.ask(flying.to, "finishes receiving a snapshot", |running| {
             running.receiving.remove(&number).is_some_and(|receiver| receiver.finish().is_ok())
         })?;
         if has_arrived != Some(true) {
@@ -142,9 +143,9 @@ impl World<'_> {
         self.deliver(flying)
     }
 
-    /// A snapshot gets lost on its way: its receiver throws away what it has.
+    /// Aborts a transfer, and makes the receiver discard its partial file.
     fn drop_transfer(&mut self, number: usize, flying: &Flying) -> Result<(), Stop> {
-        self.at(flying.to, "the loss of a snapshot", |running| drop(running.receiving.remove(&number)))?;
+        self.at(flying.to, "discards a partly received snapshot", |running| drop(running.receiving.remove(&number)))?;
         self.fail_transfer(number, flying);
         Ok(())
     }
@@ -156,7 +157,7 @@ impl World<'_> {
         self.lost(flying);
     }
 
-    /// The process of a store has ended: what was on its way to it is lost, and what it sent breaks off.
+    /// Aborts all transfers to and from store `i`, which has crashed.
     pub fn end_transfers(&mut self, i: usize) {
         for number in 0..self.transfers.len() {
             let ends = |transfer: &mut Transfer| transfer.flying.to == i || transfer.flying.from == i;

@@ -6,131 +6,131 @@ use proto::metapb::{Peer, Region, RegionEpoch};
 use scheduler::operator::Instruction;
 use scheduler::regions::RegionInfo;
 
-/// A process of a store: a word for an earlier one of the same store concerns nobody.
+/// One incarnation of a store. Messages for an earlier incarnation are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Process {
     /// Position of the store.
     pub store: usize,
-    /// Its life.
+    /// The store's incarnation.
     pub life: u64,
 }
 
-/// What the scheduler hears, and what it says.
+/// A message to or from the scheduler.
 #[derive(Clone, Debug)]
 pub enum Word {
-    /// A leader tells of its region, in its term.
+    /// A region heartbeat from a leader.
     Heartbeat {
-        /// Its store.
+        /// The leader's store.
         from: Process,
-        /// The region.
+        /// The region's state, with its leader and term.
         info: RegionInfo,
     },
-    /// A store tells that it lives.
+    /// A store heartbeat.
     Alive {
-        /// Which.
+        /// The id of the store.
         store_id: u64,
     },
-    /// A leader is to change its region.
+    /// An instruction from the scheduler to a region's leader.
     Instruct {
-        /// Its store.
+        /// The leader's store.
         to: Process,
-        /// The region.
+        /// The region to change.
         region: Region,
-        /// Who leads it.
+        /// The region's leader.
         leader: Peer,
-        /// What is wanted.
+        /// The membership change or leader transfer to perform.
         instruction: Instruction,
     },
-    /// A region has grown too large: ids for its parts are asked for.
+    /// A request for the ids needed to split a region that has grown too large.
     AskSplit {
-        /// Who asks.
+        /// The requesting store.
         from: Process,
-        /// The region.
+        /// The region to split.
         region: Region,
-        /// Who leads it.
+        /// The region's leader.
         leader: Peer,
-        /// Where it is to be cut.
+        /// The split keys.
         keys: Vec<Bytes>,
     },
-    /// Here they are.
+    /// The response to `AskSplit`, with the new ids.
     SplitIds {
-        /// Who has asked.
+        /// The store that sent the request.
         to: Process,
-        /// The region.
+        /// The region to split.
         region: Region,
-        /// Who leads it.
+        /// The region's leader.
         leader: Peer,
-        /// Where it is cut, with the ids.
+        /// The split keys, with the ids of the new regions and peers.
         split: Split,
     },
-    /// A peer asks whether it is a member.
+    /// A query from a peer whether it is still a member of its region.
     IsMember {
-        /// Who asks.
+        /// The peer's store.
         from: Process,
-        /// The region.
+        /// The id of the peer's region.
         region_id: u64,
-        /// The peer.
+        /// The peer that asks.
         peer: Peer,
     },
-    /// It is none.
+    /// The response to `IsMember` if the peer has been removed.
     Gone {
-        /// Who has asked.
+        /// The peer's store.
         to: Process,
-        /// The region.
+        /// The id of the peer's region.
         region_id: u64,
-        /// The peer.
+        /// The id of the removed peer.
         peer_id: u64,
-        /// Since these members.
+        /// An epoch of the region in which the peer is not a member.
         since: RegionEpoch,
     },
-    /// A client asks for a timestamp.
+    /// A transaction client's request for a timestamp.
     Now {
-        /// Which of those that have transactions.
+        /// The position of the transaction client.
         teller: usize,
-        /// Its wish.
+        /// The number of the client's wait.
         wish: u64,
     },
-    /// Here it is.
+    /// The response to `Now`, with the timestamp.
     Timestamp {
-        /// Who has asked.
+        /// The position of the transaction client.
         teller: usize,
-        /// Its wish.
+        /// The number of the client's wait.
         wish: u64,
-        /// Greater than all before.
+        /// A timestamp greater than all earlier ones.
         ts: u64,
     },
-    /// A client that has transactions asks who holds a key.
+    /// A transaction client's lookup of the region that holds a key.
     Find {
-        /// Which.
+        /// The position of the transaction client.
         teller: usize,
-        /// Its wish.
+        /// The number of the client's wait.
         wish: u64,
-        /// The key.
+        /// The key to look up.
         key: Bytes,
     },
-    /// This region does, as far as is known.
+    /// The response to `Find`.
     Found {
-        /// Who has asked.
+        /// The position of the transaction client.
         teller: usize,
-        /// Its wish.
+        /// The number of the client's wait.
         wish: u64,
-        /// The region, with its leader.
+        /// The region and its leader, if the scheduler knows one.
         info: Option<RegionInfo>,
     },
-    /// A client asks who holds a key, or those below it.
+    /// A raw client's lookup of the region that holds a key, or the keys just below it.
     Where {
-        /// Which client.
+        /// The position of the client.
         client: usize,
-        /// The key.
+        /// The key to look up.
         key: Bytes,
-        /// The keys right below it are meant.
+        /// Whether to look up the keys just below `key`, for a reverse scan.
         below: bool,
     },
-    /// This region does, as far as is known.
+    /// The response to `Where`.
     There {
-        /// Which client.
+        /// The position of the client.
         client: usize,
-        /// The region, with its leader.
+        /// The region and its leader, if the scheduler knows one.
         info: Option<RegionInfo>,
     },
 }

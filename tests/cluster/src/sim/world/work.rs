@@ -1,4 +1,4 @@
-//! A store at its seams: it starts, is given input, does its duties, and dies.
+//! The life cycle of a simulated store: it starts, receives input, runs its pollers and workers, and crashes.
 
 use std::sync::Arc;
 
@@ -26,13 +26,13 @@ use super::story::What;
 use crate::sim::World;
 use crate::witness::Evidence;
 
-/// Longest time that a slow state machine takes.
+/// The maximum delay of a slow apply round, in microseconds.
 const SLOW_MOST_US: u64 = 30_000;
-/// Longest time that a poller takes to come when all is well.
+/// The maximum scheduling delay of a poller after the faults have ended, in microseconds.
 const CALM_POLL_US: u64 = 100;
-/// Longest time that a worker takes then.
+/// The maximum scheduling delay of a worker after the faults have ended, in microseconds.
 const CALM_TASK_US: u64 = 5_000;
-/// How long after the event the transport tells of it.
+/// The maximum delay before the transport reports a message's outcome, in microseconds.
 const REPORT_US: u64 = 3_000;
 
 impl World<'_> {
@@ -64,7 +64,7 @@ impl World<'_> {
         "start".clone_into(&mut self.doing.call);
         let started = Machine::start(disks, seam.clone(), |engines| {
             let running = Running::start(id, engines, &directory, &seam, (config, mode), clock)?;
-            // It asks for that before it serves.
+            // A real store fetches the GC safe point before it serves requests.
             running.service.set_safe_point(self.tellers.safe_point.now);
             Ok(running)
         });
@@ -77,12 +77,14 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Lets a store do something, and sees what it did to its surroundings.
+    /// Runs `act` on store `i`, and processes its side effects. `call` describes the action for the event
+    /// log.
     pub fn at(&mut self, i: usize, call: &'static str, act: impl FnOnce(&mut Running)) -> Result<(), Stop> {
         self.ask(i, call, act).map(drop)
     }
 
-    /// The same where the store answers. `None` if it is down, or has gone down meanwhile.
+    /// Runs `act` on store `i`, processes its side effects, and returns its result. Returns `None` if the
+    /// store is down or crashes meanwhile.
     pub fn ask<T: Evidence>(
         &mut self,
         i: usize,
@@ -114,12 +116,13 @@ impl World<'_> {
         Ok(answer.filter(|_| self.stores[i].is_up()))
     }
 
-    /// Time on a store's own clock: it runs as fast as its ticks.
+    /// Returns the time on the clock of store `i`, which may run faster or slower than virtual time.
     fn local_time(&self, i: usize) -> Micros {
         Micros(self.now * TICK_US / self.stores[i].clock_us)
     }
 
-    /// Sees what a store did in the event at hand.
+    /// Processes the side effects, crash or fatal error of store `i` in the current event, and schedules its
+    /// pending work.
     fn after(&mut self, i: usize) -> Result<(), Stop> {
         let (effects, stall_us, zombie, fatal, failed) = {
             let mut shared = self.shared();
@@ -167,7 +170,7 @@ impl World<'_> {
     fn on_told(&mut self, i: usize, event: &StoreEvent) {
         self.told(i, What::Event(event));
         match event {
-            // Whoever asks the scheduler should not hear of the old region for long.
+            // Send heartbeats at once, so that the scheduler does not serve the old region for long.
             StoreEvent::RegionSplit { .. } | StoreEvent::RoleChanged { role: Role::Leader, .. } => {
                 self.tell_regions(i);
             }
@@ -176,7 +179,7 @@ impl World<'_> {
         }
     }
 
-    /// Puts what a store has to do into the queue.
+    /// Schedules a work event for each poller and worker of store `i` that has work.
     fn schedule(&mut self, i: usize) {
         let Some(machine) = &mut self.stores[i].machine else { return };
         let waiting = machine.ask(|running| running.store.has_jobs());
@@ -191,10 +194,11 @@ impl World<'_> {
         }
     }
 
-    /// How long a duty waits.
+    /// Draws the scheduling delay of a poller or worker, in microseconds.
     fn wait_for(&mut self, i: usize, duty: Duty) -> u64 {
         let knobs = &self.plan.knobs;
-        // A store that handles a message every other millisecond never catches up; that is nobody's fault but ours.
+        // Cap the delays once the faults end. A store that handles one message every two milliseconds would
+        // never catch up, through no fault of the code under test.
         let (usual, calm) = match duty {
             Duty::Raft | Duty::Apply => (knobs.store.poll_us, CALM_POLL_US),
             Duty::Snapshot | Duty::Region | Duty::RaftLogGc => (knobs.store.task_us, CALM_TASK_US),
@@ -216,7 +220,7 @@ impl World<'_> {
         self.noise.below(Stream::Apply, entity, 2 * counter + 1, most + 1)
     }
 
-    /// A store does some of what it has to do.
+    /// Runs one poller round or worker task on store `i`.
     pub fn on_work(&mut self, i: usize, life: u64, duty: Duty) -> Result<(), Stop> {
         if self.stores[i].life != life || !self.stores[i].is_up() {
             return Ok(());
@@ -226,11 +230,11 @@ impl World<'_> {
         let (noise, draw) = (self.noise, self.stores[i].draws);
         let id = self.stores[i].id;
         let call = match duty {
-            Duty::Raft => "a round of the raft poller",
-            Duty::Apply => "a round of the apply poller",
-            Duty::Snapshot => "a task of the snapshot worker",
-            Duty::Region => "a task of the region worker",
-            Duty::RaftLogGc => "tasks of the raftlog-gc worker",
+            Duty::Raft => "runs a round of the Raft poller",
+            Duty::Apply => "runs a round of the apply poller",
+            Duty::Snapshot => "runs a task of the snapshot worker",
+            Duty::Region => "runs a task of the region worker",
+            Duty::RaftLogGc => "runs the tasks of the log GC worker",
         };
         let held_us = self.between_halves(i, duty);
         let open = self.ask(i, call, |running| {
@@ -249,7 +253,8 @@ impl World<'_> {
         self.spend_round(i)
     }
 
-    /// How long a round stays between its halves; 0 if it is taken as a whole.
+    /// Draws the delay between the two halves of a round, in microseconds. 0 means that the round runs
+    /// without interruption.
     fn between_halves(&mut self, i: usize, duty: Duty) -> u64 {
         let beyond = &self.plan.knobs.store.beyond;
         let slow_us = if duty == Duty::Raft { self.stores[i].slow_write_us } else { 0 };
@@ -271,14 +276,14 @@ impl World<'_> {
         1 + self.noise.below(Stream::Split, entity, counter + 1, beyond.split_us)
     }
 
-    /// A round of a poller goes into its second half.
+    /// Runs the second half of a suspended poller round.
     pub fn on_finish(&mut self, i: usize, life: u64, round: OpenRound) -> Result<(), Stop> {
         if self.stores[i].life != life || !self.stores[i].is_up() {
             return Ok(());
         }
         let (duty, call) = match round {
-            OpenRound::Raft(_) => (Duty::Raft, "the end of a round of a raft poller"),
-            OpenRound::Apply(_) => (Duty::Apply, "the end of a round of an apply poller"),
+            OpenRound::Raft(_) => (Duty::Raft, "finishes a round of a Raft poller"),
+            OpenRound::Apply(_) => (Duty::Apply, "finishes a round of an apply poller"),
         };
         let before = self.before(i);
         self.at(i, call, |running| running.store.finish(round))?;
@@ -287,7 +292,7 @@ impl World<'_> {
         self.spend_round(i)
     }
 
-    /// A store's clock ticks, if it runs; the next tick is due in any case.
+    /// Ticks store `i` unless it is down or paused, and always schedules the next tick.
     pub fn on_tick(&mut self, i: usize) -> Result<(), Stop> {
         self.queue.push(self.now + self.stores[i].tick_us, Event::Tick { store: i });
         if !self.stores[i].is_up() || self.stores[i].paused > 0 {
@@ -319,7 +324,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// A message arrives, or is lost at the receiver's end.
+    /// Delivers the message in `slot`, or holds it back or loses it, depending on the current faults.
     pub fn on_deliver(&mut self, slot: usize) -> Result<(), Stop> {
         let (from, to) = self.net.ends(slot);
         if self.stores[from].clogs > 0 || self.stores[to].clogs > 0 {
@@ -339,19 +344,19 @@ impl World<'_> {
         self.deliver(flying)
     }
 
-    /// A message reaches a running store.
+    /// Passes a message to the router of a running store.
     pub fn deliver(&mut self, flying: Flying) -> Result<(), Stop> {
         let Flying { message, to: i, number, .. } = flying;
         self.stores[i].busy_rounds = 0;
         if self.recorder.is_some() {
             self.told(i, What::Receive { number, message: &message });
         }
-        // What is for another store never gets in.
+        // A message for another store is dropped before it reaches the router.
         let Ok(message) = PeerMessage::parse(message, self.stores[i].id) else { return Ok(()) };
-        self.at(i, "a message", |running| running.router.send_raft_message(message))
+        self.at(i, "receives a Raft message", |running| running.router.send_raft_message(message))
     }
 
-    /// The transport of the sender notices, sometimes, that a message did not arrive; always if it was a snapshot.
+    /// Reports a lost message to its sender: always for a snapshot, and one time in four otherwise.
     pub fn lost(&mut self, flying: &Flying) {
         let snapshot = flying.has_snapshot();
         let what = if snapshot { Report::SnapshotLost } else { Report::Unreachable };
@@ -361,7 +366,7 @@ impl World<'_> {
         }
     }
 
-    /// The sender will hear how its message fared.
+    /// Schedules a transport report to the sender of a message.
     pub fn report(&mut self, flying: &Flying, what: Report) {
         let Flying { ref message, from, life, number, .. } = *flying;
         let delay = 1 + self.noise.below(Stream::Report, from as u64 + 100, number, REPORT_US);
@@ -370,7 +375,7 @@ impl World<'_> {
         self.queue.push(self.now + delay, Event::Report { store: from, life, region, peer, what });
     }
 
-    /// The sender hears how its message fared.
+    /// Delivers a transport report to store `i`.
     pub fn on_report(
         &mut self,
         i: usize,
@@ -382,14 +387,15 @@ impl World<'_> {
             return Ok(());
         }
         self.told(i, What::Report { peer, what });
-        self.at(i, "a report of the transport", |running| match what {
+        self.at(i, "handles a transport report", |running| match what {
             Report::Unreachable => running.router.report_unreachable(region, peer),
             Report::SnapshotArrived => running.router.report_snapshot(region, peer, SnapshotStatus::Finish),
             Report::SnapshotLost => running.router.report_snapshot(region, peer, SnapshotStatus::Failure),
         })
     }
 
-    /// The process of a store ends, with its power or without, and starts again `down_ms` later.
+    /// Crashes store `i`, with a power loss if `power` is set, and schedules its restart `down_ms`
+    /// milliseconds later.
     pub fn die(&mut self, i: usize, power: bool, down_ms: u64) {
         let Some(machine) = self.stores[i].machine.take() else { return };
         let (id, life) = (self.stores[i].id, self.stores[i].life);
@@ -429,7 +435,8 @@ impl World<'_> {
         self.queue.push(self.now + down_ms.max(1) * 1_000, Event::End(End::Down { store: i, life }));
     }
 
-    /// What waited at a stopped process is lost with it, and its sender hears of it as of any loss.
+    /// Drops the events deferred for a paused store that has crashed. Senders are notified as for any other
+    /// loss.
     fn forget_backlog(&mut self, i: usize) {
         for event in std::mem::take(&mut self.stores[i].backlog) {
             match event {
@@ -444,18 +451,18 @@ impl World<'_> {
     }
 }
 
-/// A store stops when its disk has failed, and never else.
+/// Checks that a store has stopped if and only if its disk has failed.
 fn check_failure(i: usize, failed: bool, fatal: Option<&str>) -> Result<(), Stop> {
     let node = i as u64 + 1;
     let (rule, seen) = match fatal {
-        Some(reason) if !failed => (&laws::GOES_ON, format!("n{node} stopped: {reason}")),
-        None if failed => (&laws::STOPS, format!("n{node} was told that its disk had failed, and went on")),
+        Some(reason) if !failed => (&laws::GOES_ON, format!("n{node} stopped although its disks work: {reason}")),
+        None if failed => (&laws::STOPS, format!("n{node} kept running after its disk returned an error")),
         _ => return Ok(()),
     };
     Err(Violation { rule, node, seen }.into())
 }
 
-/// Which of the state machines that are ready a poller takes in one round.
+/// Chooses the state machines for one poller round: usually all that are ready, and sometimes only one.
 fn some_of(ready: Vec<Address>, noise: rng::Noise, id: u64, draw: u64) -> Vec<Address> {
     if ready.len() < 2 || noise.below(Stream::Busy, id, draw, 4) > 0 {
         return ready;

@@ -1,4 +1,4 @@
-//! A reader of our own: what the handlers read from when there is no storage in the test.
+//! An in-memory reader, for testing handlers without a storage.
 
 use std::ops::Bound;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,54 +12,54 @@ use super::bench::{Table, changed, describe_table, table_of};
 use crate::unit::story;
 use crate::witness::call;
 
-/// Some data, and what becomes of those who read it.
+/// A reader over a fixed table, with optional fault injection.
 pub struct Shelf {
     table: Table,
-    /// Pairs that came out of its iterators.
+    /// The number of pairs that its iterators have returned.
     taken: AtomicUsize,
     trouble: Trouble,
 }
 
-/// What is wrong with a shelf.
+/// A fault that the reader injects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// Nothing.
+    /// No fault.
     None,
-    /// The key is not in this region.
+    /// Every read fails with a region error.
     Region,
-    /// A scan meets a corrupt block instead of this pair, counted from 0.
+    /// A scan returns a corruption error instead of the pair at this position, counted from 0.
     Corrupt(usize),
 }
 
 impl Shelf {
-    /// A reader of these pairs.
+    /// Returns a reader over `pairs`.
     pub fn holding(pairs: &[(Cf, &str, &str)]) -> Shelf {
         Shelf::of(table_of(pairs))
     }
 
-    /// A reader of this data.
+    /// Returns a reader over `table`, and adds the data to the event log.
     pub fn of(table: Table) -> Shelf {
-        story::note(format!("there is {}", describe_table(&table)));
+        story::note(format!("the data is: {}", describe_table(&table)));
         Shelf { table, taken: AtomicUsize::new(0), trouble: Trouble::None }
     }
 
-    /// A reader of data of which the test tells by itself.
+    /// Returns a reader over `table` without writing to the event log.
     pub fn silent(table: Table, trouble: Trouble) -> Shelf {
         Shelf { table, taken: AtomicUsize::new(0), trouble }
     }
 
-    /// The same, in trouble.
+    /// Returns this reader with the fault `trouble` injected.
     pub fn in_trouble(self, trouble: Trouble) -> Shelf {
-        story::note(format!("reading it meets trouble: {trouble:?}"));
+        story::note(format!("the reader injects a fault: {trouble:?}"));
         Shelf { trouble, ..self }
     }
 
-    /// Pairs that came out of its iterators so far.
+    /// Returns the number of pairs that the reader's iterators have returned so far.
     pub fn taken(&self) -> usize {
         call(|| self.taken.load(Ordering::SeqCst))
     }
 
-    /// What the data would be after these changes.
+    /// Returns the data with `modifies` applied.
     pub fn after(&self, modifies: &[Modify]) -> Table {
         changed(self.table.clone(), modifies)
     }
@@ -72,7 +72,7 @@ impl Shelf {
     }
 }
 
-/// The error of a shelf whose region is elsewhere.
+/// Returns the region error that the reader injects.
 pub fn elsewhere() -> Error {
     let message = "that key is in another region".to_owned();
     let region_not_found = Some(errorpb::RegionNotFound { region_id: 7 });

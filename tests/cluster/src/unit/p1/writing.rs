@@ -1,4 +1,4 @@
-//! Writes: whole, in order, durable before they are answered; and what they say when the disk fails.
+//! Tests of writes: atomicity, order, durability before the acknowledgement, and errors when the disk fails.
 
 use bytes::Bytes;
 use kv::engine::{Cf, KEY_BYTES_MAX};
@@ -10,9 +10,9 @@ use crate::unit::{Check, Promise, ensure, story};
 
 const WHOLE: Promise = Promise::new(
     "handout 1, storage",
-    "the changes of one write take effect at once or not at all, over all column families: nobody ever sees, and no power \
-     cut ever leaves, some of them without the others",
-    "a transaction's lock would be there without its value, and nobody could tell what was meant",
+    "a write is atomic across all column families: no reader sees, and no power loss leaves, only some of \
+     its changes",
+    "a transaction's lock could exist without its value",
 );
 
 fn check_all_or_nothing(states: &[Table], before: &Table, after: &Table, who: &str) -> Check {
@@ -20,7 +20,7 @@ fn check_all_or_nothing(states: &[Table], before: &Table, after: &Table, who: &s
         ensure!(
             WHOLE,
             state == before || state == after,
-            "before the write there was {}, all of it would be {}; {who} {}",
+            "the data before the write is {}, and after it {}; {who} {}",
             describe_table(before),
             describe_table(after),
             describe_table(state)
@@ -29,7 +29,8 @@ fn check_all_or_nothing(states: &[Table], before: &Table, after: &Table, who: &s
     Ok(())
 }
 
-/// A write over three column families, watched by a reader after each batch and cut off before the sync.
+/// Checks that a write to three column families is atomic, for a reader after each batch and for a power loss
+/// before the sync.
 pub fn batch_is_whole() -> Check {
     let held = [(Cf::Default, "a", "1"), (Cf::Lock, "a", "1"), (Cf::Write, "b", "1")];
     let changes = || {
@@ -49,7 +50,7 @@ pub fn batch_is_whole() -> Check {
     let bench = Bench::holding(&held);
     let before = bench.table();
     bench.write_well(changes())?;
-    check_all_or_nothing(&bench.seen_after_batches(&before), &before, &after, "a reader between saw")?;
+    check_all_or_nothing(&bench.seen_after_batches(&before), &before, &after, "a concurrent reader saw")?;
 
     let bench = Bench::holding(&held);
     bench.fail(Fault::Sync);
@@ -59,23 +60,23 @@ pub fn batch_is_whole() -> Check {
     shapes().iter().try_for_each(check_is_whole)
 }
 
-/// The same for a write of any shape.
+/// Checks that readers see the write `shape` atomically.
 fn check_is_whole(shape: &Shape) -> Check {
     let Shape { name, held, changes } = shape;
     let after = changed(held.clone(), changes);
     let bench = Bench::with(held);
     bench.write_well(changes.clone())?;
-    let who = format!("of {name}, a reader between saw");
+    let who = format!("for {name}, a concurrent reader saw");
     check_all_or_nothing(&bench.seen_after_batches(held), held, &after, &who)
 }
 
 const ALL: Promise = Promise::new(
     "handout 1, storage",
-    "every change of a write is made",
-    "the client was told that all of it is there",
+    "a write applies every one of its changes",
+    "the client was told that all changes were written",
 );
 
-/// Many changes of all kinds.
+/// Writes puts and deletes to every data column family in one batch.
 pub fn every_change_of_a_batch_is_made() -> Check {
     let bench = Bench::holding(&[(Cf::Default, "x", "1"), (Cf::Lock, "x", "1"), (Cf::Write, "x", "1")]);
     let mut changes: Vec<Modify> = Cf::DATA
@@ -91,17 +92,17 @@ pub fn every_change_of_a_batch_is_made() -> Check {
         })
         .collect();
     let table = bench.table();
-    ensure!(ALL, table == expected, "63 changes were asked for, and there is {}", describe_table(&table));
+    ensure!(ALL, table == expected, "after a batch of 63 changes, the data is {}", describe_table(&table));
     Ok(())
 }
 
 const ORDER: Promise = Promise::new(
     "handout 1, storage",
-    "the changes of a write are made in their order: of several to one key, the last counts",
+    "the changes of a write are applied in order, so the last change to a key wins",
     "a key that was removed would come back",
 );
 
-/// Several changes of one key.
+/// Writes several changes to the same key in one batch.
 pub fn changes_are_made_in_order() -> Check {
     let bench = Bench::holding(&[(Cf::Default, "gone", "1"), (Cf::Default, "back", "1")]);
     bench.write_well(vec![
