@@ -8,8 +8,9 @@
 //! | `depends` (dependency) | the writer of a version | its readers, and the writer of the next version |
 //! | `overtakes` (anti-dependency) | a reader of a version | the writer of the next version |
 //!
-//! Snapshot isolation allows exactly the histories in which each cycle has two edges of the second kind in a row (Adya, *Weak Consistency*, 1999;
-//! Cerone and Gotsman, *Analysing Snapshot Isolation*, JACM 2018). Lists come from Elle (Kingsbury and Alvaro, VLDB 2020).
+//! Snapshot isolation allows exactly the histories in which each cycle has two edges of the second kind in a
+//! row (Adya, *Weak Consistency*, 1999; Cerone and Gotsman, *Analysing Snapshot Isolation*, JACM 2018). Lists
+//! come from Elle (Kingsbury and Alvaro, VLDB 2020).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,7 +70,10 @@ fn lists(history: &[Appender]) -> Result<BTreeMap<&Bytes, &[u64]>, Violation> {
         let known = longest.entry(key).or_default();
         let (short, long) = if list.len() > known.len() { (*known, &list[..]) } else { (&list[..], *known) };
         if !long.starts_with(short) {
-            return broken(format!("{} was read as both {short:?} and {long:?}, and neither is a prefix of the other", key.escape_ascii()));
+            return broken(format!(
+                "{} was read as both {short:?} and {long:?}, and neither is a prefix of the other",
+                key.escape_ascii()
+            ));
         }
         *known = long;
     }

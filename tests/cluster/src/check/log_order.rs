@@ -385,7 +385,9 @@ fn unasked(history: &History, (key, value): (&DataKey, Option<&Bytes>), entry: &
     let refused = asking.clone().find(|operation| operation.outcome == Outcome::Failed);
     let why = match (refused, asking.next()) {
         (Some(refused), _) => format!("it was rejected as having no effect ({refused})"),
-        (None, Some(other)) => format!("it takes effect twice, or not between its request and its response ({other})"),
+        (None, Some(other)) => {
+            format!("it takes effect twice, or not between its request and its response ({other})")
+        }
         (None, None) => "no client requested it".to_owned(),
     };
     let what = match value {

@@ -56,11 +56,12 @@ pub fn check<'a>(log: impl IntoIterator<Item = &'a Applied>) -> Verdict {
         let mut before = BTreeMap::new();
         for change in &entry.changes {
             let Change::Set(place, value) = change else { continue };
-            let (key, ts) =
-                parse(place).ok_or_else(|| broken(&place.key, "this is not a valid MVCC key"))?;
+            let (key, ts) = parse(place).ok_or_else(|| broken(&place.key, "this is not a valid MVCC key"))?;
             let records = keys.entry(key.clone()).or_default();
             before.entry(key.clone()).or_insert_with(|| records.clone());
-            records.set(place.cf, ts, value.clone()).ok_or_else(|| broken(&key, "the record cannot be decoded"))?;
+            records
+                .set(place.cf, ts, value.clone())
+                .ok_or_else(|| broken(&key, "the record cannot be decoded"))?;
         }
         for (key, before) in before {
             keys[&key].check_step_from(&before, &mut ends).map_err(|what| broken(&key, &what))?;
@@ -90,11 +91,15 @@ impl Records {
     fn check_step_from(&self, before: &Records, ends: &mut Ends) -> Result<(), String> {
         let (held, holds) = (before.holder(), self.holder());
         if let Some(start_ts) = holds.filter(|start_ts| self.end_of(*start_ts).is_some()) {
-            return Err(format!("transaction {start_ts} holds a lock although it has already ended on this key"));
+            return Err(format!(
+                "transaction {start_ts} holds a lock although it has already ended on this key"
+            ));
         }
         if let Some(start_ts) = held.filter(|_| holds != held) {
             let Some(end) = self.end_of(start_ts) else {
-                return Err(format!("the lock of transaction {start_ts} was removed without a commit or rollback record"));
+                return Err(format!(
+                    "the lock of transaction {start_ts} was removed without a commit or rollback record"
+                ));
             };
             let first = *ends.entry(start_ts).or_insert(end);
             if first != end {
@@ -110,13 +115,13 @@ impl Records {
         for (ts, write) in self.writes.iter().filter(|(ts, write)| before.writes.get(ts) != Some(write)) {
             let Write { start_ts, kind, .. } = *write;
             if before.writes.contains_key(ts) || before.end_of(start_ts).is_some() {
-                return Err(format!("a write record of transaction {start_ts} is added at {ts}, but that timestamp or \
-                     transaction already has one"));
+                return Err(format!(
+                    "a write record of transaction {start_ts} is added at {ts}, but that timestamp or \
+                     transaction already has one"
+                ));
             }
             if kind != Kind::Rollback && (held != Some(start_ts) || *ts <= start_ts) {
-                return Err(format!(
-                    "transaction {start_ts} is committed at {ts} without an earlier lock"
-                ));
+                return Err(format!("transaction {start_ts} is committed at {ts} without an earlier lock"));
             }
         }
         self.check_values()
@@ -131,7 +136,9 @@ impl Records {
             Some(start_ts) if named.contains(start_ts) => {
                 Err(format!("the long value of transaction {start_ts} is missing"))
             }
-            Some(start_ts) => Err(format!("no lock or write record refers to the long value of transaction {start_ts}")),
+            Some(start_ts) => {
+                Err(format!("no lock or write record refers to the long value of transaction {start_ts}"))
+            }
             None => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! What survives what.
+//! Tests of which writes survive crashes, power losses and failures of the simulated disk.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -45,7 +45,7 @@ fn the_death_of_a_process_loses_nothing_but_a_power_loss_after_it_may() {
     assert_eq!(keys(&disk.image()), "");
 }
 
-/// Lets so many calls through, then does as told.
+/// A gate that allows a given number of operations, and then returns a fixed outcome.
 struct Fuse(AtomicU8, Passage);
 
 impl Fuse {
@@ -108,7 +108,7 @@ fn snapshots_and_iterators_stand_still() {
     assert_eq!(nothing.expect("readable").count(), 0);
 }
 
-/// Lets everything through, but for the next write and the next sync.
+/// A gate that allows every operation, unless it is set to fail the next write or sync.
 struct Switch {
     write: Mutex<Passage>,
     sync: Mutex<Passage>,
@@ -133,7 +133,7 @@ impl Gate for Switch {
 struct SimRig {
     engine: Arc<SimEngine>,
     gate: Arc<Switch>,
-    /// How many unsynced batches the next power cut leaves.
+    /// The number of unsynced batches that survive the next power loss.
     keep: usize,
 }
 

@@ -6,8 +6,16 @@ use harness::proof;
 use super::SUITES;
 
 const FOUND: &[(&str, u64, &str)] = &[
-    ("soak::regions", 168, "a learner started while its region was hibernating, and never learned who the leader was"),
-    ("soak::regions", 471, "one of two voters was removed, and the other did not learn that the removal was committed"),
+    (
+        "soak::regions",
+        168,
+        "a learner started while its region was hibernating, and never learned who the leader was",
+    ),
+    (
+        "soak::regions",
+        471,
+        "one of two voters was removed, and the other did not learn that the removal was committed",
+    ),
     (
         "soak::regions",
         1710,
@@ -15,11 +23,7 @@ const FOUND: &[(&str, u64, &str)] = &[
     ),
     ("soak::placement", 1911, "as seed 471, but the tombstone had lost the commit index in a power loss"),
     ("soak::regions", 4929, "a peer was removed while hibernating and partitioned, and never woke up"),
-    (
-        "soak::regions",
-        6250,
-        "a destroyed peer deleted the snapshot that a restart would have had to install",
-    ),
+    ("soak::regions", 6250, "a destroyed peer deleted the snapshot that a restart would have had to install"),
     (
         "soak::regions",
         7523,

@@ -93,7 +93,11 @@ impl Client {
         })?;
         let found = found.map(|value| String::from_utf8_lossy(&value).into_owned());
         let expected = self.written.get(key);
-        ensure!(TRUE, found.as_ref() == expected, "{key} should be {expected:?}, but a get returns {found:?}");
+        ensure!(
+            TRUE,
+            found.as_ref() == expected,
+            "{key} should be {expected:?}, but a get returns {found:?}"
+        );
         Ok(())
     }
 
@@ -109,7 +113,12 @@ impl Client {
         let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
         let found: BTreeMap<String, String> =
             found.iter().map(|pair| (text(&pair.key), text(&pair.value))).collect();
-        ensure!(TRUE, found == self.written, "the data should be {:?}, but a scan returns {found:?}", self.written);
+        ensure!(
+            TRUE,
+            found == self.written,
+            "the data should be {:?}, but a scan returns {found:?}",
+            self.written
+        );
         Ok(())
     }
 

@@ -190,14 +190,18 @@ fn read(world: &mut World, store: StoreId, id: CommandId, command: &Command, res
     let place = world.ghost.places.get(&id).map_or(0, |&(_, index)| index);
     let (fresh, why) = match place > command.fresh {
         true => (place, format!("the read is at index {place} of the log")),
-        false => {
-            (command.fresh, format!("index {} was known to be committed when the read arrived", command.fresh))
-        }
+        false => (
+            command.fresh,
+            format!("index {} was known to be committed when the read arrived", command.fresh),
+        ),
     };
     let is_leased = world.lease_reads;
     let window = Window { store, told: tell(command), fresh, is_leased, why, applied };
     ensure(applied >= fresh, &READ_FRESH, store, || {
-        format!("Store {store} responds to {}, but has applied only up to index {applied}; {}", window.told, window.why)
+        format!(
+            "Store {store} responds to {}, but has applied only up to index {applied}; {}",
+            window.told, window.why
+        )
     })?;
     for (request, response) in command.request.requests.iter().zip(&result.response.responses) {
         let Some(key) = request.get.as_ref().and_then(|get| data_key(&get.cf, &get.key)) else { continue };
@@ -295,7 +299,9 @@ fn snap(group: &mut Group, window: &Window, snapshot: &RegionSnapshot, is_small:
         return Ok(());
     }
     ensure(is_of_now, &READ_STATE, *store, || {
-        format!("Store {store} responds to {told} with a snapshot whose range or epoch differs from the region's")
+        format!(
+            "Store {store} responds to {told} with a snapshot whose range or epoch differs from the region's"
+        )
     })?;
     if !is_small {
         return Ok(());
@@ -303,7 +309,9 @@ fn snap(group: &mut Group, window: &Window, snapshot: &RegionSnapshot, is_small:
     let digest = match contents(snapshot) {
         Ok(digest) => digest,
         Err(what) => {
-            return ensure(false, &READ_STATE, *store, || format!("Store {store} responds to {told} with an unreadable snapshot: {what}"));
+            return ensure(false, &READ_STATE, *store, || {
+                format!("Store {store} responds to {told} with an unreadable snapshot: {what}")
+            });
         }
     };
     match window.find(group.base, |index| group.digest_at(index) == Some(digest)) {

@@ -72,9 +72,13 @@ fn truncation(world: &World, case: &Case<'_>, truncated: LogId) -> Verdict {
             truncated.index, truncated.term, before.index
         )
     };
-    ensure(truncated.index > before.index, &LOG_GC, store, || told("which moves the truncated index backwards"))?;
+    ensure(truncated.index > before.index, &LOG_GC, store, || {
+        told("which moves the truncated index backwards")
+    })?;
     let applied = new.applied();
-    ensure(truncated.index <= applied, &LOG_GC, store, || told(&format!("but has applied only up to {applied}")))?;
+    ensure(truncated.index <= applied, &LOG_GC, store, || {
+        told(&format!("but has applied only up to {applied}"))
+    })?;
     let group = &world.ghost.groups[&region_id];
     let slot = world.stores[&store].raft.get(&region_id).and_then(|group| group.term(truncated.index));
     let term = group.term(truncated.index).or(slot);
@@ -207,11 +211,18 @@ fn data(world: &World, case: &Case<'_>) -> Verdict {
     let (rule, seen): (&'static Rule, String) = if !writes_data {
         (&APPLY_ATOMIC, format!("{head} without writing any of their changes"))
     } else if let Some(index) = (from..to).rev().find(|&index| is_at(index)) {
-        (&APPLY_ATOMIC, format!("{head}, but the data in the batch only reflects the log up to index {index}"))
+        (
+            &APPLY_ATOMIC,
+            format!("{head}, but the data in the batch only reflects the log up to index {index}"),
+        )
     } else if let Some(index) = (to + 1..=group.commit()).find(|&index| is_at(index)) {
-        (&APPLY_ATOMIC, format!("{head}, but the data in the batch already reflects the log up to index {index}"))
+        (
+            &APPLY_ATOMIC,
+            format!("{head}, but the data in the batch already reflects the log up to index {index}"),
+        )
     } else if let Some(index) = refused {
-        let why = format!("entry {index} must not take effect, because its epoch or keys do not match the region");
+        let why =
+            format!("entry {index} must not take effect, because its epoch or keys do not match the region");
         (&CHECKED_AT_APPLY, format!("{head}, and its data does not match the log; {why}"))
     } else {
         (&SAME_DATA, format!("{head}, and the region's data does not match the log at index {to}"))

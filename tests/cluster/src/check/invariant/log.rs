@@ -89,8 +89,10 @@ fn reaches(store: StoreId, region_id: u64, group: &Group, states: &States) -> Ve
     let is_newborn = last == 0 && applied == truncated;
     let is_left = group.state.is_none() || !states.is_normal() || is_newborn;
     ensure(is_left || last >= applied, &RESTARTABLE, store, || {
-        format!("Store {store} shortens the log of region {region_id} to index {last}, but has applied up to \
-             {applied}")
+        format!(
+            "Store {store} shortens the log of region {region_id} to index {last}, but has applied up to \
+             {applied}"
+        )
     })
 }
 

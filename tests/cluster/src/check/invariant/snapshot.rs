@@ -27,7 +27,9 @@ pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verd
             meta.index, meta.term
         )
     };
-    ensure(meta.index <= applied, &SNAPSHOT, store, || told(format!("but has applied only up to {applied}")))?;
+    ensure(meta.index <= applied, &SNAPSHOT, store, || {
+        told(format!("but has applied only up to {applied}"))
+    })?;
     ensure(term.is_none_or(|term| term == meta.term), &SNAPSHOT, store, || {
         told(format!("but the committed entry at that index has term {}", term.unwrap_or_default()))
     })

@@ -96,8 +96,10 @@ fn diagnose(history: &History, reader: &Operation, key: &DataKey, value: Option<
     if !is_initial
         && mine.iter().filter(|write| effective(write)).all(|write| write.0.invoked > reader.returned)
     {
-        return Some(format!("The write {key} = {told} was requested only after this response: the value comes from the \
-             future."));
+        return Some(format!(
+            "The write {key} = {told} was requested only after this response: the value comes from the \
+             future."
+        ));
     }
     // The latest time at which the value may have been written, if all its writes have ended. `None` means
     // that it is the initial value.

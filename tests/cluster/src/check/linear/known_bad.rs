@@ -1,7 +1,7 @@
-//! Histories that are known to be wrong, each with the smallest edit that makes it right: one line.
+//! Histories that are known not to be linearizable, each with a one-line edit that makes it valid.
 //!
-//! A line is `client invoked-returned call`, with `-> answer` if it has one, `!` if it was refused without effect, and `?` if
-//! its outcome is unknown. `-` stands for no value, and for an open end.
+//! A line has the form `client invoked-returned call`. It ends with `-> result` if the call has one, `!` if
+//! it was rejected without effect, or `?` if its outcome is unknown. `-` means no value, or no bound.
 
 use bytes::Bytes;
 use kv::engine::Cf;
@@ -11,16 +11,16 @@ use super::{BUDGET, Verdict, brute, check};
 
 /// A wrong history, and the line that must replace one of its lines.
 pub struct Case {
-    /// What is wrong with it.
+    /// A description of the anomaly.
     pub name: &'static str,
     lines: &'static [&'static str],
     fix: (usize, &'static str),
-    /// What the explanation must say.
+    /// Text that the checker's explanation must contain.
     told: &'static str,
 }
 
 impl Case {
-    /// The wrong history, and the right one.
+    /// Returns the invalid history and its corrected version.
     pub fn histories(&self) -> (History, History) {
         let mut lines = self.lines.to_vec();
         let bad = parse(&lines);
@@ -91,7 +91,7 @@ fn parse_answer(call: &Call, answer: &str) -> Answer {
 
 macro_rules! cases {
     ($($name:literal [$($line:literal)*] fix $at:literal $fix:literal told $told:literal;)*) => {
-        /// All of them.
+        /// Returns all known invalid histories.
         pub fn cases() -> Vec<Case> {
             vec![$(Case { name: $name, lines: &[$($line),*], fix: ($at, $fix), told: $told }),*]
         }

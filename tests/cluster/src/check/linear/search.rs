@@ -208,8 +208,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Calls and returns in the order of time, as a doubly linked list: the call of operation `i` is node `2 * i`, its return the
-/// next. The last node is head and end at once.
+/// Calls and returns in the order of time, as a doubly linked list: the call of operation `i` is node
+/// `2 * i`, its return the next. The last node is head and end at once.
 struct List {
     next: Vec<usize>,
     previous: Vec<usize>,

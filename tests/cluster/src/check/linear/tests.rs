@@ -1,4 +1,5 @@
-//! The checker against the dumb one on random histories; and both against checkers that are broken on purpose.
+//! Compares the checker with the brute-force one on random histories, and verifies that these tests detect
+//! planted bugs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +11,8 @@ use super::super::history::{Answer, Call, DataKey, History, Operation, Outcome, 
 use super::breakage::BROKEN;
 use super::{BUDGET, Breakage, Verdict, brute, check, known_bad};
 
-/// A random history: operations with random times, executed in some order within them, and some of them changed afterwards.
+/// Returns a random history: operations with random times are executed in a valid order, and some are altered
+/// afterwards.
 pub fn random(seed: u64) -> History {
     let mut dice = Dice::new(seed, 17);
     let keys = dice.range(1, 3);
@@ -24,7 +26,7 @@ pub fn random(seed: u64) -> History {
     let initial = Arc::new(data.clone());
     let count = dice.range(2, 7);
     let spread = dice.pick(&[3, 8, 20]);
-    // The true order is that of the middles.
+    // The operations take effect in the order of their middle timestamps.
     let mut times: Vec<(u64, u64, u64)> = (0..count)
         .map(|_| {
             let middle = 10 + dice.below(spread * 2);
@@ -87,7 +89,7 @@ fn random_call(dice: &mut Dice, keys: u64, values: u64) -> Call {
     }
 }
 
-/// Changes one answer, or the times of one operation.
+/// Alters one response, or the times of one operation.
 fn spoil(dice: &mut Dice, operations: &mut [Operation], keys: u64, values: u64) {
     let at = dice.below(operations.len() as u64) as usize;
     let other = operations[dice.below(operations.len() as u64) as usize].clone();
@@ -139,7 +141,7 @@ fn show(history: &History) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Histories that are long enough for the search to go back, and to find the same state in several ways.
+/// Returns a history that is long enough for the search to backtrack and to reach one state by several paths.
 fn long(seed: u64, operations: u64, clients: u64) -> History {
     let mut dice = Dice::new(seed, 23);
     let mut data: BTreeMap<DataKey, Bytes> = BTreeMap::new();
@@ -187,7 +189,7 @@ fn a_budget_that_runs_out_is_no_verdict() {
     assert!(matches!(check(&history, 50), Verdict::Unknown { steps } if steps >= 50));
 }
 
-/// Whether the tests notice that the checker is broken like that.
+/// Plants the bug `how`, and returns the name of a test case that detects it, if any.
 fn is_noticed(how: Breakage) -> Option<String> {
     BROKEN.set(Some(how));
     let noticed = find_difference();

@@ -1,4 +1,4 @@
-//! Commands and answers: S12, S13, S14, S15.
+//! Tests of the rules on commands and responses: S12, S13, S14, S15.
 
 use proto::errorpb::{Error, NotLeader, StaleCommand};
 
@@ -153,7 +153,7 @@ fn a_read_may_show_what_came_after_it_was_asked() {
     scene.answer_snap(1, 21, None);
     scene.answer_snap(1, 22, Some(&earlier));
     scene.fine();
-    // But not any more, once somebody was shown the later state.
+    // The earlier state is no longer allowed once a client has seen the later one.
     scene.command(1, &snap(23));
     scene.answer_snap(1, 23, Some(&earlier));
     scene.broken("S14", 1);

@@ -1,4 +1,4 @@
-//! Applying entries: S1, S2, S3, S7, R5, R12, S13 (once), S20.
+//! Tests of the rules on applying entries: S1, S2, S3, S7, R5, R12, S13 (at most once), S20.
 
 use ::kv::engine::{Cf, WriteBatch};
 

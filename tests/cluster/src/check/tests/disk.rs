@@ -1,4 +1,4 @@
-//! raftdb, regions and restarts: R3, R5, R6, R7, S3, S4, S6, S8, S9, S16, S20, S23.
+//! Tests of the rules on raftdb, regions and restarts: R3, R5, R6, R7, S3, S4, S6, S8, S9, S16, S20, S23.
 
 use ::kv::engine::{Cf, WriteBatch};
 use ::kv::raftstore::meta::{keys, states};
@@ -116,7 +116,7 @@ fn terms_and_commit_indexes_do_not_go_back() {
     scene.broken("R7", 1);
 }
 
-/// Applied up to 9, truncated at 8.
+/// Returns a fixture whose log is applied up to 9 and truncated at 8.
 fn truncated(sync: bool) -> Scene {
     let mut scene = four();
     scene.apply(1, 6, 9);

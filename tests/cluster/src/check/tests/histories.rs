@@ -1,4 +1,4 @@
-//! The order of the log as judge of histories: H1 and H2, and agreement with the checker that knows no log.
+//! Tests of the log order checker (H1 and H2), and of its agreement with the linearizability checker.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ fn cas(
     operation(invoked, returned, call, Outcome::Ok(Answer::Swapped { done, previous: Some(previous.into()) }))
 }
 
-/// The log sets k to a at moment 5, and to b at 25.
+/// Returns a log that sets k to a at time 5, and to b at time 25.
 fn log() -> Vec<Applied> {
     vec![set(6, 5, "k", Some("a")), set(7, 25, "k", Some("b"))]
 }
@@ -68,7 +68,7 @@ fn broken(rule: &str, told: &str, operations: Vec<Operation>, log: &[Applied]) {
 fn reads_fit_the_log_between_question_and_answer() {
     let writes = [put(0, 10, "a"), put(20, 30, "b")];
     let with = |reads: &[Operation]| [&writes[..], reads].concat();
-    // While b is being written, both are right, and once b was seen, only b.
+    // While b is being written, a read may return either value. Once a read has seen b, only b is valid.
     fine(
         with(&[
             get(12, 15, Some("a")),
@@ -87,7 +87,8 @@ fn reads_fit_the_log_between_question_and_answer() {
 
 #[test]
 fn a_read_may_miss_what_was_applied_but_told_to_nobody() {
-    // Some other store has applied b at 25, and its writer is answered at 40: until then nobody can know.
+    // A store applies b at time 25, but its writer gets the response at 40. Until then no client can know of
+    // b.
     fine(vec![put(0, 10, "a"), put(20, 40, "b"), get(30, 35, Some("a"))], &log());
 }
 
@@ -171,7 +172,7 @@ fn a_cleared_range_is_empty() {
     fine(vec![put(0, 10, "a"), get(10, 20, Some("a")), get(30, 40, None)], &log);
 }
 
-/// A run of a store without faults, as clients and log see it; and the same with one answer changed.
+/// Returns the history and log of a random run without faults, in which one response may be altered.
 fn run(seed: u64) -> (History, Vec<Applied>) {
     let mut dice = Dice::new(seed, 41);
     let mut data: BTreeMap<DataKey, Bytes> = BTreeMap::new();
@@ -225,7 +226,7 @@ fn whatever_the_log_explains_is_linearizable() {
                 good += 1;
                 assert_eq!(linear, linear::Verdict::Ok, "seed {seed}");
             }
-            // The other way round it need not be: clients do not see the order of writes that nobody reads.
+            // The converse need not hold: clients cannot observe the order of writes that are never read.
             Err(_) => bad += 1,
         }
     }

@@ -1,4 +1,4 @@
-//! Messages: R1, R4, R9, R10, R11, R14, S22.
+//! Tests of the rules on messages: R1, R4, R9, R10, R11, R14, S22.
 
 use ::kv::engine::WriteBatch;
 use proto::eraftpb::{Message, MessageType::*};
@@ -6,7 +6,7 @@ use proto::eraftpb::{Message, MessageType::*};
 use super::super::observe::Db;
 use super::scene::{INIT, Scene, entries, message, put, put_entries, put_state};
 
-/// Store 2 acknowledges up to `index` in term 6.
+/// Returns store 2's acknowledgement of the entries up to `index` in term 6.
 fn ack(index: u64) -> Message {
     Message { index, ..message(1, 6, MsgAppendResponse) }
 }
@@ -24,7 +24,7 @@ fn a_term_is_safe_before_a_message_of_that_term() {
     scene.sync(2);
     scene.send(2, message(1, 6, MsgRequestVote));
     state(&mut scene, 2, 7, 0);
-    // Of the old term it may still speak; of the next one it may ask whether it could win.
+    // The peer may still send messages of the old term, and pre-votes for the next one.
     scene.send(2, message(1, 6, MsgHeartbeatResponse));
     scene.send(2, message(1, 7, MsgRequestPreVote));
     scene.fine();
@@ -96,7 +96,7 @@ fn a_peer_votes_once_in_a_term() {
     scene.sync(2);
     scene.send(2, message(3, 7, MsgRequestVoteResponse));
     scene.fine();
-    // A disk that has lost the vote, though it was safe.
+    // Simulate a disk that has lost a synced vote.
     let mut batch = WriteBatch::new();
     put_state(&mut batch, (7, 11, INIT), INIT);
     scene.engines[&2].raft.write(batch).unwrap();
@@ -131,7 +131,7 @@ fn a_term_has_one_leader() {
     scene.broken("R1", 2);
 }
 
-/// Stores 1 and 2 hold entry 6, and store 1 has applied it.
+/// Returns a fixture in which stores 1 and 2 hold entry 6, and store 1 has applied it.
 fn committed() -> Scene {
     let log = entries(6, INIT + 1, vec![put(1, "k", "a")]);
     let mut scene = Scene::new();
@@ -164,7 +164,7 @@ fn a_leader_of_an_old_term_may_lack_what_a_later_one_committed() {
     let mut scene = committed();
     state(&mut scene, 3, 6, 13);
     scene.sync(3);
-    // It is also a second leader of term 6, if somebody has led it visibly; here nobody has.
+    // This would also be a second leader of term 6, but no other leader of that term has been observed.
     scene.send(3, message(1, 6, MsgHeartbeat));
     scene.fine();
 }

@@ -1,4 +1,5 @@
-//! The invariants, checked: for each rule a stream of observations that breaks it, and legal ones that look alike.
+//! Tests of the checker. Each rule gets a sequence of observations that violates it, and similar ones that
+//! are legal.
 
 mod answers;
 mod applying;

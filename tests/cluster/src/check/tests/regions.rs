@@ -1,4 +1,4 @@
-//! Regions that split and change their members: S2, S4, S6, S8, S9, S17, R12.
+//! Tests of the rules on splits and membership changes: S2, S4, S6, S8, S9, S17, R12.
 
 use ::kv::engine::{Cf, WriteBatch};
 use ::kv::raftstore::meta::keys;
@@ -19,7 +19,8 @@ fn admin(admin: AdminRequest) -> RaftCmdRequest {
     RaftCmdRequest { header: Some(header()), admin_request: Some(admin), ..RaftCmdRequest::default() }
 }
 
-/// Cuts the region at `m`: what is behind becomes region 2, with peers 21, 22 and 23.
+/// Returns a command that splits the region at `m`. The right half becomes region 2, with peers 21, 22 and
+/// 23.
 fn split() -> RaftCmdRequest {
     let new_peer_ids = vec![21, 22, 23];
     let cut = SplitRequest { split_key: "m".into(), new_region_id: NEW, new_peer_ids, ..Default::default() };
@@ -27,7 +28,7 @@ fn split() -> RaftCmdRequest {
     admin(AdminRequest { cmd_type: AdminCmdType::BatchSplit.into(), splits, ..AdminRequest::default() })
 }
 
-/// The entry by which a peer goes.
+/// Returns the log entry that removes `peer`.
 fn removal(index: u64, peer: Peer) -> Entry {
     let change_type = ConfChangeType::RemoveNode.into();
     let change_peer = Some(ChangePeerRequest { change_type, peer: Some(peer) });
@@ -38,7 +39,7 @@ fn removal(index: u64, peer: Peer) -> Entry {
     Entry { index, term: 6, entry_type, data: change.encode_to_vec().into() }
 }
 
-/// Both halves as they should be.
+/// Returns the two regions that a correct split produces.
 fn halves(scene: &Scene) -> [Region; 2] {
     let mut old = scene.region.clone();
     old.region_epoch.as_mut().unwrap().version = 2;
@@ -54,7 +55,8 @@ fn put_region(batch: &mut WriteBatch, state: PeerState, region: &Region) {
     batch.put_msg(Cf::Raft, keys::region_state_key(region.id), &state);
 }
 
-/// Entry 6 puts `a`, entry 7 puts `z`, entry 8 splits between them; the first two are applied everywhere.
+/// Returns a fixture in which entries 6 and 7 put `a` and `z` and are applied everywhere, and entry 8 splits
+/// between them.
 fn about_to_split() -> Scene {
     let mut scene = Scene::with_entries(vec![put(1, "a", "1"), put(2, "z", "2"), split()]);
     (1..=3).for_each(|store| scene.apply(store, 6, 7));
@@ -62,7 +64,7 @@ fn about_to_split() -> Scene {
     scene
 }
 
-/// `store` applies the split, with these halves.
+/// Makes `store` apply the split with these `halves`. `spoil` may corrupt the batch.
 fn apply_split(scene: &mut Scene, store: u64, halves: &[Region; 2], spoil: impl FnOnce(&mut WriteBatch)) {
     let mut batch = WriteBatch::new();
     halves.iter().for_each(|region| put_region(&mut batch, PeerState::Normal, region));
@@ -117,7 +119,7 @@ fn halves_do_not_overlap() {
     assert!(scene.checker.violation().is_some());
 }
 
-/// `store` applies entry 7, which removes its own peer, and so does store 1.
+/// Returns a fixture in which `store` and store 1 have applied entry 7, which removes the peer on `store`.
 fn removed(store: u64) -> Scene {
     let mut scene = Scene::new();
     let gone = Peer::voter(10 + store, store);

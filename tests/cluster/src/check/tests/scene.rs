@@ -1,5 +1,5 @@
-//! A cluster of three stores that exists only as what crosses its seams: a test writes the batches, messages and answers, and the
-//! checks judge them. Legal by itself, so that each test spoils exactly one thing.
+//! A fixture that feeds the checker the side effects of three imaginary stores: batches, messages and
+//! responses. Its defaults are legal, so that each test can introduce exactly one violation.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ pub struct Scene {
 }
 
 impl Scene {
-    /// Three stores, bootstrapped and started, with an empty region.
+    /// Returns three bootstrapped and started stores with an empty region.
     pub fn new() -> Scene {
         let peers = (1..=3).map(|store| Peer::voter(10 + store, store));
         let region = Region {
@@ -60,7 +60,7 @@ impl Scene {
         scene
     }
 
-    /// The same, where the entries up to `last` (term 6) are written everywhere, and synced.
+    /// Returns three started stores that have written and synced `requests` as entries of term 6.
     pub fn with_entries(requests: Vec<RaftCmdRequest>) -> Scene {
         let mut scene = Scene::new();
         let entries = entries(6, INIT + 1, requests);
@@ -103,7 +103,7 @@ impl Scene {
         batch.put_msg(Cf::Raft, keys::region_state_key(REGION), &state);
     }
 
-    /// Entries, the Raft state with (term, vote), and the last index, in one batch.
+    /// Writes `entries` and the Raft state, with this term and vote, in one batch.
     pub fn append(&mut self, store: u64, entries: &[Entry], (term, vote): (u64, u64)) {
         let mut batch = WriteBatch::new();
         put_entries(&mut batch, entries);
@@ -113,7 +113,7 @@ impl Scene {
         self.write(store, Db::Raft, batch);
     }
 
-    /// Applies what raftdb holds of `from..=to`, in one batch, which `spoil` may change.
+    /// Applies the entries `from..=to` from raftdb in one batch, which `spoil` may corrupt.
     pub fn apply_spoilt(&mut self, store: u64, from: u64, to: u64, spoil: impl FnOnce(&mut WriteBatch)) {
         let mut batch = WriteBatch::new();
         for index in from..=to {
@@ -141,7 +141,7 @@ impl Scene {
         self.checker.on_send(store, &message);
     }
 
-    /// A command is given to `store`.
+    /// Reports that `store` has received a command.
     pub fn command(&mut self, store: u64, request: &RaftCmdRequest) {
         let id = super::super::observe::stamped(request).unwrap();
         self.checker.on_command(store, id, request);
@@ -155,7 +155,7 @@ impl Scene {
         self.answer_with(store, id, responses);
     }
 
-    /// Answers a command with these responses.
+    /// Reports that `store` completes a command with these responses.
     pub fn answer_with(&mut self, store: u64, id: CommandId, responses: Vec<Response>) {
         let response = RaftCmdResponse { responses, ..RaftCmdResponse::default() };
         self.checker.on_answer(store, id, Ok(&CmdResult { response, snapshot: None }));
@@ -171,12 +171,12 @@ impl Scene {
         self.checker.on_answer(store, id, Err(Dropped));
     }
 
-    /// Answers a read with what the store holds, or with what `other` holds.
+    /// Responds to a read with a snapshot of the store's data, or of `other` if it is given.
     pub fn answer_snap(&mut self, store: u64, id: CommandId, other: Option<&MemEngine>) {
         self.answer_snap_of(store, id, other, 6);
     }
 
-    /// The same with a view that says this term.
+    /// Responds to a read with a snapshot that reports `term`.
     pub fn answer_snap_of(&mut self, store: u64, id: CommandId, other: Option<&MemEngine>, term: u64) {
         let place = self.checker.world.ghost.places.get(&id).map_or(0, |&(_, index)| index);
         let snapshot = other.map_or_else(|| self.engines[&store].kv.snapshot(), |engine| engine.snapshot());
@@ -187,7 +187,7 @@ impl Scene {
         self.checker.on_answer(store, id, Ok(&CmdResult { response, snapshot: Some(snapshot) }));
     }
 
-    /// Nothing is wrong so far.
+    /// Asserts that no rule has been violated so far.
     #[track_caller]
     pub fn fine(&self) {
         if let Some(violation) = self.checker.violation() {
@@ -195,7 +195,7 @@ impl Scene {
         }
     }
 
-    /// This rule has been broken, by this store.
+    /// Asserts that this store has violated this rule.
     #[track_caller]
     pub fn broken(&self, rule: &str, store: u64) {
         let violation = self.checker.violation().expect("nothing was noticed");
@@ -274,7 +274,7 @@ pub fn message(to: u64, term: u64, kind: MessageType) -> Message {
     Message { to: 10 + to, term, msg_type: kind as i32, ..Message::default() }
 }
 
-/// An engine that holds these pairs.
+/// Returns an engine that holds `pairs`.
 pub fn holding(pairs: &[(&str, &str)]) -> MemEngine {
     let engine = MemEngine::new();
     let mut batch = WriteBatch::new();

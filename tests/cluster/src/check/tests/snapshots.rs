@@ -1,4 +1,4 @@
-//! Snapshots: S10, S11, S3 after a crash in the middle.
+//! Tests of the rules on snapshots: S10, S11, and S3 after a crash during an installation.
 
 use ::kv::engine::{Cf, WriteBatch};
 use ::kv::raftstore::meta::keys;
@@ -8,7 +8,7 @@ use proto::raft_serverpb::{PeerState, RaftLocalState};
 use super::super::observe::{Db, FileEvent, SnapshotFile};
 use super::scene::{INIT, REGION, Scene, entries, message, put, put_apply, put_state};
 
-/// Stores 1 and 2 have applied up to 8; store 3 has only entry 6, applied.
+/// Returns a fixture in which stores 1 and 2 have applied up to entry 8, and store 3 only up to entry 6.
 fn behind() -> Scene {
     let log = entries(6, INIT + 1, vec![put(1, "k", "a"), put(2, "l", "b"), put(3, "k", "c")]);
     let mut scene = Scene::new();
@@ -25,7 +25,7 @@ fn behind() -> Scene {
     scene
 }
 
-/// Store 3 begins to install the snapshot at 8, in the order of the handout.
+/// Makes store 3 begin to install the snapshot at index 8, in the order that the chapter prescribes.
 fn begin(scene: &mut Scene) {
     let mut kv = WriteBatch::new();
     scene.put_region(&mut kv, PeerState::Applying);

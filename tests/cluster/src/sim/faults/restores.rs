@@ -1,9 +1,10 @@
-//! Directories that are lost, or restored from old copies: the scheduler's, a store's, or one of its databases.
+//! Directories that are lost, or restored from old copies: the scheduler's, a store's, or one of its
+//! databases.
 //!
-//! In runs with such faults, every store has a [`RestoreGuard`] and exchanges reports with the scheduler, as the
-//! server does. A store that its guard rejects stays down, and the scheduler replaces it. A store that the guard
-//! lets through is held to the usual checks, so nothing else is needed to notice a lost write. No hole is involved
-//! in any of this, and no graded test draws these faults.
+//! In runs with such faults, every store has a [`RestoreGuard`] and exchanges reports with the scheduler, as
+//! the server does. A store that its guard rejects stays down, and the scheduler replaces it. A store that
+//! the guard lets through is held to the usual checks, so nothing else is needed to notice a lost write. No
+//! hole is involved in any of this, and no graded test draws these faults.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

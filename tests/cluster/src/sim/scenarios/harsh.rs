@@ -88,8 +88,8 @@ pub fn draw_restores(test: &StoreTest, seed: u64, plan: &mut Plan) {
         0 => vec![RestoreFault::RebuildScheduler],
         _ => vec![RestoreFault::CopyScheduler, RestoreFault::RestoreScheduler],
     };
-    // The scheduler's faults come first. If it forgot a store's start before another store had a copy of that,
-    // nobody could tell that the store's older directory is outdated.
+    // The scheduler's faults come first. If it forgot a store's start before another store had a copy of
+    // that, nobody could tell that the store's older directory is outdated.
     let (faults, times) = match dice.below(3) {
         0 => (of_store, vec![times[0], times[2]]),
         1 => (of_scheduler, vec![times[0], times[2]]),

@@ -74,7 +74,8 @@ pub async fn run(mut desk: SharedDesk, act: TxnAct, notes: Notes) {
 }
 
 async fn transact(desk: &mut SharedDesk, act: TxnAct, notes: &Notes) -> kv::client::Result<u64> {
-    let note = |change: &dyn Fn(&mut Seen)| change(&mut notes.lock().expect("no panic poisons this lock").seen);
+    let note =
+        |change: &dyn Fn(&mut Seen)| change(&mut notes.lock().expect("no panic poisons this lock").seen);
     let mut txn = Transaction::begin(desk).await?;
     let start_ts = txn.start_ts();
     note(&|seen| seen.start_ts = start_ts);

@@ -1,4 +1,5 @@
-//! The process of a store: the real raftstore, storage layer and request handlers on a manual driver, with simulated disks.
+//! The process of a store: the real raftstore, storage layer and request handlers on a manual driver, with
+//! simulated disks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

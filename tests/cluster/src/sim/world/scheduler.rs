@@ -36,7 +36,8 @@ pub struct Scheduler {
 }
 
 impl Scheduler {
-    /// Creates the scheduler of a new cluster with `stores` stores. The first few of them have the first region.
+    /// Creates the scheduler of a new cluster with `stores` stores. The first few of them have the first
+    /// region.
     pub fn new(stores: u64, knobs: &RegionKnobs) -> Scheduler {
         Scheduler { core: call(|| Tested::new(Core::new(stores, knobs))), words: Slab::default(), draws: 0 }
     }

@@ -219,7 +219,8 @@ impl Core {
         self.restored_ms.is_none_or(|since_ms| self.cluster.check_informed(now_ms - since_ms).is_ok())
     }
 
-    /// Returns the time for timestamps. A restored scheduler is ahead of the clock, by the limits in the reports.
+    /// Returns the time for timestamps. A restored scheduler is ahead of the clock, by the limits in the
+    /// reports.
     fn time_ms(&mut self, now_ms: u64) -> u64 {
         let clock_ms = now_ms + self.made_up_ms;
         self.restored_ms.map_or(clock_ms, |since_ms| self.cluster.time_ms(clock_ms, now_ms - since_ms))

@@ -207,8 +207,9 @@ fn in_words(what: What<'_>) -> (EventKind, String, bool) {
         What::Start => (EventKind::Start, "starts".to_owned(), true),
         What::Crash { power: false, .. } => (EventKind::Crash, "crashes".to_owned(), true),
         What::Crash { raft, kv, .. } => {
-            let text =
-                format!("loses power: {raft} unsynced raftdb batches and {kv} unsynced kvdb batches are lost");
+            let text = format!(
+                "loses power: {raft} unsynced raftdb batches and {kv} unsynced kvdb batches are lost"
+            );
             (EventKind::Crash, text, true)
         }
         What::Send { number, message } => {
@@ -237,7 +238,9 @@ fn in_words(what: What<'_>) -> (EventKind, String, bool) {
         What::Fault(fault) => (EventKind::Fault, fault_in_words(fault), true),
         What::Mended(fault) => (EventKind::Fault, format!("fault ends: {}", fault_in_words(fault)), true),
         What::Resume => (EventKind::Fault, "resumes".to_owned(), true),
-        What::Transfer { to } => (EventKind::Client, format!("is asked to transfer leadership to n{to}"), true),
+        What::Transfer { to } => {
+            (EventKind::Client, format!("is asked to transfer leadership to n{to}"), true)
+        }
         What::Change { region, admin } => {
             (EventKind::Client, format!("is asked to change region {region}: {admin:?}"), true)
         }
@@ -252,7 +255,9 @@ fn told_event(event: &StoreEvent) -> String {
             let (role, leader) = (role_name(*role), peer_name(*leader_id));
             format!("{}is {role} in term {term} (leader: {leader})", of_region(*region_id))
         }
-        StoreEvent::PeerDestroyed { region_id, .. } => format!("{}has destroyed its peer", of_region(*region_id)),
+        StoreEvent::PeerDestroyed { region_id, .. } => {
+            format!("{}has destroyed its peer", of_region(*region_id))
+        }
         StoreEvent::ReplicaDiffers { region_id, index, .. } => {
             format!("{}differs from the majority at index {index}", of_region(*region_id))
         }
@@ -353,7 +358,9 @@ fn fault_in_words(fault: &Fault) -> String {
         StoreFault::DiskFailure { node, calls, .. } => {
             format!("a disk of n{node} will fail after {calls} more operations")
         }
-        StoreFault::DeafLeader { for_ms } => format!("all messages to the leader are dropped for {for_ms} ms"),
+        StoreFault::DeafLeader { for_ms } => {
+            format!("all messages to the leader are dropped for {for_ms} ms")
+        }
         StoreFault::Clog { node, for_ms } => format!("messages of n{node} are held back for {for_ms} ms"),
         StoreFault::Rival { for_ms, .. } => {
             format!("the link between the leader and one other store is cut for {for_ms} ms")

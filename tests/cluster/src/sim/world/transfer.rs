@@ -145,7 +145,9 @@ impl World<'_> {
 
     /// Aborts a transfer, and makes the receiver discard its partial file.
     fn drop_transfer(&mut self, number: usize, flying: &Flying) -> Result<(), Stop> {
-        self.at(flying.to, "discards a partly received snapshot", |running| drop(running.receiving.remove(&number)))?;
+        self.at(flying.to, "discards a partly received snapshot", |running| {
+            drop(running.receiving.remove(&number))
+        })?;
         self.fail_transfer(number, flying);
         Ok(())
     }

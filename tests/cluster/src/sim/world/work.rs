@@ -455,7 +455,9 @@ impl World<'_> {
 fn check_failure(i: usize, failed: bool, fatal: Option<&str>) -> Result<(), Stop> {
     let node = i as u64 + 1;
     let (rule, seen) = match fatal {
-        Some(reason) if !failed => (&laws::GOES_ON, format!("n{node} stopped although its disks work: {reason}")),
+        Some(reason) if !failed => {
+            (&laws::GOES_ON, format!("n{node} stopped although its disks work: {reason}"))
+        }
         None if failed => (&laws::STOPS, format!("n{node} kept running after its disk returned an error")),
         _ => return Ok(()),
     };

@@ -238,7 +238,12 @@ pub fn once<T: Evidence + Send + 'static>(ask: impl FnOnce(Box<dyn FnOnce(T) + S
         ask(Box::new(move |answer| lock(&kept).push(answer)));
         std::mem::take(&mut *lock(&answers))
     });
-    ensure!(ANSWERED, answers.len() == 1, "a call invoked its callback {} times instead of once", answers.len());
+    ensure!(
+        ANSWERED,
+        answers.len() == 1,
+        "a call invoked its callback {} times instead of once",
+        answers.len()
+    );
     Ok(answers.pop().expect("one answer"))
 }
 

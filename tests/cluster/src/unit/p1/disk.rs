@@ -31,9 +31,7 @@ fn open(path: &std::path::Path) -> Check<FjallEngine> {
 
 fn read(storage: &Tested<StandaloneStorage>) -> Check<Box<dyn Reader>> {
     let reader = once(|answer| reader::open(storage.inner(), answer))?;
-    reader
-        .map(Witnessed::boxed)
-        .map_err(|error| REOPENED.broken(format!("opening a reader failed: {error}")))
+    reader.map(Witnessed::boxed).map_err(|error| REOPENED.broken(format!("opening a reader failed: {error}")))
 }
 
 /// Writes, closes and reopens the same directory three times.

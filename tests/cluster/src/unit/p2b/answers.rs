@@ -149,7 +149,11 @@ fn check_answer(index: u64, case: &Case, ask: &Ask) -> Check {
         let error = error.unwrap_or_default();
         let named = errorpb::Error { message: String::new(), ..error.clone() };
         let right = named == expected && !error.message.is_empty() && response.responses.is_empty();
-        ensure!(FIELDS, right, "entry {place} should be rejected with a fully populated error; the client got {response:?}");
+        ensure!(
+            FIELDS,
+            right,
+            "entry {place} should be rejected with a fully populated error; the client got {response:?}"
+        );
         return Ok(());
     }
     ensure!(FIELDS, error.is_none(), "entry {place} should succeed; the client got {}", ask.describe());

@@ -122,7 +122,11 @@ fn large_commands_survive() -> Check {
         );
     }
     let applied = apply_state(&store.data()).applied_index;
-    ensure!(TOGETHER, applied == 8, "entries 6 to 8 are committed, but the applied index on disk is {applied}");
+    ensure!(
+        TOGETHER,
+        applied == 8,
+        "entries 6 to 8 are committed, but the applied index on disk is {applied}"
+    );
     Ok(())
 }
 
@@ -412,7 +416,11 @@ pub fn refused_command_changes_nothing() -> Check {
              is {found:?}"
         );
         let applied = apply_state(&store.data()).applied_index;
-        ensure!(ATOMIC, applied == 7, "entries 6 and 7 are committed, but the applied index on disk is {applied}");
+        ensure!(
+            ATOMIC,
+            applied == 7,
+            "entries 6 and 7 are committed, but the applied index on disk is {applied}"
+        );
     }
     Ok(())
 }

@@ -46,7 +46,12 @@ pub(super) fn reads_are_confirmed_in_turn() -> Check {
             two_answers(&store, &store.sends());
         } else {
             store.runs()?;
-            ensure!(BY_INDEX, first.succeeded(), "peer 102 has confirmed the read, but it got {}", first.describe());
+            ensure!(
+                BY_INDEX,
+                first.succeeded(),
+                "peer 102 has confirmed the read, but it got {}",
+                first.describe()
+            );
             let silent = second.answer().is_none();
             ensure!(
                 BY_INDEX,
@@ -57,7 +62,12 @@ pub(super) fn reads_are_confirmed_in_turn() -> Check {
         }
         store.replicates_to(&[TWO])?;
         for (n, read) in [(1, first), (2, second)] {
-            ensure!(BY_INDEX, read.succeeded(), "peer 102 has responded to all messages; read {n} got {}", read.describe());
+            ensure!(
+                BY_INDEX,
+                read.succeeded(),
+                "peer 102 has responded to all messages; read {n} got {}",
+                read.describe()
+            );
         }
     }
     Ok(())

@@ -27,9 +27,17 @@ pub(in crate::unit) fn refused(
         "the command should be rejected without being proposed, but the log grew from {before} to {last}"
     );
     let Some(response) = ask.response() else {
-        return Err(promise.broken(format!("the command should be rejected immediately; the client got {}", ask.describe())));
+        return Err(promise.broken(format!(
+            "the command should be rejected immediately; the client got {}",
+            ask.describe()
+        )));
     };
-    ensure!(promise, error_of(&response).is_some(), "the command should be rejected; the client got {}", describe(&response));
+    ensure!(
+        promise,
+        error_of(&response).is_some(),
+        "the command should be rejected; the client got {}",
+        describe(&response)
+    );
     Ok(response)
 }
 
@@ -278,12 +286,7 @@ pub fn each_command_waits_for_its_entry() -> Check {
     for (n, ask) in (1..=4).zip(asks) {
         let count = ask.response().map_or(0, |response| response.responses.len());
         let expected = if n % 2 == 0 { 1 } else { n };
-        ensure!(
-            ITS_OWN,
-            ask.succeeded(),
-            "command {n} of 4 in one round; the client got {}",
-            ask.describe()
-        );
+        ensure!(ITS_OWN, ask.succeeded(), "command {n} of 4 in one round; the client got {}", ask.describe());
         ensure!(ITS_OWN, count == expected, "command {n} has {expected} requests; {count} responses");
         let told =
             ask.response().and_then(|response| response.header).map_or(0, |header| header.current_term);

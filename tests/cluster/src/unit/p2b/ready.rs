@@ -172,7 +172,11 @@ pub fn nothing_leaves_between_the_halves() -> Check {
     let left = peer.left();
     let (sent, handed): (Vec<&String>, Vec<&String>) = left.iter().partition(|what| what.starts_with("sent"));
     ensure!(BOTH, !sent.is_empty(), "an append was received and written, but the peer sent no response");
-    ensure!(BOTH, !handed.is_empty(), "entries 6 to 8 are written and committed, but the peer sent none to the apply FSM");
+    ensure!(
+        BOTH,
+        !handed.is_empty(),
+        "entries 6 to 8 are written and committed, but the peer sent none to the apply FSM"
+    );
     Ok(())
 }
 

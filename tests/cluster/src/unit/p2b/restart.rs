@@ -151,8 +151,9 @@ pub fn failing_disk_silences_the_store() -> Check {
             );
             let late = asks.iter().find(|ask| ask.was_late());
             if let Some(late) = late {
-                return Err(FAIL_STOP
-                    .broken(format!("{db:?}'s disk failed; then a client got {}", late.describe())));
+                return Err(
+                    FAIL_STOP.broken(format!("{db:?}'s disk failed; then a client got {}", late.describe()))
+                );
             }
         }
     }

@@ -78,7 +78,11 @@ pub fn entries_and_hard_state_are_saved() -> Check {
     let reopened = desk.reopens(Tail::Lost, Tail::Lost)?;
     reopened.holds(&BOTH, &all, "after a power loss")?;
     let found = hard_state(&reopened.disks.raft.image());
-    ensure!(BOTH, found == state, "{state:?} was saved with 4 entries; after a power loss there is {found:?}");
+    ensure!(
+        BOTH,
+        found == state,
+        "{state:?} was saved with 4 entries; after a power loss there is {found:?}"
+    );
     Ok(())
 }
 

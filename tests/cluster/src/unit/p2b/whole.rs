@@ -32,7 +32,11 @@ pub fn confirmed_reads_are_served() -> Check {
         let reads = [store.is_asked(command(&[get("a")])), store.is_asked(command(&[snap()]))];
         store.runs()?;
         let silent = reads.iter().all(|read| read.answer().is_none());
-        ensure!(BY_INDEX, silent, "no follower has responded since the reads arrived, but a read already got a response");
+        ensure!(
+            BY_INDEX,
+            silent,
+            "no follower has responded since the reads arrived, but a read already got a response"
+        );
         store.replicates()?;
         let found = reads[0].response().and_then(|response| response.responses.into_iter().next());
         let found = found.and_then(|response| response.get).map(|get| get.value);
@@ -153,8 +157,12 @@ fn leaders_look_after_their_regions() -> Check {
         store.is_asked(command(&[put("b", "1")]));
         store.replicates()?;
         let bytes = store.status().map_or(0, |status| status.approximate_bytes);
-        ensure!(JOBS, bytes >= 1_000, "the region holds 1000 bytes and the split check has had time to run, but the size estimate is \
-             {bytes}");
+        ensure!(
+            JOBS,
+            bytes >= 1_000,
+            "the region holds 1000 bytes and the split check has had time to run, but the size estimate is \
+             {bytes}"
+        );
     }
     Ok(())
 }
@@ -305,7 +313,11 @@ pub fn a_region_takes_turns() -> Check {
     );
     store.runs()?;
     let applied = apply_state(&store.data()).applied_index;
-    ensure!(TURNS, applied == 9, "after the store has become idle, the applied index should be 9, but is {applied}");
+    ensure!(
+        TURNS,
+        applied == 9,
+        "after the store has become idle, the applied index should be 9, but is {applied}"
+    );
     Ok(())
 }
 

@@ -157,7 +157,11 @@ pub fn compact_log_truncates() -> Check {
     leader.runs()?;
     let told = ask.response().and_then(|response| response.header).map_or(0, |header| header.current_term);
     let term = leader.term();
-    ensure!(ANSWERED, told == term, "the peer is in term {term}, but the response to CompactLog carries term {told}");
+    ensure!(
+        ANSWERED,
+        told == term,
+        "the peer is in term {term}, but the response to CompactLog carries term {told}"
+    );
     let ask = leader.is_asked(compact_log(leader.last_index() + 10, term));
     leader.runs()?;
     let is_refused = ask.response().is_some() && !ask.succeeded();

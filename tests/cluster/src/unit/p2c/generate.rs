@@ -108,11 +108,18 @@ pub fn snapshots_are_made_in_turn() -> Check {
         let early = desk.snapshot();
         ensure!(IN_TURN, early.is_none(), "nothing is made yet; snapshot() returned {early:?}");
         let Some(task) = desk.started() else {
-            return Err(IN_TURN.broken(format!("after {} snapshots were returned, the next call started no task", index - 17)));
+            return Err(IN_TURN.broken(format!(
+                "after {} snapshots were returned, the next call started no task",
+                index - 17
+            )));
         };
         let snapshot = described(&region(3), index, 6);
         let heard = task.call(|task| task.notifier.try_send(snapshot.clone()).is_ok());
-        ensure!(IN_TURN, heard, "a snapshot at {index} was generated, but the storage has dropped the task's receiver");
+        ensure!(
+            IN_TURN,
+            heard,
+            "a snapshot at {index} was generated, but the storage has dropped the task's receiver"
+        );
         let given = desk.snapshot();
         ensure!(
             IN_TURN,
@@ -157,7 +164,9 @@ pub fn old_snapshot_is_not_sent() -> Check {
         let mut desk = peer()?;
         let nothing = desk.snapshot().is_none();
         let Some(task) = desk.started() else {
-            return Err(ONE.broken(format!("snapshot() started no task (it returned no snapshot: {nothing})")));
+            return Err(
+                ONE.broken(format!("snapshot() started no task (it returned no snapshot: {nothing})"))
+            );
         };
         // The receiver may already be dropped, which counts as rejecting the snapshot.
         task.call(|task| _ = task.notifier.try_send(snapshot));
@@ -254,7 +263,8 @@ impl Scene {
         let snapshot = message.snapshot.clone().unwrap_or_default();
         let at = snapshot.metadata.clone().unwrap_or_default();
         let Some((term, data)) = self.history.get(&at.index) else {
-            return Err(MOMENT.broken(format!("the snapshot has index {}, which was never the applied index", at.index)));
+            return Err(MOMENT
+                .broken(format!("the snapshot has index {}, which was never the applied index", at.index)));
         };
         ensure!(
             MOMENT,

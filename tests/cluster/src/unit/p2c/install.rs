@@ -217,12 +217,22 @@ pub fn peer_waits_for_its_data() -> Check {
     holds(&store, &WAITS, &expected, "a snapshot at 30, then entries 31 and 32")?;
     store.wakes()?;
     let status = store.status().map(|status| status.raft).unwrap_or_default();
-    ensure!(WAITS, status.applied == 32, "entry 32 is applied, but Raft's applied index is {}", status.applied);
+    ensure!(
+        WAITS,
+        status.applied == 32,
+        "entry 32 is applied, but Raft's applied index is {}",
+        status.applied
+    );
     let sent = store.sends();
     let answered = sent
         .iter()
         .any(|sent| sent.msg_type() == MessageType::MsgAppendResponse && !sent.reject && sent.index == 32);
-    ensure!(WAITS, answered, "the follower should acknowledge entry 32, but sent {}", msg::describe_all(&sent));
+    ensure!(
+        WAITS,
+        answered,
+        "the follower should acknowledge entry 32, but sent {}",
+        msg::describe_all(&sent)
+    );
     store.has_not_lied()
 }
 
@@ -351,7 +361,11 @@ fn damaged_state_stops_the_store() -> Check {
     store.disks.raft.sync().expect_err("this disk fails");
     story::note("raftdb's disk has failed, and the store has not noticed it yet".to_owned());
     store.runs()?;
-    ensure!(UNREADABLE, store.why_it_stopped().is_some(), "a snapshot arrived while raftdb was unreadable, but the store keeps running");
+    ensure!(
+        UNREADABLE,
+        store.why_it_stopped().is_some(),
+        "a snapshot arrived while raftdb was unreadable, but the store keeps running"
+    );
 
     let mut store = follower()?;
     snapshot().arrives(&store, 6);
@@ -362,7 +376,11 @@ fn damaged_state_stops_the_store() -> Check {
     story::note("the region's state in kvdb is corrupt".to_owned());
     store.runs()?;
     let stopped = store.why_it_stopped();
-    ensure!(UNREADABLE, stopped.is_some(), "the worker could not read the region's state, but the store keeps running");
+    ensure!(
+        UNREADABLE,
+        stopped.is_some(),
+        "the worker could not read the region's state, but the store keeps running"
+    );
     Ok(())
 }
 

@@ -52,7 +52,10 @@ fn hold(disks: &Disks, held: &Held) {
         kv.put_msg(Cf::Raft, keys::snapshot_raft_state_key(region_id), &copy);
     }
     let written = disks.raft.write(raft).and_then(|()| disks.kv.write(kv));
-    written.and_then(|()| disks.raft.sync()).and_then(|()| disks.kv.sync()).expect("this test injects no power loss here");
+    written
+        .and_then(|()| disks.raft.sync())
+        .and_then(|()| disks.kv.sync())
+        .expect("this test injects no power loss here");
 }
 
 /// Returns the first index, the last index and the number of a region's entries on disk.
@@ -100,7 +103,11 @@ pub fn forgotten_region_leaves_nothing() -> Check {
         [("raftdb", &before[0], disks.raft.image()), ("kvdb", &before[1], disks.kv.image())]
     {
         let left = of_region(&after, REGION);
-        ensure!(FORGOTTEN, left == 0, "region {REGION} was cleared, but {name} still holds {left} of its keys");
+        ensure!(
+            FORGOTTEN,
+            left == 0,
+            "region {REGION} was cleared, but {name} still holds {left} of its keys"
+        );
         let (had, has) = (all(before).len() - of_region(before, REGION), all(&after).len());
         ensure!(FORGOTTEN, had == has, "{name} held {had} keys of others, and now {has}: {:?}", all(&after));
     }
@@ -313,6 +320,10 @@ pub fn compaction_goes_on_behind_a_snapshot() -> Check {
         }
     }
     let count = deleted.len();
-    ensure!(BEGINS, count < 100, "8 entries after a snapshot at 5000 should be deleted, but {count} keys were");
+    ensure!(
+        BEGINS,
+        count < 100,
+        "8 entries after a snapshot at 5000 should be deleted, but {count} keys were"
+    );
     Ok(())
 }

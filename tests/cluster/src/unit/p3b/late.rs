@@ -59,7 +59,11 @@ pub(super) fn peer_that_is_here_already() -> Check {
         let what = format!("region {REGION} is split at m while peer {id} of region {NEW} already exists");
         let state = region_on(&store.data(), NEW).map(|(state, _)| state);
         let expected = is_born.then_some(PeerState::Normal);
-        ensure!(ALREADY, state == expected, "{what}: the new region's state in kvdb is {state:?}, not {expected:?}");
+        ensure!(
+            ALREADY,
+            state == expected,
+            "{what}: the new region's state in kvdb is {state:?}, not {expected:?}"
+        );
         let mut left = pairs(&[("a", "1"), ("p", "1")]);
         if !is_born {
             left.remove("p");
@@ -88,7 +92,11 @@ fn unreadable_past_stops_the_store() -> Check {
     store.disks.kv.write(damage).expect("no disk fault is injected here");
     store.is_sent(6, (INIT, 5), &[entry(6, 6, &split(&[("m", NEW)], 3, false))], 6);
     store.runs()?;
-    ensure!(UNREADABLE, store.why_it_stopped().is_some(), "the split creates region {NEW}, whose state is corrupt, but the store keeps running");
+    ensure!(
+        UNREADABLE,
+        store.why_it_stopped().is_some(),
+        "the split creates region {NEW}, whose state is corrupt, but the store keeps running"
+    );
     Ok(())
 }
 

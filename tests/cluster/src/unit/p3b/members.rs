@@ -62,11 +62,25 @@ pub fn change_has_an_entry_of_its_kind() -> Check {
         let change = ConfChange::decode(&last.data[..])
             .map_err(|error| ITS_KIND.broken(format!("the entry holds no ConfChange: {error}")))?;
         let named = (change.change_type(), change.node_id);
-        ensure!(ITS_KIND, named == (kind, peer.id), "the command is {kind:?} of peer {}, but the entry holds {named:?}", peer.id);
+        ensure!(
+            ITS_KIND,
+            named == (kind, peer.id),
+            "the command is {kind:?} of peer {}, but the entry holds {named:?}",
+            peer.id
+        );
         let inside = RaftCmdRequest::decode(&change.context[..]);
-        ensure!(ITS_KIND, inside == Ok(request), "the context of the ConfChange is {inside:?}, not the command");
+        ensure!(
+            ITS_KIND,
+            inside == Ok(request),
+            "the context of the ConfChange is {inside:?}, not the command"
+        );
         let early = ask.answer();
-        ensure!(ITS_KIND, early.is_none(), "no follower has the entry yet, but the client got {}", ask.describe());
+        ensure!(
+            ITS_KIND,
+            early.is_none(),
+            "no follower has the entry yet, but the client got {}",
+            ask.describe()
+        );
     }
     Ok(())
 }
@@ -136,7 +150,12 @@ fn a_leader_of_two_hands_over_first() -> Check {
     let mut store = Setup::new(2).serving()?;
     let ask = store.is_asked(change_peer(RemoveNode, Peer::voter(TWO, 2)));
     store.replicates()?;
-    ensure!(ANSWERED, ask.succeeded(), "the leader of two voters may remove the other one; the client got {}", ask.describe());
+    ensure!(
+        ANSWERED,
+        ask.succeeded(),
+        "the leader of two voters may remove the other one; the client got {}",
+        ask.describe()
+    );
     Ok(())
 }
 
@@ -175,7 +194,12 @@ fn most_must_keep_up() -> Check {
     let mut store = Setup::new(1).serving()?;
     let ask = store.is_asked(change_peer(AddNode, Peer::voter(TWO, 2)));
     store.runs()?;
-    ensure!(KEEPS_UP, ask.succeeded(), "the only peer {ME} should be able to add {TWO}; the client got {}", ask.describe());
+    ensure!(
+        KEEPS_UP,
+        ask.succeeded(),
+        "the only peer {ME} should be able to add {TWO}; the client got {}",
+        ask.describe()
+    );
     Ok(())
 }
 
@@ -237,7 +261,11 @@ pub fn everybody_knows_the_new_region() -> Check {
     store.replicates()?;
     let answer = ask.response().and_then(|response| response.admin_response);
     let kind = answer.as_ref().map(AdminResponse::cmd_type);
-    ensure!(KNOWN, kind == Some(AdminCmdType::ChangePeer), "the admin response has type {kind:?}, not ChangePeer");
+    ensure!(
+        KNOWN,
+        kind == Some(AdminCmdType::ChangePeer),
+        "the admin response has type {kind:?}, not ChangePeer"
+    );
     let told = answer.and_then(|answer| answer.change_peer).and_then(|change| change.region);
     is_with_four("the response holds", told)?;
     let safe = region_on(&store.disks.kv.safe_image(), REGION);
@@ -323,10 +351,20 @@ pub fn removed_members_do_not_count() -> Check {
     let removal = store.is_asked(change_peer(RemoveNode, FOUR));
     store.ticks(3)?;
     store.replicates()?;
-    ensure!(COUNTED, removal.succeeded(), "removing peer 104 should succeed; the client got {}", removal.describe());
+    ensure!(
+        COUNTED,
+        removal.succeeded(),
+        "removing peer 104 should succeed; the client got {}",
+        removal.describe()
+    );
     let second = store.is_asked(command(&[put("a", "2")]));
     store.replicates_to(&[TWO])?;
-    ensure!(COUNTED, second.succeeded(), "two of three members hold the entry; the client got {}", second.describe());
+    ensure!(
+        COUNTED,
+        second.succeeded(),
+        "two of three members hold the entry; the client got {}",
+        second.describe()
+    );
     Ok(())
 }
 
@@ -392,7 +430,12 @@ const GONE: Promise = Promise::new(
 fn is_gone(store: &Store, when: &str) -> Check {
     let state = region_on(&store.data(), REGION).map(|(state, _)| state);
     ensure!(GONE, state == Some(PeerState::Tombstone), "{when}, the region's state in kvdb is {state:?}");
-    ensure!(GONE, store.regions().is_empty(), "{when}, the store still has peers of the regions {:?}", store.regions());
+    ensure!(
+        GONE,
+        store.regions().is_empty(),
+        "{when}, the store still has peers of the regions {:?}",
+        store.regions()
+    );
     let (log, data) = (log(&store.disks.raft.image()), data(&store.data(), Cf::Default));
     ensure!(GONE, log.is_empty(), "{when}, raftdb still holds {} entries", log.len());
     ensure!(GONE, data.is_empty(), "{when}, kvdb still holds the keys {:?}", data.keys());
@@ -457,6 +500,10 @@ pub fn new_members_are_asked_for_votes() -> Check {
     store.ticks(40)?;
     let asked: Vec<u64> =
         store.posts().into_iter().filter_map(|sent| sent.to_peer).map(|peer| peer.id).collect();
-    ensure!(COUNTED, asked.contains(&FOUR.id), "peer 104 is a member, but votes were requested only from {asked:?}");
+    ensure!(
+        COUNTED,
+        asked.contains(&FOUR.id),
+        "peer 104 is a member, but votes were requested only from {asked:?}"
+    );
     Ok(())
 }

@@ -128,8 +128,9 @@ fn all_of_four_serve() -> Check {
     for (id, key) in [(REGION, "a"), (NEW, "h"), (NEW + 1, "p"), (NEW + 2, "z")] {
         let found = region_on(&store.data(), id);
         let Some((PeerState::Normal, region)) = found else {
-            return Err(SERVE
-                .broken(format!("the region was split at g, m and t, but the state of region {id} in kvdb is {found:?}")));
+            return Err(SERVE.broken(format!(
+                "the region was split at g, m and t, but the state of region {id} in kvdb is {found:?}"
+            )));
         };
         let write = asks(&mut store, &region, command(&[put(key, "2")]))?;
         ensure!(
@@ -175,9 +176,11 @@ const EPOCH: Promise = Promise::new(
 
 /// Proposes a split and, in the same round, a write to either half or a snapshot read.
 pub fn commands_behind_a_split_are_refused() -> Check {
-    for (what, request) in
-        [("a was put", put("a", "late")), ("p was put", put("p", "late")), ("a snapshot was requested", snap())]
-    {
+    for (what, request) in [
+        ("a was put", put("a", "late")),
+        ("p was put", put("p", "late")),
+        ("a snapshot was requested", snap()),
+    ] {
         let mut store = alone()?;
         store.is_asked(split(&[("m", NEW)], 1, false));
         let late = store.is_asked(command(&[request]));
@@ -369,7 +372,11 @@ pub fn power_cut_anywhere_in_a_split() -> Check {
             let mut reborn = store.reborn(raft, kv)?;
             reborn.ticks(2)?;
             let stopped = reborn.why_it_stopped();
-            ensure!(ANYWHERE, stopped.is_none(), "{when}: the store stops right after the restart: {stopped:?}");
+            ensure!(
+                ANYWHERE,
+                stopped.is_none(),
+                "{when}: the store stops right after the restart: {stopped:?}"
+            );
             goes_on(&mut reborn, &when, was_answered)?;
         }
     }
@@ -384,7 +391,11 @@ fn goes_on(store: &mut Store, when: &str, was_split: bool) -> Check {
     let ends = regions.last().is_some_and(|last| last.end_key.is_empty());
     let fits =
         regions.windows(2).all(|pair| pair[0].end_key == pair[1].start_key && !pair[0].end_key.is_empty());
-    ensure!(ANYWHERE, begins && ends && fits, "{when}: the regions on disk do not cover every key exactly once: {told:?}");
+    ensure!(
+        ANYWHERE,
+        begins && ends && fits,
+        "{when}: the regions on disk do not cover every key exactly once: {told:?}"
+    );
     ensure!(
         ANYWHERE,
         regions.len() == 2 || !was_split,

@@ -41,13 +41,28 @@ pub fn removed_peer_is_told() -> Check {
         store.receives(store.envelope(vote));
         store.runs()?;
         let is_led = store.role() == Some(Role::Leader) && store.term() == term;
-        ensure!(TOLD, is_led, "the peer was leader in term {term}, but is now {:?} in term {}", store.role(), store.term());
+        ensure!(
+            TOLD,
+            is_led,
+            "the peer was leader in term {term}, but is now {:?} in term {}",
+            store.role(),
+            store.term()
+        );
         let sent = store.posts();
         let told = sent.iter().find(|sent| sent.is_tombstone);
         let to = told.and_then(|told| told.to_peer).map(|peer| (peer.id, peer.store_id));
-        ensure!(TOLD, to == Some((THREE, 3)), "the tombstone message should go to (peer, store) ({THREE}, 3); found {to:?}");
+        ensure!(
+            TOLD,
+            to == Some((THREE, 3)),
+            "the tombstone message should go to (peer, store) ({THREE}, 3); found {to:?}"
+        );
         let epoch = told.and_then(|told| told.region_epoch).unwrap_or_default();
-        ensure!(TOLD, epoch.conf_ver == 2, "the tombstone message should carry conf_ver 2, but carries {}", epoch.conf_ver);
+        ensure!(
+            TOLD,
+            epoch.conf_ver == 2,
+            "the tombstone message should carry conf_ver 2, but carries {}",
+            epoch.conf_ver
+        );
     }
     followers_tell_as_well()
 }
@@ -68,7 +83,11 @@ fn followers_tell_as_well() -> Check {
     store.runs()?;
     let told =
         store.posts().iter().any(|sent| sent.is_tombstone && sent.to_peer == Some(Peer::voter(THREE, 3)));
-    ensure!(TOLD, told, "the removed peer {THREE} asked a follower for its vote, and got no tombstone message");
+    ensure!(
+        TOLD,
+        told,
+        "the removed peer {THREE} asked a follower for its vote, and got no tombstone message"
+    );
     Ok(())
 }
 
@@ -110,7 +129,9 @@ const NEWER: Promise = Promise::new(
 pub fn old_news_ends_nobody() -> Check {
     for (conf_ver, ends) in [(0, false), (1, false), (2, true), (9, true)] {
         let mut store = Setup::new(3).follower()?;
-        story::note(format!("peer {ME} has conf_ver 1, and receives a tombstone message with conf_ver {conf_ver}"));
+        story::note(format!(
+            "peer {ME} has conf_ver 1, and receives a tombstone message with conf_ver {conf_ver}"
+        ));
         let word = store.envelope(msg::heartbeat(TWO, ME, 6, 5));
         let word = RaftMessage { is_tombstone: true, message: None, region_epoch: members(conf_ver), ..word };
         store.receives(word);
@@ -140,7 +161,12 @@ pub fn old_news_ends_nobody() -> Check {
         ..word
     });
     store.runs()?;
-    ensure!(NEWER, store.regions().is_empty(), "the peer should be destroyed, but the store has peers of the regions {:?}", store.regions());
+    ensure!(
+        NEWER,
+        store.regions().is_empty(),
+        "the peer should be destroyed, but the store has peers of the regions {:?}",
+        store.regions()
+    );
     Ok(())
 }
 
@@ -167,9 +193,7 @@ pub fn later_peer_takes_the_place() -> Check {
     let now = store.status().map(|status| status.peer.id);
     ensure!(LATER, now == Some(201), "the region's peer here is {now:?}, and should be 201");
     store.sends();
-    story::note(format!(
-        "peer {TWO}, as the leader of term 50, sends a message to the destroyed peer {ME}"
-    ));
+    story::note(format!("peer {TWO}, as the leader of term 50, sends a message to the destroyed peer {ME}"));
     store.receives(store.envelope(msg::heartbeat(TWO, ME, 50, 0)));
     store.runs()?;
     ensure!(
@@ -184,7 +208,11 @@ pub fn later_peer_takes_the_place() -> Check {
     store.receives(RaftMessage { to_peer: Some(Peer::voter(ME, 1)), ..told });
     store.runs()?;
     let now = store.status().map(|status| status.peer.id);
-    ensure!(LATER, now == Some(201), "peer 201 accepted a tombstone message for the old peer: the region's peer here is {now:?}");
+    ensure!(
+        LATER,
+        now == Some(201),
+        "peer 201 accepted a tombstone message for the old peer: the region's peer here is {now:?}"
+    );
     for _ in 0..2 {
         story::note(format!("peer {TWO} sends a message to peer 301 on this store"));
         store.receives(first_words(&store, 301));
@@ -200,7 +228,11 @@ pub fn later_peer_takes_the_place() -> Check {
         store.receives(RaftMessage { message: None, is_tombstone: true, region_epoch: members(5), ..word });
         store.runs()?;
     }
-    ensure!(LATER, store.status().is_none(), "peer 301 was not destroyed: the message for peer 201 must not affect how it treats its own");
+    ensure!(
+        LATER,
+        store.status().is_none(),
+        "peer 301 was not destroyed: the message for peer 201 must not affect how it treats its own"
+    );
     Ok(())
 }
 
@@ -271,7 +303,9 @@ pub fn late_words_revive_nobody() -> Check {
         }
         store.runs()?;
         for (id, conf_ver, comes) in [(ME, since - 1, false), (ME, since, false), (201, next, true)] {
-            story::note(format!("peer {TWO} sends a message with conf_ver {conf_ver} to peer {id} on this store"));
+            story::note(format!(
+                "peer {TWO} sends a message with conf_ver {conf_ver} to peer {id} on this store"
+            ));
             let to = Some(Peer::voter(id, 1));
             let first_words = store.envelope(msg::heartbeat(TWO, id, 6, 0));
             store.receives(RaftMessage { to_peer: to, region_epoch: members(conf_ver), ..first_words });

@@ -71,7 +71,11 @@ pub fn members_by_the_table() -> Check {
         );
     }
     let left = call(|| changed_region(&region(&[A, C]), ChangePeer { change_type: RemoveNode, peer: C }));
-    ensure!(CHANGED, left.is_ok_and(|left| left.peers == [A]), "removing a learner from a region with one voter should leave that voter");
+    ensure!(
+        CHANGED,
+        left.is_ok_and(|left| left.peers == [A]),
+        "removing a learner from a region with one voter should leave that voter"
+    );
     Ok(())
 }
 
@@ -103,7 +107,9 @@ pub fn impossible_changes_by_the_table() -> Check {
         story::note(format!("{what}: {change_type:?} {}@{}", peer.id, peer.store_id));
         match call(|| changed_region(&region(&before), ChangePeer { change_type, peer })) {
             Err(Error::Invalid(_)) => {}
-            Err(other) => return Err(IMPOSSIBLE.broken(format!("{what}: expected Error::Invalid, but got: {other}"))),
+            Err(other) => {
+                return Err(IMPOSSIBLE.broken(format!("{what}: expected Error::Invalid, but got: {other}")));
+            }
             Ok(changed) => {
                 let told = describe_region(&changed);
                 return Err(IMPOSSIBLE.broken(format!("{what}, but the change is accepted: {told}")));
@@ -190,7 +196,8 @@ pub fn impossible_splits_by_the_table() -> Check {
         story::note(what.to_owned());
         match call(|| split_region(&region(&[A, B, C]), &Split { cuts, right_derive: false })) {
             Err(error) => Ok(error),
-            Ok(parts) => Err(NO_SPLIT.broken(format!("{what}; the split should be rejected, but yields {} parts", parts.len()))),
+            Ok(parts) => Err(NO_SPLIT
+                .broken(format!("{what}; the split should be rejected, but yields {} parts", parts.len()))),
         }
     };
     for key in ["a", "b", "y", "z"] {

@@ -24,12 +24,7 @@ pub fn transfer_is_no_entry() -> Check {
     let last = store.last_index();
     let ask = store.is_asked(transfer_leader(region(3).peers[1]));
     store.runs()?;
-    ensure!(
-        NO_ENTRY,
-        store.last_index() == last,
-        "the log grew from {last} to {}",
-        store.last_index()
-    );
+    ensure!(NO_ENTRY, store.last_index() == last, "the log grew from {last} to {}", store.last_index());
     let answer = ask.response();
     let term = answer.as_ref().and_then(|answer| answer.header.as_ref()).map(|header| header.current_term);
     ensure!(NO_ENTRY, term == Some(6), "the leader is in term 6, but the response carries term {term:?}");

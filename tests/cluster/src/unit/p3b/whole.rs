@@ -60,7 +60,12 @@ pub fn leaders_can_be_removed() -> Check {
         stores.until(&GOES, &what, |stores| is_gone(stores, leader))?;
         stores.serves(&GOES, REGION, &command(&[put("a", &left.to_string())]))?;
         let now = stores.region(REGION)?;
-        ensure!(GOES, now.peers.len() == left, "{left} peers should be left, but the region is {}", describe_region(&now));
+        ensure!(
+            GOES,
+            now.peers.len() == left,
+            "{left} peers should be left, but the region is {}",
+            describe_region(&now)
+        );
     }
     Ok(())
 }
@@ -104,12 +109,16 @@ pub fn later_peer_comes_to_the_same_store() -> Check {
         stores.serves(&REPLACED, REGION, &change_peer(RemoveNode, old))?;
         stores.serves(&REPLACED, REGION, &change_peer(AddNode, new))?;
         stores.cut.clear();
-        stores.until(&REPLACED, &format!("peer {id} to be created on store {away} and receive the data"), |stores| {
-            let status = stores.at(away).status_of(REGION);
-            let is_there =
-                status.is_some_and(|status| status.peer.id == id && !status.region.peers.is_empty());
-            is_there && stores.holds(away, "a").is_some()
-        })?;
+        stores.until(
+            &REPLACED,
+            &format!("peer {id} to be created on store {away} and receive the data"),
+            |stores| {
+                let status = stores.at(away).status_of(REGION);
+                let is_there =
+                    status.is_some_and(|status| status.peer.id == id && !status.region.peers.is_empty());
+                is_there && stores.holds(away, "a").is_some()
+            },
+        )?;
         old = new;
     }
     Ok(())
@@ -130,7 +139,11 @@ pub fn split_region_is_led_at_once() -> Check {
     stores.serves(&LED, REGION, &split(&[("m", NEW)], 3, false))?;
     stores.ticks(5)?;
     let led = stores.leader_of(NEW);
-    ensure!(LED, led == Some(leader), "store {leader} leads region {REGION} and should also lead region {NEW}, but its leader is {led:?}");
+    ensure!(
+        LED,
+        led == Some(leader),
+        "store {leader} leads region {REGION} and should also lead region {NEW}, but its leader is {led:?}"
+    );
     let on_disk = |id| region_on(&stores.at(id).data(), NEW).map(|(_, region)| describe_region(&region));
     let known = [1, 2, 3].map(on_disk);
     let agree = known[0].is_some() && known.iter().all(|region| *region == known[0]);

@@ -56,8 +56,12 @@ pub fn data_counts_and_not_regions() -> Check {
     }
     let found = town.next_move();
     let right = matches!(found, Some((_, 1 | 2, 3)));
-    ensure!(BYTES, right, "store 3 holds 12 MiB in six regions, the others 180 MiB in three; the move (region, from, to) is \
-         {found:?}");
+    ensure!(
+        BYTES,
+        right,
+        "store 3 holds 12 MiB in six regions, the others 180 MiB in three; the move (region, from, to) is \
+         {found:?}"
+    );
     let mut town = Town::new(5).with(&[1, 2], 90).with(&[1, 2], 90);
     for _ in 0..14 {
         town = town.with(&[3, 4], 10);
@@ -87,13 +91,22 @@ pub fn nothing_moves_to_and_fro() -> Check {
             town = town.with(&[3], own);
         }
         let found = town.next_move();
-        let what = format!("stores 1 and 2 each hold 90 MiB in regions of 30 MiB, and store 3 holds {own} MiB");
+        let what =
+            format!("stores 1 and 2 each hold 90 MiB in regions of 30 MiB, and store 3 holds {own} MiB");
         ensure!(HELPS, found.is_some() == moves, "{what}; the move is {found:?}");
     }
     let found = Town::new(3).with(&[1, 2], 30).next_move();
-    ensure!(HELPS, found.is_none(), "moving the only region (30 MiB) to an empty store gains nothing, but the move is {found:?}");
+    ensure!(
+        HELPS,
+        found.is_none(),
+        "moving the only region (30 MiB) to an empty store gains nothing, but the move is {found:?}"
+    );
     let found = Town::new(3).with(&[1, 2], 0).next_move();
-    ensure!(HELPS, found.is_none(), "moving the only region (empty) to an empty store gains nothing, but the move is {found:?}");
+    ensure!(
+        HELPS,
+        found.is_none(),
+        "moving the only region (empty) to an empty store gains nothing, but the move is {found:?}"
+    );
     Ok(())
 }
 
@@ -126,11 +139,19 @@ pub fn stores_in_trouble_get_nothing() -> Check {
     for trouble in [Trouble::Leaves, Trouble::Silent, Trouble::Busy, Trouble::Full] {
         let town = |stores| Town::new(stores).with(&[1, 2], 30).with(&[1, 2], 30).with(&[1, 2], 30);
         let found = town(3).in_trouble(3, trouble).next_move();
-        ensure!(ABLE, found.is_none(), "store 3 is unhealthy ({trouble:?}), but the move (region, from, to) is {found:?}");
+        ensure!(
+            ABLE,
+            found.is_none(),
+            "store 3 is unhealthy ({trouble:?}), but the move (region, from, to) is {found:?}"
+        );
         let found = town(4).in_trouble(3, trouble).next_move();
         let right = matches!(found, Some((_, _, 4)));
-        ensure!(ABLE, right, "store 3 is unhealthy ({trouble:?}) and store 4 is healthy, but the move (region, from, to) is \
-             {found:?}");
+        ensure!(
+            ABLE,
+            right,
+            "store 3 is unhealthy ({trouble:?}) and store 4 is healthy, but the move (region, from, to) is \
+             {found:?}"
+        );
     }
     for (mut town, what) in [
         (Town::new(3), "all stores are empty"),
@@ -222,11 +243,7 @@ fn check_moves(mut town: Town, regions: u64, most: usize, homes: fn(u64) -> [u64
     let what = format!("{regions} regions are on stores such as {:?}, and other stores hold less", homes(0));
     ensure!(PLANNED, !moves.is_empty(), "{what}, and nothing moves");
     let is_fine = moves.values().all(|count| *count <= most);
-    ensure!(
-        PLANNED,
-        is_fine,
-        "{what}; too many moves run at once; the moves per store are {moves:?}"
-    );
+    ensure!(PLANNED, is_fine, "{what}; too many moves run at once; the moves per store are {moves:?}");
     Ok(())
 }
 
@@ -240,7 +257,9 @@ const SAFE: Promise = Promise::new(
 pub fn the_new_peer_comes_first() -> Check {
     let mut town = Town::new(3).with(&[1, 2], 30).with(&[1, 2], 30);
     let Some(mut operator) = town.propose() else {
-        return Err(SAFE.broken("stores 1 and 2 hold all regions and store 3 is empty, but nothing moves".to_owned()));
+        return Err(
+            SAFE.broken("stores 1 and 2 hold all regions and store 3 is empty, but nothing moves".to_owned())
+        );
     };
     let info = town.known(operator.call(|operator| operator.region_id)).unwrap_or_default();
     let first = operator.call_mut(|operator| operator.advance(&info, &|_| true));
@@ -273,12 +292,9 @@ const SICK: Promise = Promise::new(
 /// Makes every region on the full stores unhealthy, each in a different way.
 pub fn regions_in_trouble_stay() -> Check {
     let mut town = Town::new(3);
-    for (number, change) in [
-        (1, "no leader"),
-        (2, "a peer is pending"),
-        (3, "a peer is down"),
-        (4, "a peer is missing"),
-    ] {
+    for (number, change) in
+        [(1, "no leader"), (2, "a peer is pending"), (3, "a peer is down"), (4, "a peer is missing")]
+    {
         let mut info = region(number, &[1, 2], 30);
         match number {
             1 => info.leader = None,

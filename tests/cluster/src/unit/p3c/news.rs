@@ -146,7 +146,11 @@ pub fn keys_that_others_hold_are_not_taken() -> Check {
         (told(9, ("e", "f"), (5, 1), 7), false, "region 2 has version 5, and holds its keys"),
         (told(9, ("e", "f"), (6, 1), 7), true, "it is newer than region 2"),
         (told(9, ("a", "e"), (4, 1), 7), false, "it is newer than region 1, and older than region 2"),
-        (told(9, ("a", "d"), (4, 1), 7), true, "it shares no key with region 2, because end keys are exclusive"),
+        (
+            told(9, ("a", "d"), (4, 1), 7),
+            true,
+            "it shares no key with region 2, because end keys are exclusive",
+        ),
         (told(1, ("", "e"), (4, 1), 7), false, "it overlaps region 2, which is newer"),
         (told(1, ("", "e"), (6, 1), 7), true, "region 1 has grown"),
         (told(4, ("s", ""), (5, 1), 7), false, "region 3 has version 5, and holds s"),
@@ -155,7 +159,11 @@ pub fn keys_that_others_hold_are_not_taken() -> Check {
     ] {
         let believed = is_believed(&regions, &info);
         let what = describe_region(&info.region);
-        ensure!(OTHERS, believed == is_new, "the heartbeat for {what} was handled wrongly (accepted: {believed}): {why}");
+        ensure!(
+            OTHERS,
+            believed == is_new,
+            "the heartbeat for {what} was handled wrongly (accepted: {believed}): {why}"
+        );
     }
     Ok(())
 }

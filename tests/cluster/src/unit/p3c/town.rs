@@ -136,7 +136,9 @@ impl Town {
             (region, place(false), place(true))
         });
         story::note(match found {
-            Some((region, from, to)) => format!("the balancer moves region {region} from store {from} to store {to}"),
+            Some((region, from, to)) => {
+                format!("the balancer moves region {region} from store {from} to store {to}")
+            }
             None => "the balancer moves nothing".to_owned(),
         });
         found

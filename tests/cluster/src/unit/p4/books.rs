@@ -198,7 +198,9 @@ fn describe(cf: Cf, key: &[u8], value: &[u8]) -> Option<String> {
 /// # Errors
 /// A violation of `promise`, if the command failed.
 pub fn done<T>(promise: &Promise, what: &str, answer: kv::txn::Result<T>) -> Check<T> {
-    answer.map_err(|error| promise.broken(format!("{what}; this should succeed, but fails with: {}", words(&error))))
+    answer.map_err(|error| {
+        promise.broken(format!("{what}; this should succeed, but fails with: {}", words(&error)))
+    })
 }
 
 /// Returns the `KeyError` of a command that must be rejected.

@@ -103,7 +103,11 @@ fn check_refused(rows: &[Row]) -> Check<KeyError> {
 pub fn commit_needs_a_lock() -> Check {
     let a = lock("a", 5, Kind::Put, "new");
     let told = check_refused(&[a.clone(), rollback("b", 5)])?;
-    ensure!(NO_LOCK, !told.abort.is_empty(), "the transaction was rolled back on b, so the error should set `abort`; it is {told:?}");
+    ensure!(
+        NO_LOCK,
+        !told.abort.is_empty(),
+        "the transaction was rolled back on b, so the error should set `abort`; it is {told:?}"
+    );
     for other in [
         None,
         Some(lock("b", 7, Kind::Put, "theirs")),
@@ -113,7 +117,11 @@ pub fn commit_needs_a_lock() -> Check {
     ] {
         let rows: Vec<Row> = other.into_iter().chain([a.clone()]).collect();
         let told = check_refused(&rows)?;
-        ensure!(NO_LOCK, !told.retryable.is_empty(), "the transaction has no lock on b, so the error should set `retryable`; it is {told:?}");
+        ensure!(
+            NO_LOCK,
+            !told.retryable.is_empty(),
+            "the transaction has no lock on b, so the error should set `retryable`; it is {told:?}"
+        );
     }
     Ok(())
 }

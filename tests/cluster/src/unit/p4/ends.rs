@@ -144,7 +144,9 @@ pub fn locks_go_as_the_primary_has_decided() -> Check {
     ];
     let rolled_back = ["a", "b", "c", "h"].map(|key| rollback(key, 5));
     for (commit_ts, ends) in [(9, &committed[..]), (0, &rolled_back[..])] {
-        let what = format!("the locks of transaction 5 are resolved with commit timestamp {commit_ts} (0 means rollback)");
+        let what = format!(
+            "the locks of transaction 5 are resolved with commit timestamp {commit_ts} (0 means rollback)"
+        );
         story::note(what.clone());
         let rows: Vec<Row> = others.iter().chain(&own).cloned().collect();
         let keys = ["g", "a", "d", "b", "e", "f", "c", "h"].map(Bytes::from);

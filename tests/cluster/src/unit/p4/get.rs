@@ -56,7 +56,11 @@ pub fn get_waits_for_earlier_locks() -> Check {
                 txn_size: 0,
                 lock_type: if kind == Kind::Put { Op::Put } else { Op::Del }.into(),
             };
-            ensure!(WAITS, told.as_ref() == Some(&expected), "{what}; the error describes the lock as {told:?}");
+            ensure!(
+                WAITS,
+                told.as_ref() == Some(&expected),
+                "{what}; the error describes the lock as {told:?}"
+            );
         }
         let found = done(&WAITS, "k is read at 19", books.read(|reader| commands::get(reader, b"k", 19)))?;
         ensure!(

@@ -164,7 +164,11 @@ pub fn current_write_by_the_table() -> Check {
         let found = books.read(|reader| reader.current_write(b"k", start_ts));
         let right =
             found.as_ref().is_ok_and(|found| found.as_ref().map(|(ts, write)| (*ts, write.kind)) == expected);
-        ensure!(CURRENT, right, "the record (timestamp, kind) of transaction {start_ts} should be {expected:?}; found {found:?}");
+        ensure!(
+            CURRENT,
+            right,
+            "the record (timestamp, kind) of transaction {start_ts} should be {expected:?}; found {found:?}"
+        );
     }
     Ok(())
 }

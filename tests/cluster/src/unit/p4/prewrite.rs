@@ -128,11 +128,7 @@ pub fn prewrite_respects_foreign_locks() -> Check {
         let rows = [lock("a", theirs, Kind::Put, "theirs")];
         let told = check_refused(&FOREIGN, &rows, 5, &[(op, "a", "ours")])?;
         let named = told.locked.as_ref().is_some_and(|lock| lock.lock_version == theirs && lock.key == "a");
-        ensure!(
-            FOREIGN,
-            named,
-            "{op:?}: a is locked by transaction {theirs}; the error is {told:?}"
-        );
+        ensure!(FOREIGN, named, "{op:?}: a is locked by transaction {theirs}; the error is {told:?}");
     }
     Ok(())
 }

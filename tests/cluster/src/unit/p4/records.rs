@@ -52,11 +52,7 @@ pub fn values_stand_at_the_start() -> Check {
     let others = [long_value("a", 3, &long('x')), long_value("b", 5, &long('y'))];
     let ((), after) = Books::of(&others).after(5, |txn| txn.put_value(b"a", long('z').into()));
     let [x, y] = others.clone();
-    after.check(
-        &VALUES,
-        "transaction 5 has put a value for a",
-        &[x, y, long_value("a", 5, &long('z'))],
-    )?;
+    after.check(&VALUES, "transaction 5 has put a value for a", &[x, y, long_value("a", 5, &long('z'))])?;
     let ((), after) = after.after(5, |txn| txn.delete_value(b"a"));
     after.check(&VALUES, "transaction 5 has deleted its value again", &others)
 }

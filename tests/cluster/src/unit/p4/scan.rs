@@ -33,7 +33,11 @@ fn scan(
             Err(Error::Key(error)) => {
                 let lock = error.locked.unwrap_or_default();
                 let told = (&*lock.primary_lock, lock.lock_ttl);
-                ensure!(promise, told == (b"a", TTL_MS), "{what} reports a lock with the wrong primary key or TTL: {lock:?}");
+                ensure!(
+                    promise,
+                    told == (b"a", TTL_MS),
+                    "{what} reports a lock with the wrong primary key or TTL: {lock:?}"
+                );
                 (show(&lock.key), Err(lock.lock_version))
             }
             Err(error) => return Err(failed(error)),

@@ -102,7 +102,11 @@ pub fn living_transactions_are_left_alone() -> Check {
         [(&rows, at_ms(BEGAN_MS - 500), TTL_MS), (&endless, at_ms(1 << 40), u64::MAX)]
     {
         let (answer, after) = ask_at(&ALIVE, rows, start_ts, current_ts)?;
-        ensure!(ALIVE, answer.lock_ttl == ttl_ms, "the lock is alive with a TTL of {ttl_ms} ms, but the response is {answer:?}");
+        ensure!(
+            ALIVE,
+            answer.lock_ttl == ttl_ms,
+            "the lock is alive with a TTL of {ttl_ms} ms, but the response is {answer:?}"
+        );
         after.check(&ALIVE, "the transaction is alive", rows)?;
     }
     nobody_ends_what_may_begin()
@@ -121,11 +125,7 @@ fn nobody_ends_what_may_begin() -> Check {
         let (answer, after) = Books::of(&rows).run(start_ts, |txn| commands::check_txn_status(txn, &request));
         let told = refused(&ALIVE, what, answer)?;
         let is_named = |told: &TxnNotFound| told.start_ts == start_ts && told.primary_key == "a";
-        ensure!(
-            ALIVE,
-            told.txn_not_found.as_ref().is_some_and(is_named),
-            "{what}; the error is {told:?}"
-        );
+        ensure!(ALIVE, told.txn_not_found.as_ref().is_some_and(is_named), "{what}; the error is {told:?}");
         after.check(&ALIVE, what, &rows)?;
     }
     Ok(())

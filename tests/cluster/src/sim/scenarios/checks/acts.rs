@@ -352,7 +352,9 @@ impl World<'_> {
     fn why_stuck(&self) -> (&'static Rule, u64, String) {
         let ms = self.acts.patience.most_ms();
         let state = self.statuses().map(|peer| describe(&peer)).collect::<Vec<_>>().join("; ");
-        let quiet = format!("for {ms} virtual ms, although all stores are running and every message arrives: {state}");
+        let quiet = format!(
+            "for {ms} virtual ms, although all stores are running and every message arrives: {state}"
+        );
         if let Some(unrest) = self.unrest() {
             let (rule, node, seen) = unrest.told();
             return (rule, node, format!("{seen} {quiet}"));

@@ -43,7 +43,9 @@ impl World<'_> {
                  of {committed} entries; it was sent {sent} snapshots"
             )
         } else if sent > snapshots_max {
-            format!("n{node} was sent {sent} snapshots within {spent} virtual ms; the limit is {snapshots_max}")
+            format!(
+                "n{node} was sent {sent} snapshots within {spent} virtual ms; the limit is {snapshots_max}"
+            )
         } else {
             return Ok(());
         };
@@ -81,11 +83,8 @@ impl World<'_> {
             matches!(fault.what, verdict::Fault::Store(StoreFault::FullDisk { node, .. }) if node == store.id)
         });
         let why = if full { "its disk was full" } else { "nothing had failed" };
-        let seen = format!(
-            "n{} stopped at {} virtual ms; {why}",
-            store.id,
-            store.stopped_at.unwrap_or(0) / 1_000
-        );
+        let seen =
+            format!("n{} stopped at {} virtual ms; {why}", store.id, store.stopped_at.unwrap_or(0) / 1_000);
         Err(Violation { rule: &laws::STAYS_UP, node: store.id, seen }.into())
     }
 

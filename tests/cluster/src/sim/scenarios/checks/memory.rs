@@ -123,9 +123,6 @@ mod tests {
     fn what_grew_is_named_first() {
         let held = Held { log: 3, unapplied: 9, ..Held::default() };
         assert_eq!(held.sum(), 12);
-        assert!(
-            held.in_words().starts_with("unapplied entries 9, applied log entries 3"),
-            "{held:?}"
-        );
+        assert!(held.in_words().starts_with("unapplied entries 9, applied log entries 3"), "{held:?}");
     }
 }

@@ -176,9 +176,11 @@ impl Unrest {
                 let node = peer.peer.store_id;
                 (&laws::CATCHES_UP, node, format!("n{node} does not catch up ({})", describe(peer)))
             }
-            Unrest::Missing(region, node) => {
-                (&laws::CATCHES_UP, *node, format!("n{node} is a member of region {region} but has no peer for it"))
-            }
+            Unrest::Missing(region, node) => (
+                &laws::CATCHES_UP,
+                *node,
+                format!("n{node} is a member of region {region} but has no peer for it"),
+            ),
             Unrest::Removed(peer) => {
                 let (node, region) = (peer.peer.store_id, peer.region.id);
                 let seen = format!(
@@ -190,7 +192,14 @@ impl Unrest {
             Unrest::Gap(regions) => {
                 let range = |region: &Region| format!("{:?}..{:?}", region.start_key, region.end_key);
                 let ranges: Vec<String> = regions.iter().map(range).collect();
-                (&laws::COVERS, 0, format!("the regions do not cover every key exactly once; their ranges are {}", ranges.join(", ")))
+                (
+                    &laws::COVERS,
+                    0,
+                    format!(
+                        "the regions do not cover every key exactly once; their ranges are {}",
+                        ranges.join(", ")
+                    ),
+                )
             }
             Unrest::Unknown(region) => (
                 &laws::KNOWN,
