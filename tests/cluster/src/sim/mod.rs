@@ -43,8 +43,8 @@ use self::faults::restores::Restores;
 use self::faults::strays::Strays;
 use self::scenarios::checks::acts::Acts;
 use self::workloads::client::Clients;
-use self::workloads::teller::Tellers;
-use self::world::event::{Bell, Event};
+use self::workloads::teller::TxnClients;
+use self::world::event::{Event, TxnClientEvent};
 use self::world::net::Net;
 use self::world::scheduler::Scheduler;
 use self::world::seam::{Seam, Shared};
@@ -88,7 +88,7 @@ struct World<'a> {
     /// The raw clients.
     clients: Clients,
     /// The transaction clients.
-    tellers: Tellers,
+    tellers: TxnClients,
     /// The current phase of the run.
     acts: Acts,
     /// The message count of the current virtual second, for detecting storms.
@@ -140,7 +140,7 @@ impl<'a> World<'a> {
             comings_and_goings: 0,
             shared: Shared::new(nodes, noise, plan.knobs.slow_disk_ppm, checker),
             clients: Clients::new(plan),
-            tellers: Tellers::new(plan),
+            tellers: TxnClients::new(plan),
             acts: Acts::new(&plan.knobs),
             messages: Messages::default(),
             hash: rng::fold(0, nodes),
@@ -206,7 +206,7 @@ impl<'a> World<'a> {
             }
         }
         for teller in 0..self.tellers.all.len() {
-            self.queue.push(1, Event::Teller { teller, what: Bell::Next });
+            self.queue.push(1, Event::TxnClient { teller, what: TxnClientEvent::Next });
         }
         for store in (0..self.stores.len()).filter(|_| self.scheduler.is_some()) {
             self.queue.push(1, Event::Heartbeat { store });
@@ -247,7 +247,7 @@ impl<'a> World<'a> {
             Event::Ask { client } => self.on_ask(client),
             Event::Arrive { attempt } => self.on_arrive(attempt),
             Event::Answer { attempt } => self.on_answer(attempt),
-            Event::Teller { teller, what } => self.on_bell(teller, what),
+            Event::TxnClient { teller, what } => self.on_bell(teller, what),
             Event::Timeout { client, request } => {
                 self.on_timeout(client, request);
                 Ok(())
@@ -258,7 +258,7 @@ impl<'a> World<'a> {
             Event::Operation { index } => self.on_operation(index),
             Event::Demand { index } => self.on_demand(index),
             Event::Weigh => self.on_weigh(),
-            Event::Word { slot } => self.on_word(slot),
+            Event::SchedulerMsg { slot } => self.on_word(slot),
             Event::Heartbeat { store } => {
                 self.on_heartbeat(store);
                 Ok(())
@@ -275,8 +275,8 @@ impl<'a> World<'a> {
             Event::Piece { transfer } => self.transfers[transfer].as_ref()?.to(),
             Event::Work { store, .. } | Event::Report { store, .. } | Event::Finish { store, .. } => store,
             Event::Arrive { attempt } => self.clients.store_of(attempt),
-            Event::Teller { what: Bell::Arrive { slot }, .. } => self.tellers.store_of(slot),
-            Event::Word { slot } => self.scheduler.as_ref()?.receiver(slot)?,
+            Event::TxnClient { what: TxnClientEvent::Arrive { slot }, .. } => self.tellers.store_of(slot),
+            Event::SchedulerMsg { slot } => self.scheduler.as_ref()?.receiver(slot)?,
             _ => return None,
         };
         self.stores.get(store).is_some_and(|store| store.paused > 0).then_some(store)

@@ -26,7 +26,7 @@ use crate::sim::world::event::Event;
 use crate::sim::world::laws;
 use crate::sim::world::reply::Reply;
 use crate::sim::world::stop::Stop;
-use crate::sim::world::word::Word;
+use crate::sim::world::word::SchedulerMsg;
 
 /// A region id that does not exist.
 const NO_REGION: u64 = 1 << 40;
@@ -270,7 +270,7 @@ impl World<'_> {
             if below { cache.route_below(&key, current.tries) } else { cache.route(&key, current.tries) };
         match &route {
             Some(route) => (current.call, current.rest) = scan::cut_to(&current.wanted, &route.region),
-            None => self.say(Word::Where { client: at, key, below }),
+            None => self.say(SchedulerMsg::Where { client: at, key, below }),
         }
         route
     }

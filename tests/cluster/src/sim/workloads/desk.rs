@@ -51,7 +51,7 @@ pub enum Got {
 
 /// The slot through which a client program and the simulation exchange requests and responses.
 #[derive(Default)]
-pub struct Desk {
+pub struct LinkSlot {
     /// The request that the simulation has not yet taken.
     pub want: Option<Want>,
     /// The response that the program has not yet taken.
@@ -66,11 +66,11 @@ pub struct Desk {
 
 /// A handle to the slot, shared by the client program and the simulation.
 #[derive(Clone, Default)]
-pub struct SharedDesk(Arc<Mutex<Desk>>);
+pub struct SimLink(Arc<Mutex<LinkSlot>>);
 
-impl SharedDesk {
+impl SimLink {
     /// Locks the slot.
-    pub fn lock(&self) -> MutexGuard<'_, Desk> {
+    pub fn lock(&self) -> MutexGuard<'_, LinkSlot> {
         self.0.lock().expect("no code under test runs under this lock")
     }
 
@@ -90,7 +90,7 @@ fn lost(why: &str) -> Lost {
     Lost { may_have_effect: true, is_refused: false, why: why.to_owned() }
 }
 
-impl Link for SharedDesk {
+impl Link for SimLink {
     async fn timestamp(&mut self) -> Result<u64, Lost> {
         match self.ask(Want::Timestamp).await {
             Got::Timestamp(ts) => Ok(ts),

@@ -6,9 +6,9 @@ use kv::txn::time;
 use raft::Role;
 use verdict::TxnAct;
 
-use super::desk::SharedDesk;
+use super::desk::SimLink;
 use crate::sim::World;
-use crate::sim::world::event::Bell;
+use crate::sim::world::event::TxnClientEvent;
 use crate::sim::world::stop::Stop;
 
 /// The maximum time until a store learns of a new safe point, in microseconds.
@@ -28,7 +28,7 @@ pub struct SafePoint {
 }
 
 /// Resolves the locks of transactions older than `act.ttl_ms`, and advances the safe point up to them.
-pub async fn run(mut desk: SharedDesk, act: TxnAct) {
+pub async fn run(mut desk: SimLink, act: TxnAct) {
     let Ok(now) = desk.timestamp().await else { return };
     let wanted = time::at_ms(time::physical_ms(now).saturating_sub(act.ttl_ms));
     if let Ok(ended) = resolve_locks(&mut desk, wanted).await {
@@ -47,7 +47,7 @@ impl World<'_> {
         self.tellers.safe_point = SafePoint { now: safe_point, before: known.now, moved_us: self.now };
         for store in 0..self.stores.len() {
             let after = 1 + self.teller_draw(teller, HEARD_US);
-            self.ring(teller, after, Bell::SafePoint { store });
+            self.ring(teller, after, TxnClientEvent::SafePoint { store });
         }
     }
 

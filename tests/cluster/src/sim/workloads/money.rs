@@ -11,7 +11,7 @@ use kv::engine::Cf;
 use kv::txn::mvcc::{Kind, SHORT_VALUE_BYTES_MAX, Write};
 use verdict::{Operation, TxnAct};
 
-use super::desk::SharedDesk;
+use super::desk::SimLink;
 use crate::check::cycles::{self, Appender};
 use crate::check::history::DataKey;
 use crate::check::isolation::{self, Seen};
@@ -63,7 +63,7 @@ pub struct Memory {
 pub type Notes = Arc<Mutex<Memory>>;
 
 /// Runs the transaction `act` with the real client, and records it in `notes`.
-pub async fn run(mut desk: SharedDesk, act: TxnAct, notes: Notes) {
+pub async fn run(mut desk: SimLink, act: TxnAct, notes: Notes) {
     desk.lock().skew_percent = act.skew_percent;
     let told = transact(&mut desk, act, &notes).await;
     notes.lock().expect("no panic poisons this lock").told = match told {
@@ -73,7 +73,7 @@ pub async fn run(mut desk: SharedDesk, act: TxnAct, notes: Notes) {
     };
 }
 
-async fn transact(desk: &mut SharedDesk, act: TxnAct, notes: &Notes) -> kv::client::Result<u64> {
+async fn transact(desk: &mut SimLink, act: TxnAct, notes: &Notes) -> kv::client::Result<u64> {
     let note =
         |change: &dyn Fn(&mut Seen)| change(&mut notes.lock().expect("no panic poisons this lock").seen);
     let mut txn = Transaction::begin(desk).await?;

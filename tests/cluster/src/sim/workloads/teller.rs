@@ -13,15 +13,15 @@ use kv::client::{Failure, Route, backoff};
 use scheduler::regions::RegionInfo;
 use verdict::{Operation, Plan, TxnAct};
 
-use super::desk::{Got, Serve, SharedDesk, Want};
+use super::desk::{Got, Serve, SimLink, Want};
 use super::garbage::{self, SafePoint};
 use super::money::{self, AUDIT, Notes};
 use super::routing::Routing;
 use crate::sim::World;
-use crate::sim::world::event::{Bell, Event};
+use crate::sim::world::event::{Event, TxnClientEvent};
 use crate::sim::world::reply::Reply;
 use crate::sim::world::stop::Stop;
-use crate::sim::world::word::Word;
+use crate::sim::world::word::SchedulerMsg;
 
 /// The maximum network delay between a client and a store, in microseconds.
 const WAY_US: u64 = 1_500;
@@ -34,9 +34,9 @@ type Program = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// All transaction clients of a run.
 #[derive(Default)]
-pub struct Tellers {
+pub struct TxnClients {
     /// The clients, by position.
-    pub all: Vec<Teller>,
+    pub all: Vec<TxnClient>,
     /// The records of all transactions, in the order in which they started.
     pub notes: Vec<Notes>,
     /// The GC safe point. All transactions that started before it have ended.
@@ -46,10 +46,10 @@ pub struct Tellers {
 
 /// One transaction client.
 #[derive(Default)]
-pub struct Teller {
+pub struct TxnClient {
     todo: VecDeque<(u64, TxnAct)>,
     program: Option<(Program, TxnAct)>,
-    desk: SharedDesk,
+    desk: SimLink,
     /// The number of the client's current wait. Responses to earlier waits are ignored.
     wish: u64,
     /// The request that is on hold until its region has been looked up.
@@ -71,11 +71,11 @@ struct Letter {
     answer: Result<Bytes, Reply>,
 }
 
-impl Tellers {
+impl TxnClients {
     /// Returns the transaction clients of `plan`.
-    pub fn new(plan: &Plan) -> Tellers {
-        let teller = |at| Teller { routing: Routing::new(plan, at), ..Teller::default() };
-        let mut all: Vec<Teller> = (0..plan.knobs.store.beyond.tellers).map(teller).collect();
+    pub fn new(plan: &Plan) -> TxnClients {
+        let teller = |at| TxnClient { routing: Routing::new(plan, at), ..TxnClient::default() };
+        let mut all: Vec<TxnClient> = (0..plan.knobs.store.beyond.tellers).map(teller).collect();
         for timed in &plan.operations {
             if let Operation::Txn(act) = timed.what
                 && !all.is_empty()
@@ -84,7 +84,7 @@ impl Tellers {
                 all[at].todo.push_back((timed.at_us, act));
             }
         }
-        Tellers { all, ..Tellers::default() }
+        TxnClients { all, ..TxnClients::default() }
     }
 
     /// Discards all planned transactions. Transactions in progress continue.
@@ -108,22 +108,22 @@ impl World<'_> {
     pub fn audit(&mut self) {
         if let Some(teller) = self.tellers.all.first_mut() {
             teller.todo.push_back((self.now, AUDIT));
-            self.ring(0, 1, Bell::Next);
+            self.ring(0, 1, TxnClientEvent::Next);
         }
     }
 
     /// Schedules an event for a transaction client, `after_us` microseconds from now.
-    pub fn ring(&mut self, teller: usize, after_us: u64, what: Bell) {
-        self.queue.push(self.now + after_us, Event::Teller { teller, what });
+    pub fn ring(&mut self, teller: usize, after_us: u64, what: TxnClientEvent) {
+        self.queue.push(self.now + after_us, Event::TxnClient { teller, what });
     }
 
     /// Handles an event for the transaction client at position `at`.
-    pub fn on_bell(&mut self, at: usize, what: Bell) -> Result<(), Stop> {
+    pub fn on_bell(&mut self, at: usize, what: TxnClientEvent) -> Result<(), Stop> {
         match what {
-            Bell::Next => self.begin_transaction(at),
-            Bell::SafePoint { store } => self.hear_safe_point(store),
-            Bell::Arrive { slot } => self.on_letter(slot),
-            Bell::Answer { slot } => match self.tellers.letters.take(slot) {
+            TxnClientEvent::Next => self.begin_transaction(at),
+            TxnClientEvent::SafePoint { store } => self.hear_safe_point(store),
+            TxnClientEvent::Arrive { slot } => self.on_letter(slot),
+            TxnClientEvent::Answer { slot } => match self.tellers.letters.take(slot) {
                 Letter { wish, answer: Ok(answer), .. } => self.give(at, wish, Got::Answer(answer)),
                 Letter { wish, route, answer: Err(reply), .. } => {
                     let teller = &mut self.tellers.all[at];
@@ -132,8 +132,8 @@ impl World<'_> {
                     self.fail(at, wish, failure)
                 }
             },
-            Bell::Rested { wish } => self.give(at, wish, Got::Rested),
-            Bell::Timeout { wish } => {
+            TxnClientEvent::Rested { wish } => self.give(at, wish, Got::Rested),
+            TxnClientEvent::Timeout { wish } => {
                 let teller = &mut self.tellers.all[at];
                 if let Some(route) = teller.sent.take_if(|_| teller.wish == wish) {
                     teller.routing.on_timeout(&route);
@@ -154,17 +154,17 @@ impl World<'_> {
             return Ok(());
         };
         if not_before > self.now {
-            self.ring(at, not_before - self.now, Bell::Next);
+            self.ring(at, not_before - self.now, TxnClientEvent::Next);
             return Ok(());
         }
         teller.todo.pop_front();
         if act.collects {
-            teller.desk = SharedDesk::default();
+            teller.desk = SimLink::default();
             teller.program = Some((Box::pin(garbage::run(teller.desk.clone(), act)), act));
             return self.go_on(at);
         }
         let notes = Notes::default();
-        teller.desk = SharedDesk::default();
+        teller.desk = SimLink::default();
         teller.program = Some((Box::pin(money::run(teller.desk.clone(), act, notes.clone())), act));
         self.tellers.notes.push(notes);
         self.go_on(at)
@@ -184,7 +184,7 @@ impl World<'_> {
             // The client crashes: its locks stay, and its requests in flight still arrive.
             teller.program = None;
             teller.wish += 1;
-            self.ring(at, 1, Bell::Next);
+            self.ring(at, 1, TxnClientEvent::Next);
             return Ok(());
         }
         self.go_on(at)
@@ -200,7 +200,7 @@ impl World<'_> {
             let Some((program, _)) = &mut teller.program else { return Ok(()) };
             if let Poll::Ready(()) = program.as_mut().poll(&mut Waking::from_waker(Waker::noop())) {
                 teller.program = None;
-                self.ring(at, 1, Bell::Next);
+                self.ring(at, 1, TxnClientEvent::Next);
                 return Ok(());
             }
             let Some(want) = teller.desk.lock().want.take() else { return Ok(()) };
@@ -217,21 +217,21 @@ impl World<'_> {
             let rest = 500 + self.teller_draw(at, most);
             let is_shipped = self.tellers.all[at].routing.is_shipped;
             let rest = if is_shipped { backoff(attempts).as_micros() as u64 } else { rest };
-            self.ring(at, rest, Bell::Rested { wish });
+            self.ring(at, rest, TxnClientEvent::Rested { wish });
             return None;
         }
         if let Want::SafePoint(safe_point) = want {
             self.move_safe_point(at, safe_point);
             return Some(Got::Rested);
         }
-        self.ring(at, PATIENCE_US, Bell::Timeout { wish });
+        self.ring(at, PATIENCE_US, TxnClientEvent::Timeout { wish });
         match want {
-            Want::Timestamp => self.say(Word::Now { teller: at, wish }),
+            Want::Timestamp => self.say(SchedulerMsg::Now { teller: at, wish }),
             Want::RegionEnd(key) => {
                 if let Some(route) = self.tellers.all[at].routing.cache.route(&key, 0) {
                     return Some(Got::RegionEnd(route.region.end_key));
                 }
-                self.say(Word::Find { teller: at, wish, key: key.clone() });
+                self.say(SchedulerMsg::Find { teller: at, wish, key: key.clone() });
                 self.tellers.all[at].held = Some(Want::RegionEnd(key));
             }
             Want::Answer(key, serve) => self.post(at, wish, key, serve),
@@ -246,7 +246,7 @@ impl World<'_> {
         let teller = &mut self.tellers.all[at];
         let Some(route) = teller.routing.cache.route(&key, teller.tries + 1) else {
             teller.held = Some(Want::Answer(key.clone(), serve));
-            return self.say(Word::Find { teller: at, wish, key });
+            return self.say(SchedulerMsg::Find { teller: at, wish, key });
         };
         teller.tries += 1;
         teller.sent = Some(route.clone());
@@ -254,7 +254,7 @@ impl World<'_> {
         let letter =
             Letter { teller: at, wish, store, route, serve: Some(serve), answer: Err(Reply::Broken) };
         let slot = self.tellers.letters.hold(letter);
-        self.ring(at, way, Bell::Arrive { slot });
+        self.ring(at, way, TxnClientEvent::Arrive { slot });
     }
 
     /// Passes a timestamp from the scheduler to the client at position `at`.
@@ -309,7 +309,7 @@ impl World<'_> {
         letter.answer = answer;
         let at = letter.teller;
         let way = 1 + self.teller_draw(at, WAY_US);
-        self.ring(at, stall_us + way, Bell::Answer { slot });
+        self.ring(at, stall_us + way, TxnClientEvent::Answer { slot });
     }
 
     /// Draws a random number less than `below` from the client's own stream.

@@ -12,7 +12,7 @@ use proto::raft_cmdpb::RaftCmdRequest;
 use proto::raft_serverpb::RaftMessage;
 
 use super::reply::Reply;
-use super::word::{Process, Word};
+use super::word::{Process, SchedulerMsg};
 use crate::check::history::Answer;
 use crate::check::observe::{CommandId, Db, FileEvent, SnapshotFile};
 use crate::witness::OfCluster;
@@ -67,7 +67,7 @@ answers! { OfCluster, enums:
     FileEvent { 0 Opened 1 Closed 2 Deleted }
     Reply { 0 Answer(answer) 1 RegionError(error) 2 Unreachable 3 Open(why) 4 Broken }
     Answer { 0 Value(value) 1 Done 2 Swapped { done previous } 3 Pairs(pairs) }
-    Word {
+    SchedulerMsg {
         0 Heartbeat { from info }
         1 Alive { store_id }
         2 Instruct { to region leader instruction }

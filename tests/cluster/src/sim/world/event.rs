@@ -59,11 +59,11 @@ pub enum Event {
         attempt: usize,
     },
     /// An event for a transaction client.
-    Teller {
+    TxnClient {
         /// The position of the transaction client.
         teller: usize,
         /// The client's event.
-        what: Bell,
+        what: TxnClientEvent,
     },
     /// A client's request times out.
     Timeout {
@@ -101,7 +101,7 @@ pub enum Event {
     /// The memory and disk usage of all stores is measured.
     Weigh,
     /// A message to or from the scheduler arrives.
-    Word {
+    SchedulerMsg {
         /// The slot that holds the message.
         slot: usize,
     },
@@ -137,7 +137,7 @@ impl Duty {
 /// An event for a transaction client. Each wait of a client has a number (`wish`), and events for an earlier
 /// wait are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Bell {
+pub enum TxnClientEvent {
     /// The client may start its next transaction.
     Next,
     /// The client's request arrives at a store.

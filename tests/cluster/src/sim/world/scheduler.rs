@@ -16,7 +16,7 @@ use super::event::Event;
 use super::process::Running;
 use super::scheduler_core::Core;
 use super::stop::Stop;
-use super::word::{Process, Word};
+use super::word::{Process, SchedulerMsg};
 use crate::sim::World;
 use crate::witness::{Evidence, Tested, call};
 
@@ -30,7 +30,7 @@ pub struct Scheduler {
     /// The code under test. Even its start enters a hole, so it is reachable only through recorded calls.
     core: Tested<Core>,
     /// The messages in flight to and from the scheduler.
-    words: Slab<Word>,
+    words: Slab<SchedulerMsg>,
     /// The number of random draws made so far.
     draws: u64,
 }
@@ -55,7 +55,9 @@ impl Scheduler {
     /// Returns the position of the store that the message in `slot` is for, if it is for a store.
     pub fn receiver(&self, slot: usize) -> Option<usize> {
         match self.words.get(slot) {
-            Word::SplitIds { to, .. } | Word::Gone { to, .. } | Word::Instruct { to, .. } => Some(to.store),
+            SchedulerMsg::SplitIds { to, .. }
+            | SchedulerMsg::Gone { to, .. }
+            | SchedulerMsg::Instruct { to, .. } => Some(to.store),
             _ => None,
         }
     }
@@ -63,7 +65,7 @@ impl Scheduler {
 
 impl World<'_> {
     /// Sends a message to or from the scheduler. Does nothing in a run without a scheduler.
-    pub fn say(&mut self, word: Word) {
+    pub fn say(&mut self, word: SchedulerMsg) {
         let (knobs, noise) = (&self.plan.knobs.store.beyond.regions, self.noise);
         let is_calm = self.acts.healed();
         let Some(scheduler) = &mut self.scheduler else { return };
@@ -72,20 +74,20 @@ impl World<'_> {
         let most = if is_calm { knobs.scheduler_us.min(CALM_US) } else { knobs.scheduler_us };
         let after_us = 1 + noise.below(Stream::Scheduler, 0, draw, most + 1);
         if !is_calm && noise.chance(Stream::Scheduler, 0, draw + 1, knobs.scheduler_loss_ppm) {
-            if let Word::Where { client, .. } | Word::There { client, .. } = word {
+            if let SchedulerMsg::Where { client, .. } | SchedulerMsg::There { client, .. } = word {
                 self.queue.push(self.now + after_us + AGAIN_US, Event::Ask { client });
             }
             return;
         }
         let slot = scheduler.words.hold(word);
-        self.queue.push(self.now + after_us, Event::Word { slot });
+        self.queue.push(self.now + after_us, Event::SchedulerMsg { slot });
     }
 
     /// Delivers a message to or from the scheduler.
     pub fn on_word(&mut self, slot: usize) -> Result<(), Stop> {
         let Some(scheduler) = &mut self.scheduler else { return Ok(()) };
         match scheduler.words.take(slot) {
-            Word::SplitIds { to, region, leader, split } => {
+            SchedulerMsg::SplitIds { to, region, leader, split } => {
                 self.at_process(to, "handles the new ids for a split", |running| {
                     let refused = running.router.split_region(
                         &region,
@@ -96,18 +98,18 @@ impl World<'_> {
                     refused.expect("the store has chosen its keys itself");
                 })
             }
-            Word::Gone { to, region_id, peer_id, since } => {
+            SchedulerMsg::Gone { to, region_id, peer_id, since } => {
                 self.at_process(to, "handles the scheduler's notice that a peer was removed", |running| {
                     running.router.report_gone(region_id, peer_id, since);
                 })
             }
-            Word::There { client, info } => {
+            SchedulerMsg::There { client, info } => {
                 self.learn_place(client, info);
                 Ok(())
             }
-            Word::Timestamp { teller, wish, ts } => self.on_timestamp(teller, wish, ts),
-            Word::Found { teller, wish, info } => self.find_region(teller, wish, info),
-            Word::Instruct { to, region, leader, instruction } => {
+            SchedulerMsg::Timestamp { teller, wish, ts } => self.on_timestamp(teller, wish, ts),
+            SchedulerMsg::Found { teller, wish, info } => self.find_region(teller, wish, info),
+            SchedulerMsg::Instruct { to, region, leader, instruction } => {
                 if self.stores[to.store].life != to.life || self.acts.is_closing() {
                     return Ok(());
                 }
@@ -143,7 +145,7 @@ impl World<'_> {
         self.send_report(i);
         if self.plan.knobs.store.beyond.regions.places && self.stores[i].is_up() && self.stores[i].paused == 0
         {
-            self.say(Word::Alive { store_id: i as u64 + 1 });
+            self.say(SchedulerMsg::Alive { store_id: i as u64 + 1 });
         }
         self.tell_regions(i);
     }
@@ -163,7 +165,7 @@ impl World<'_> {
                 down: peer.down,
                 bytes: peer.approximate_bytes,
             };
-            self.say(Word::Heartbeat { from, info });
+            self.say(SchedulerMsg::Heartbeat { from, info });
         }
     }
 }

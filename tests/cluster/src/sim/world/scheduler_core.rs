@@ -18,7 +18,7 @@ use scheduler::regions::RegionInfo;
 use scheduler::tso::AHEAD_MS;
 use verdict::RegionKnobs;
 
-use super::word::Word;
+use super::word::SchedulerMsg;
 
 /// The first id for regions and peers. It is above all store ids, so no number in an event log is ambiguous.
 const FIRST_ID: u64 = 1_000;
@@ -141,7 +141,7 @@ impl Core {
     }
 
     /// Handles a message and saves the changes. Returns the response, if there is one.
-    pub fn handle(&mut self, word: Word, now_ms: u64) -> Option<Word> {
+    pub fn handle(&mut self, word: SchedulerMsg, now_ms: u64) -> Option<SchedulerMsg> {
         let reply = self.reply(word, now_ms);
         self.save();
         reply
@@ -155,51 +155,55 @@ impl Core {
     }
 
     /// Handles a message, and returns the response if it needs one.
-    fn reply(&mut self, word: Word, now_ms: u64) -> Option<Word> {
-        if !self.is_informed(now_ms) && !matches!(word, Word::Where { .. } | Word::Find { .. }) {
+    fn reply(&mut self, word: SchedulerMsg, now_ms: u64) -> Option<SchedulerMsg> {
+        if !self.is_informed(now_ms)
+            && !matches!(word, SchedulerMsg::Where { .. } | SchedulerMsg::Find { .. })
+        {
             return None;
         }
         match word {
-            Word::Heartbeat { from: to, info } => {
+            SchedulerMsg::Heartbeat { from: to, info } => {
                 let (region, leader) = (info.region.clone(), info.leader?);
                 // An error means that the heartbeat is stale: a newer one has already been accepted.
                 self.cluster.region_heartbeat(info).ok()?;
                 let instruction = self.cluster.instruct(region.id, now_ms)?;
-                Some(Word::Instruct { to, region, leader, instruction })
+                Some(SchedulerMsg::Instruct { to, region, leader, instruction })
             }
-            Word::Alive { store_id } => {
+            SchedulerMsg::Alive { store_id } => {
                 let stats = StoreStats { store_id, capacity: DISK, available: DISK, ..StoreStats::default() };
                 let told = self.cluster.store_heartbeat(stats, now_ms);
                 told.expect("all stores have registered");
                 self.cluster.balance(now_ms);
                 None
             }
-            Word::AskSplit { from: to, region, leader, keys } => {
+            SchedulerMsg::AskSplit { from: to, region, leader, keys } => {
                 let split = self.split(&region, keys, false)?;
-                Some(Word::SplitIds { to, region, leader, split })
+                Some(SchedulerMsg::SplitIds { to, region, leader, split })
             }
-            Word::IsMember { from: to, region_id, peer } => {
+            SchedulerMsg::IsMember { from: to, region_id, peer } => {
                 let known = &self.cluster.region(region_id).ok()?.region;
                 let since = known.region_epoch.unwrap_or_default();
                 let is_member = known.peers.iter().any(|member| member.id == peer.id);
-                (!is_member).then_some(Word::Gone { to, region_id, peer_id: peer.id, since })
+                (!is_member).then_some(SchedulerMsg::Gone { to, region_id, peer_id: peer.id, since })
             }
-            Word::Where { client, key, below } => Some(Word::There { client, info: self.find(&key, below) }),
-            Word::Now { teller, wish } => {
+            SchedulerMsg::Where { client, key, below } => {
+                Some(SchedulerMsg::There { client, info: self.find(&key, below) })
+            }
+            SchedulerMsg::Now { teller, wish } => {
                 let time_ms = self.time_ms(now_ms);
                 let stamp = self.cluster.timestamp(1, time_ms).ok()?;
                 let ts = ((stamp.physical as u64) << LOGICAL_BITS) + stamp.logical as u64;
-                Some(Word::Timestamp { teller, wish, ts })
+                Some(SchedulerMsg::Timestamp { teller, wish, ts })
             }
-            Word::Find { teller, wish, key } => {
-                Some(Word::Found { teller, wish, info: self.find(&key, false) })
+            SchedulerMsg::Find { teller, wish, key } => {
+                Some(SchedulerMsg::Found { teller, wish, info: self.find(&key, false) })
             }
-            Word::SplitIds { .. }
-            | Word::Gone { .. }
-            | Word::There { .. }
-            | Word::Instruct { .. }
-            | Word::Timestamp { .. }
-            | Word::Found { .. } => None,
+            SchedulerMsg::SplitIds { .. }
+            | SchedulerMsg::Gone { .. }
+            | SchedulerMsg::There { .. }
+            | SchedulerMsg::Instruct { .. }
+            | SchedulerMsg::Timestamp { .. }
+            | SchedulerMsg::Found { .. } => None,
         }
     }
 

@@ -20,7 +20,7 @@ use verdict::FailPoint;
 
 use super::deed::Deed;
 use super::reply::Reply;
-use super::word::{Process, Word};
+use super::word::{Process, SchedulerMsg};
 use crate::check::Checker;
 use crate::check::observe::{self, CommandId, Db, FileEvent, SnapshotFile};
 use crate::disk::{Gate, Passage};
@@ -54,7 +54,7 @@ pub enum Effect {
     /// The store synced a database.
     Synced(Db),
     /// The store sent a request to the scheduler.
-    Ask(Box<Word>),
+    Ask(Box<SchedulerMsg>),
 }
 
 /// The state shared by the I/O hooks of all stores in a run.
@@ -386,12 +386,12 @@ impl Placement for Seam {
     fn ask_split(&self, region: Arc<Region>, leader: Peer, keys: Vec<Bytes>) {
         note(|| Deed::AskSplit(region.clone(), leader, keys.clone()));
         let region = Region::clone(&region);
-        self.ask(Word::AskSplit { from: self.process(), region, leader, keys });
+        self.ask(SchedulerMsg::AskSplit { from: self.process(), region, leader, keys });
     }
 
     fn validate_peer(&self, region: Arc<Region>, peer: Peer) {
         note(|| Deed::Validate(region.clone(), peer));
-        self.ask(Word::IsMember { from: self.process(), region_id: region.id, peer });
+        self.ask(SchedulerMsg::IsMember { from: self.process(), region_id: region.id, peer });
     }
 }
 
@@ -400,7 +400,7 @@ impl Seam {
         Process { store: self.store, life: self.life }
     }
 
-    fn ask(&self, word: Word) {
+    fn ask(&self, word: SchedulerMsg) {
         let mut shared = self.lock();
         if shared.pass(self.store, self.life) {
             shared.leave(self.store, Effect::Ask(Box::new(word)));

@@ -17,7 +17,7 @@ pub struct Process {
 
 /// A message to or from the scheduler.
 #[derive(Clone, Debug)]
-pub enum Word {
+pub enum SchedulerMsg {
     /// A region heartbeat from a leader.
     Heartbeat {
         /// The leader's store.

@@ -8,7 +8,7 @@ use kv::storage::{Error, Modify};
 use proto::kvrpcpb::{RawDeleteRequest, RawGetRequest, RawGetResponse, RawPutRequest, RawScanRequest};
 
 use super::bench::{Table, describe_table, show, table_of};
-use super::shelf::{Shelf, Trouble, elsewhere};
+use super::shelf::{TableReader, Trouble, elsewhere};
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
@@ -19,8 +19,8 @@ const FAMILIES: Promise = Promise::new(
 );
 
 /// Returns a reader with the same key in three column families, each with a different value.
-fn shelf() -> Shelf {
-    Shelf::holding(&[(Cf::Default, "k", "d"), (Cf::Lock, "k", "l"), (Cf::Write, "k", "w")])
+fn shelf() -> TableReader {
+    TableReader::holding(&[(Cf::Default, "k", "d"), (Cf::Lock, "k", "l"), (Cf::Write, "k", "w")])
 }
 
 const NAMES: [(&str, Cf, &str); 4] = [
@@ -30,7 +30,7 @@ const NAMES: [(&str, Cf, &str); 4] = [
     ("", Cf::Default, "d"),
 ];
 
-fn get(shelf: &Shelf, cf: &str, key: &[u8]) -> Check<RawGetResponse> {
+fn get(shelf: &TableReader, cf: &str, key: &[u8]) -> Check<RawGetResponse> {
     let request =
         RawGetRequest { key: Bytes::copy_from_slice(key), cf: cf.to_owned(), ..RawGetRequest::default() };
     story::note(format!("raw_get of {} in {cf:?}", show(key)));
@@ -53,7 +53,7 @@ fn delete(cf: &str, key: &[u8]) -> Check<Vec<Modify>> {
         .map_err(|error| FAMILIES.broken(format!("raw_delete fails: {error:?}")))
 }
 
-fn check_after(promise: &Promise, shelf: &Shelf, modifies: &[Modify], expected: &Table) -> Check {
+fn check_after(promise: &Promise, shelf: &TableReader, modifies: &[Modify], expected: &Table) -> Check {
     let after = shelf.after(modifies);
     ensure!(
         promise,
@@ -88,10 +88,10 @@ const EMPTY_VALUE: Promise = Promise::new(
 
 /// Puts and gets an empty value.
 pub fn empty_value_is_a_value() -> Check {
-    let shelf = Shelf::holding(&[(Cf::Default, "empty", "")]);
+    let shelf = TableReader::holding(&[(Cf::Default, "empty", "")]);
     let found = get(&shelf, "", b"empty")?;
     ensure!(EMPTY_VALUE, !found.not_found, "the key has an empty value, and the response is {found:?}");
-    let nothing = Shelf::holding(&[]);
+    let nothing = TableReader::holding(&[]);
     check_after(&EMPTY_VALUE, &nothing, &put("", b"k", b"")?, &table_of(&[(Cf::Default, "k", "")]))
 }
 
@@ -110,9 +110,9 @@ pub fn keys_and_values_are_any_bytes() -> Check {
     for (key, value) in pairs.into_iter().chain([(&b"k"[..], long)]) {
         for (name, cf, _) in NAMES {
             let expected: Table = [((cf, key.to_vec()), value.clone())].into();
-            let nothing = Shelf::holding(&[]);
+            let nothing = TableReader::holding(&[]);
             check_after(&ANY_BYTES, &nothing, &put(name, key, &value)?, &expected)?;
-            let shelf = Shelf::of(expected);
+            let shelf = TableReader::of(expected);
             let found = get(&shelf, name, key)?;
             ensure!(
                 ANY_BYTES,
@@ -146,7 +146,7 @@ pub fn errors_of_the_reader_are_passed_on() -> Check {
         ensure!(PASSED_ON, answer == Some(elsewhere()), "raw_scan ({how}) returns {answer:?}");
         for bad in 0..3 {
             let held = [(Cf::Default, "a", "1"), (Cf::Default, "b", "2"), (Cf::Default, "c", "3")];
-            let shelf = Shelf::holding(&held).in_trouble(Trouble::Corrupt(bad));
+            let shelf = TableReader::holding(&held).in_trouble(Trouble::Corrupt(bad));
             let answer = call(|| raw::raw_scan(&shelf, &request));
             let told = matches!(answer, Err(Error::Engine(_)));
             ensure!(

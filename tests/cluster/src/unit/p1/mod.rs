@@ -5,7 +5,7 @@
 //! | `bench.rs` | [`bench::Bench`]: storage on an engine that counts accesses and injects failures and power loss |
 //! | [`reader`] | a wrapper that records the results of the storage's reader for re-verification |
 //! | [`shapes`] | write batches of every kind and size |
-//! | [`shelf`] | [`shelf::Shelf`]: an in-memory reader, for testing handlers without a storage |
+//! | [`shelf`] | [`shelf::TableReader`]: an in-memory reader, for testing handlers without a storage |
 //! | the others | the tests, by topic |
 
 pub mod bench;

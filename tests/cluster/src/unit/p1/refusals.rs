@@ -7,12 +7,12 @@ use kv::storage::{Error, Result};
 use proto::kvrpcpb::{RawDeleteRequest, RawGetRequest, RawPutRequest, RawScanRequest};
 
 use super::bench::show;
-use super::shelf::Shelf;
+use super::shelf::TableReader;
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
-fn shelf() -> Shelf {
-    Shelf::holding(&[(Cf::Default, "a", "1"), (Cf::Default, "b", "2"), (Cf::Raft, "secret", "state")])
+fn shelf() -> TableReader {
+    TableReader::holding(&[(Cf::Default, "a", "1"), (Cf::Default, "b", "2"), (Cf::Raft, "secret", "state")])
 }
 
 /// Checks that a handler rejected its request as invalid.

@@ -6,17 +6,17 @@ use kv::service::raw;
 use proto::kvrpcpb::{RawScanRequest, RawScanResponse};
 
 use super::bench::{Table, show};
-use super::shelf::Shelf;
+use super::shelf::TableReader;
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
 /// Returns a reader with the keys `a` to `f` in the default column family, and keys between them in the
 /// others.
-fn shelf() -> Shelf {
+fn shelf() -> TableReader {
     let key = |cf, key: &[u8]| ((cf, key.to_vec()), key.to_ascii_uppercase());
     let default = [b"a", b"b", b"c", b"d", b"e", b"f"].map(|letter| key(Cf::Default, letter));
     let others = [key(Cf::Lock, b"bb"), key(Cf::Write, b"cc"), key(Cf::Raft, b"dd")];
-    Shelf::of(default.into_iter().chain(others).collect::<Table>())
+    TableReader::of(default.into_iter().chain(others).collect::<Table>())
 }
 
 fn request(start: &str, end: &str, limit: u32) -> RawScanRequest {
@@ -25,7 +25,7 @@ fn request(start: &str, end: &str, limit: u32) -> RawScanRequest {
     RawScanRequest { start_key, end_key, limit, ..RawScanRequest::default() }
 }
 
-fn scan(promise: &Promise, shelf: &Shelf, request: &RawScanRequest) -> Check<RawScanResponse> {
+fn scan(promise: &Promise, shelf: &TableReader, request: &RawScanRequest) -> Check<RawScanResponse> {
     let direction = if request.reverse { "backwards" } else { "forwards" };
     let (start, end) = (show(&request.start_key), show(&request.end_key));
     story::note(format!("raw_scan {direction} from {start} to {end}, limit {}", request.limit));
@@ -97,16 +97,16 @@ pub fn scan_stops_at_its_limit() -> Check {
         check_limit(&few, 6, (limit, expected))?;
     }
     let key = |n: u32| ((Cf::Default, format!("k{n:05}").into_bytes()), b"v".to_vec());
-    let many = Shelf::of((0..10_250).map(key).collect::<Table>());
+    let many = TableReader::of((0..10_250).map(key).collect::<Table>());
     for limit in [1_000, 1_024, 4_096, 10_239, 10_240] {
         check_limit(&many, 10_250, (limit, limit as usize))?;
     }
     let long = |n: u32| ((Cf::Default, format!("k{n:05}").into_bytes()), vec![b'v'; 1 << 20]);
-    check_limit(&Shelf::of((0..7).map(long).collect::<Table>()), 7, (100, 7))
+    check_limit(&TableReader::of((0..7).map(long).collect::<Table>()), 7, (100, 7))
 }
 
 /// Checks one limit in both directions, with and without values.
-fn check_limit(shelf: &Shelf, held: usize, (limit, expected): (u32, usize)) -> Check {
+fn check_limit(shelf: &TableReader, held: usize, (limit, expected): (u32, usize)) -> Check {
     for (reverse, key_only) in [(false, false), (true, false), (false, true), (true, true)] {
         let before = shelf.taken();
         let answer = scan(&LIMIT, shelf, &RawScanRequest { reverse, key_only, ..request("", "", limit) })?;

@@ -13,7 +13,7 @@ use crate::unit::story;
 use crate::witness::call;
 
 /// A reader over a fixed table, with optional fault injection.
-pub struct Shelf {
+pub struct TableReader {
     table: Table,
     /// The number of pairs that its iterators have returned.
     taken: AtomicUsize,
@@ -31,27 +31,27 @@ pub enum Trouble {
     Corrupt(usize),
 }
 
-impl Shelf {
+impl TableReader {
     /// Returns a reader over `pairs`.
-    pub fn holding(pairs: &[(Cf, &str, &str)]) -> Shelf {
-        Shelf::of(table_of(pairs))
+    pub fn holding(pairs: &[(Cf, &str, &str)]) -> TableReader {
+        TableReader::of(table_of(pairs))
     }
 
     /// Returns a reader over `table`, and adds the data to the event log.
-    pub fn of(table: Table) -> Shelf {
+    pub fn of(table: Table) -> TableReader {
         story::note(format!("the data is: {}", describe_table(&table)));
-        Shelf { table, taken: AtomicUsize::new(0), trouble: Trouble::None }
+        TableReader { table, taken: AtomicUsize::new(0), trouble: Trouble::None }
     }
 
     /// Returns a reader over `table` without writing to the event log.
-    pub fn silent(table: Table, trouble: Trouble) -> Shelf {
-        Shelf { table, taken: AtomicUsize::new(0), trouble }
+    pub fn silent(table: Table, trouble: Trouble) -> TableReader {
+        TableReader { table, taken: AtomicUsize::new(0), trouble }
     }
 
     /// Returns this reader with the fault `trouble` injected.
-    pub fn in_trouble(self, trouble: Trouble) -> Shelf {
+    pub fn in_trouble(self, trouble: Trouble) -> TableReader {
         story::note(format!("the reader injects a fault: {trouble:?}"));
-        Shelf { trouble, ..self }
+        TableReader { trouble, ..self }
     }
 
     /// Returns the number of pairs that the reader's iterators have returned so far.
@@ -79,7 +79,7 @@ pub fn elsewhere() -> Error {
     Error::Region(Box::new(errorpb::Error { message, region_not_found, ..errorpb::Error::default() }))
 }
 
-impl Reader for Shelf {
+impl Reader for TableReader {
     fn get_cf(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
         self.check_region()?;
         Ok(self.table.get(&(cf, key.to_vec())).map(|value| Bytes::copy_from_slice(value)))

@@ -3,7 +3,7 @@
 use proto::eraftpb::Entry;
 use raft::Storage as _;
 
-use crate::unit::fixture::desk::Desk;
+use crate::unit::fixture::desk::StorageFixture;
 use crate::unit::fixture::power::Tail;
 use crate::unit::fixture::words::{REGION, entries, hard, ids, log, put_entry, raft_state, ready};
 use crate::unit::{Check, Promise, ensure};
@@ -16,7 +16,7 @@ const WRITTEN: Promise = Promise::new(
 
 /// Saves three entries in one `Ready`, and one in the next.
 pub fn entries_are_written() -> Check {
-    let mut desk = Desk::new()?;
+    let mut desk = StorageFixture::new()?;
     let all = entries(6, &[6, 6, 6, 7]);
     desk.saves(&ready(Some(hard(6, 0, 5)), all[..3].to_vec()))?;
     desk.holds(&WRITTEN, &all[..3], "after entries 6, 7 and 8")?;
@@ -35,7 +35,7 @@ const LAST_INDEX: Promise = Promise::new(
 
 /// Checks the last index in the Raft state on disk, after an append and after an overwrite.
 pub fn last_index_is_saved() -> Check {
-    let mut desk = Desk::new()?;
+    let mut desk = StorageFixture::new()?;
     desk.saves(&ready(Some(hard(6, 0, 5)), entries(6, &[6, 6, 6])))?;
     let last = raft_state(&desk.disks.raft.image()).last_index;
     ensure!(
@@ -63,7 +63,7 @@ const TAIL: Promise = Promise::new(
 pub fn old_tail_is_deleted() -> Check {
     let old = entries(6, &[6, 6, 6, 6, 6]);
     for (first, terms) in [(6, vec![7]), (7, vec![7, 7]), (8, vec![7]), (9, vec![7]), (10, vec![7])] {
-        let mut desk = Desk::new()?;
+        let mut desk = StorageFixture::new()?;
         desk.saves(&ready(Some(hard(6, 0, 5)), old.clone()))?;
         let new = entries(first, &terms);
         desk.saves(&ready(Some(hard(7, 0, 5)), new.clone()))?;
@@ -96,7 +96,7 @@ const LAST_TERM: Promise = Promise::new(
 
 /// Checks `term(last_index())` after appending entries of higher terms.
 pub fn last_term_moves() -> Check {
-    let mut desk = Desk::new()?;
+    let mut desk = StorageFixture::new()?;
     let term = desk.term(5)?;
     ensure!(LAST_TERM, term == 5, "a new region's log ends with 5@5; term(5) is {term}");
     for (index, term) in [(6, 6), (7, 8), (7, 9), (8, 9)] {
@@ -116,7 +116,7 @@ const SAME: Promise = Promise::new(
 /// Reads the log back with a large, a small and an empty entry cache. The last round appends a long entry.
 pub fn memory_agrees_with_the_disk() -> Check {
     for cache_bytes in [0, 200, 1 << 20] {
-        let mut desk = Desk::with_cache(cache_bytes)?;
+        let mut desk = StorageFixture::with_cache(cache_bytes)?;
         let long = vec![put_entry(9, 8, "k", &"v".repeat(1 << 20)), put_entry(10, 8, "k", "v")];
         let rounds =
             [entries(6, &[6, 6, 6, 6]), entries(10, &[6]), entries(8, &[7, 7]), entries(10, &[7]), long];
@@ -147,7 +147,7 @@ const FROM_MEMORY: Promise = Promise::new(
 /// Deletes new entries from disk, and checks that they are still served from the cache.
 fn new_entries_are_read_from_memory() -> Check {
     use kv::raftstore::meta::keys;
-    let mut desk = Desk::new()?;
+    let mut desk = StorageFixture::new()?;
     let all = entries(6, &[6, 6, 6]);
     desk.saves(&ready(Some(hard(6, 0, 5)), all.clone()))?;
     let mut batch = kv::engine::WriteBatch::new();
@@ -172,7 +172,7 @@ const NOTHING: Promise = Promise::new(
 
 /// Saves a `Ready` with only a hard state, and an empty one.
 pub fn no_entries_change_nothing() -> Check {
-    let mut desk = Desk::new()?;
+    let mut desk = StorageFixture::new()?;
     let all = entries(6, &[6, 6]);
     desk.saves(&ready(Some(hard(6, 0, 5)), all.clone()))?;
     desk.saves(&ready(Some(hard(7, 0, 6)), Vec::new()))?;
@@ -191,7 +191,7 @@ const ITS_OWN: Promise = Promise::new(
 /// Checks that appending to region 7 does not change the logs of other regions.
 pub fn other_regions_are_left_alone() -> Check {
     use kv::raftstore::meta::{keys, states};
-    let mut desk = Desk::new()?;
+    let mut desk = StorageFixture::new()?;
     let theirs = put_entry(6, 6, "k", "theirs");
     let mut batch = kv::engine::WriteBatch::new();
     for region in [6, 8, 101] {

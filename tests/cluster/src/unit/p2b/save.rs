@@ -3,7 +3,7 @@
 use kv::raftstore::peer_storage::RoundWrites;
 use raft::Storage as _;
 
-use crate::unit::fixture::desk::Desk;
+use crate::unit::fixture::desk::StorageFixture;
 use crate::unit::fixture::power::Tail;
 use crate::unit::fixture::words::{ME, THREE, TWO, entries, hard, hard_state, ids, log, ready};
 use crate::unit::{Check, Promise, ensure};
@@ -16,7 +16,7 @@ const HARD_STATE: Promise = Promise::new(
 
 /// Saves terms and votes without any entry.
 pub fn vote_is_saved() -> Check {
-    let mut desk = Desk::new()?;
+    let mut desk = StorageFixture::new()?;
     // Change term and vote together, and each alone.
     let states = [hard(8, TWO, 5), hard(9, 0, 5), hard(9, THREE, 5), hard(9, THREE, 5), hard(12, ME, 5)];
     for state in states {
@@ -32,7 +32,7 @@ pub fn vote_is_saved() -> Check {
 
 /// Saves the vote of an uninitialized peer, which has neither a log nor region metadata.
 pub fn vote_of_a_new_peer_is_saved() -> Check {
-    let mut desk = Desk::created_by_a_message()?;
+    let mut desk = StorageFixture::created_by_a_message()?;
     let state = hard(6, TWO, 0);
     desk.saves(&ready(Some(state), Vec::new()))?;
     let found = hard_state(&desk.reopens(Tail::Lost, Tail::Lost)?.disks.raft.image());
@@ -52,7 +52,7 @@ const COMMIT: Promise = Promise::new(
 
 /// Saves only a commit index. That needs no sync, so the test restarts without losing unsynced writes.
 pub fn commit_alone_is_saved() -> Check {
-    let mut desk = Desk::new()?;
+    let mut desk = StorageFixture::new()?;
     desk.saves(&ready(Some(hard(6, TWO, 5)), entries(6, &[6, 6])))?;
     let mut news = ready(Some(hard(6, TWO, 7)), Vec::new());
     news.must_sync = false;
@@ -70,7 +70,7 @@ const BOTH: Promise = Promise::new(
 
 /// Saves entries together with a hard state that commits some of them.
 pub fn entries_and_hard_state_are_saved() -> Check {
-    let mut desk = Desk::new()?;
+    let mut desk = StorageFixture::new()?;
     let all = entries(6, &[6, 6, 7, 7]);
     let state = hard(7, TWO, 8);
     desk.saves(&ready(Some(state), all.clone()))?;
@@ -100,7 +100,7 @@ pub fn sync_is_asked_for() -> Check {
         ready(Some(hard(8, 0, 5)), entries(6, &[8])),
     ];
     for news in readys {
-        let mut desk = Desk::new()?;
+        let mut desk = StorageFixture::new()?;
         let (_, writes) = desk.collects(&news)?;
         let what = (ids(&news.entries), news.hard_state);
         ensure!(SYNC, writes.sync_raft, "a Ready with must_sync and {what:?}; sync_raft is false");
@@ -111,7 +111,8 @@ pub fn sync_is_asked_for() -> Check {
 /// Saves three peers in one round, of which the last needs no sync.
 pub fn sync_is_never_taken_back() -> Check {
     let mut round = RoundWrites::default();
-    let (mut one, mut two, mut three) = (Desk::new()?, Desk::new()?, Desk::new()?);
+    let (mut one, mut two, mut three) =
+        (StorageFixture::new()?, StorageFixture::new()?, StorageFixture::new()?);
     one.collects_into(&ready(None, entries(6, &[5])), &mut round)?;
     two.collects_into(&ready(Some(hard(6, 0, 5)), Vec::new()), &mut round)?;
     three.collects_into(&ready(None, Vec::new()), &mut round)?;
@@ -131,7 +132,7 @@ const ROUND: Promise = Promise::new(
 
 /// Saves a `Ready` into a round that already holds writes, which stand in for those of another peer.
 pub fn writes_of_other_peers_stay() -> Check {
-    let mut desk = Desk::new()?;
+    let mut desk = StorageFixture::new()?;
     let mut round = RoundWrites::default();
     round.raft.put(kv::engine::Cf::Raft, "theirs", "raft");
     round.kv.put(kv::engine::Cf::Raft, "theirs", "kv");

@@ -8,7 +8,7 @@ use proto::raft_serverpb::{RaftApplyState, RaftSnapshotData, RaftTruncatedState}
 use raft::SnapshotStatus;
 use raft_tests::unit::msg;
 
-use crate::unit::fixture::desk::Desk;
+use crate::unit::fixture::desk::StorageFixture;
 use crate::unit::fixture::power::Tail;
 use crate::unit::fixture::snap::{Data, described, file_of};
 use crate::unit::fixture::store::{Setup, Store, answer_of};
@@ -18,8 +18,8 @@ use crate::unit::fixture::words::{
 use crate::unit::{Check, Promise, ensure, story};
 
 /// Returns a peer whose log 6 to 20 is fully applied and truncated at 15.
-fn peer() -> Check<Desk> {
-    let mut desk = Desk::new()?;
+fn peer() -> Check<StorageFixture> {
+    let mut desk = StorageFixture::new()?;
     desk.saves(&ready(Some(hard(6, 0, 20)), entries(6, &[6; 15])))?;
     let truncated_state = Some(RaftTruncatedState { index: 15, term: 6 });
     desk.storage

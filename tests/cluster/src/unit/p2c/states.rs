@@ -9,7 +9,7 @@ use proto::raft_serverpb::{PeerState, RaftApplyState};
 use raft::Ready;
 
 use crate::disk::Image;
-use crate::unit::fixture::desk::Desk;
+use crate::unit::fixture::desk::StorageFixture;
 use crate::unit::fixture::power::Tail;
 use crate::unit::fixture::snap::described;
 use crate::unit::fixture::words::{
@@ -25,8 +25,8 @@ fn new_region() -> Region {
 }
 
 /// Returns a peer with the entries 6 to 9 of term 6, committed up to 7.
-fn peer() -> Check<Desk> {
-    let mut desk = Desk::new()?;
+fn peer() -> Check<StorageFixture> {
+    let mut desk = StorageFixture::new()?;
     desk.saves(&ready(Some(hard(6, TWO, 7)), entries(6, &[6, 6, 6, 6])))?;
     story::note("the log is 6 to 9".to_owned());
     Ok(desk)
@@ -116,7 +116,7 @@ const NO_PEER: Promise = Promise::new(
 
 /// Saves a snapshot on an uninitialized peer.
 pub fn new_peer_gets_its_states() -> Check {
-    let mut desk = Desk::created_by_a_message()?;
+    let mut desk = StorageFixture::created_by_a_message()?;
     desk.saves(&ready(Some(hard(8, TWO, 0)), Vec::new()))?;
     desk.saves(&news(&[]))?;
     let again = desk.reopens(Tail::Lost, Tail::Lost)?;
@@ -177,7 +177,7 @@ const BEHIND: Promise = Promise::new(
 /// Saves a snapshot with two following entries, also where the old log had entries at the same indexes.
 pub fn entries_follow_the_snapshot() -> Check {
     for old_log in [4, 40] {
-        let mut desk = Desk::new()?;
+        let mut desk = StorageFixture::new()?;
         desk.saves(&ready(Some(hard(6, TWO, 7)), entries(6, &vec![6; old_log])))?;
         desk.saves(&news(&[8, 8]))?;
         let expected = entries(31, &[8, 8]);
@@ -233,7 +233,7 @@ pub fn power_cut_between_the_databases() -> Check {
     Ok(())
 }
 
-fn write_to(desk: &Desk, writes: RoundWrites, step: usize) {
+fn write_to(desk: &StorageFixture, writes: RoundWrites, step: usize) {
     let fine = "this test injects no power loss here";
     if step >= 1 {
         desk.disks.kv.write(writes.kv).expect(fine);
@@ -249,7 +249,7 @@ fn write_to(desk: &Desk, writes: RoundWrites, step: usize) {
     }
 }
 
-fn is_whole(desk: &Desk, step: usize, name: &str) -> Check {
+fn is_whole(desk: &StorageFixture, step: usize, name: &str) -> Check {
     let places =
         (desk.first_index()?, desk.last_index()?, desk.storage.call(|storage| storage.applied_index()));
     let hard_state = hard_state(&desk.disks.raft.image());

@@ -7,7 +7,7 @@ use proto::eraftpb::ConfChangeType;
 use scheduler::operator::{Instruction, Operator, Progress};
 use scheduler::placement::Options;
 
-use super::town::{MIB, Town, Trouble, region};
+use super::town::{MIB, TestCluster, Trouble, region};
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::call;
 
@@ -26,7 +26,7 @@ pub fn from_the_fullest_to_the_emptiest() -> Check {
         (vec![([2, 4], 20), ([2, 5], 20), ([4, 5], 20), ([5, 2], 30), ([5, 1], 20), ([3, 1], 5)], 5, (5, 3)),
     ];
     for (regions, stores, (fullest, emptiest)) in table {
-        let mut town = Town::new(stores);
+        let mut town = TestCluster::new(stores);
         for (peers, mib) in regions {
             town = town.with(&peers, mib);
         }
@@ -50,7 +50,7 @@ const BYTES: Promise = Promise::new(
 
 /// Compares stores with many small regions and stores with a few large ones.
 pub fn data_counts_and_not_regions() -> Check {
-    let mut town = Town::new(3).with(&[1, 2], 60).with(&[1, 2], 60).with(&[1, 2], 60);
+    let mut town = TestCluster::new(3).with(&[1, 2], 60).with(&[1, 2], 60).with(&[1, 2], 60);
     for _ in 0..6 {
         town = town.with(&[3], 2);
     }
@@ -62,7 +62,7 @@ pub fn data_counts_and_not_regions() -> Check {
         "store 3 holds 12 MiB in six regions, the others 180 MiB in three; the move (region, from, to) is \
          {found:?}"
     );
-    let mut town = Town::new(5).with(&[1, 2], 90).with(&[1, 2], 90);
+    let mut town = TestCluster::new(5).with(&[1, 2], 90).with(&[1, 2], 90);
     for _ in 0..14 {
         town = town.with(&[3, 4], 10);
     }
@@ -86,7 +86,7 @@ const HELPS: Promise = Promise::new(
 /// Tries load differences just above and below the threshold for a move.
 pub fn nothing_moves_to_and_fro() -> Check {
     for (own, moves) in [(0, true), (30, true), (31, false), (60, false)] {
-        let mut town = Town::new(3).with(&[1, 2], 30).with(&[1, 2], 30).with(&[1, 2], 30);
+        let mut town = TestCluster::new(3).with(&[1, 2], 30).with(&[1, 2], 30).with(&[1, 2], 30);
         if own > 0 {
             town = town.with(&[3], own);
         }
@@ -95,13 +95,13 @@ pub fn nothing_moves_to_and_fro() -> Check {
             format!("stores 1 and 2 each hold 90 MiB in regions of 30 MiB, and store 3 holds {own} MiB");
         ensure!(HELPS, found.is_some() == moves, "{what}; the move is {found:?}");
     }
-    let found = Town::new(3).with(&[1, 2], 30).next_move();
+    let found = TestCluster::new(3).with(&[1, 2], 30).next_move();
     ensure!(
         HELPS,
         found.is_none(),
         "moving the only region (30 MiB) to an empty store gains nothing, but the move is {found:?}"
     );
-    let found = Town::new(3).with(&[1, 2], 0).next_move();
+    let found = TestCluster::new(3).with(&[1, 2], 0).next_move();
     ensure!(
         HELPS,
         found.is_none(),
@@ -118,7 +118,7 @@ const ONE_PEER: Promise = Promise::new(
 
 /// Balances a cluster whose emptiest store already has a peer of some candidate regions.
 pub fn no_second_peer_on_a_store() -> Check {
-    let mut town = Town::new(3).with(&[1, 2], 20).with(&[1, 2], 20).with(&[1, 3], 1).with(&[1, 3], 1);
+    let mut town = TestCluster::new(3).with(&[1, 2], 20).with(&[1, 2], 20).with(&[1, 3], 1).with(&[1, 3], 1);
     for _ in 0..10 {
         let Some(found) = town.next_move() else { return Ok(()) };
         let is_there = town.known(found.0).is_some_and(|info| info.has_peer_on(found.2));
@@ -137,7 +137,7 @@ const ABLE: Promise = Promise::new(
 /// Makes the emptiest store unhealthy, with and without a healthy alternative.
 pub fn stores_in_trouble_get_nothing() -> Check {
     for trouble in [Trouble::Leaves, Trouble::Silent, Trouble::Busy, Trouble::Full] {
-        let town = |stores| Town::new(stores).with(&[1, 2], 30).with(&[1, 2], 30).with(&[1, 2], 30);
+        let town = |stores| TestCluster::new(stores).with(&[1, 2], 30).with(&[1, 2], 30).with(&[1, 2], 30);
         let found = town(3).in_trouble(3, trouble).next_move();
         ensure!(
             ABLE,
@@ -154,8 +154,8 @@ pub fn stores_in_trouble_get_nothing() -> Check {
         );
     }
     for (mut town, what) in [
-        (Town::new(3), "all stores are empty"),
-        (Town::new(1).in_trouble(1, Trouble::Leaves), "no store is up"),
+        (TestCluster::new(3), "all stores are empty"),
+        (TestCluster::new(1).in_trouble(1, Trouble::Leaves), "no store is up"),
     ] {
         story::note(what.to_owned());
         let found = town.next_move();
@@ -173,7 +173,7 @@ const NEXT: Promise = Promise::new(
 /// Gives the fullest stores one region that is too large to move, and then many regions of which only one can
 /// move.
 pub fn the_next_store_is_tried() -> Check {
-    let mut town = Town::new(5).with(&[1, 2], 500);
+    let mut town = TestCluster::new(5).with(&[1, 2], 500);
     for _ in 0..10 {
         town = town.with(&[3, 4], 20);
     }
@@ -185,7 +185,7 @@ pub fn the_next_store_is_tried() -> Check {
         "stores 1 and 2 hold one 500 MiB region, which is too large to move; stores 3 and 4 hold ten of 20 \
          MiB; store 5 is empty; the move (region, from, to) is {found:?}"
     );
-    let mut town = Town::new(3).with(&[3], 900);
+    let mut town = TestCluster::new(3).with(&[3], 900);
     for mib in [100, 100, 100, 100, 100, 20, 100, 100, 100, 100, 100] {
         town = town.with(&[1, 2], mib);
     }
@@ -210,19 +210,19 @@ const PLANNED: Promise = Promise::new(
 pub fn moves_under_way_count() -> Check {
     // Twelve peers on four stores balance at three each. With many regions, `moves_max` limits the moves.
     let most = Options::default().moves_max;
-    check_moves(Town::new(4), 6, 3, |_| [1, 2])?;
+    check_moves(TestCluster::new(4), 6, 3, |_| [1, 2])?;
     // A third move would make store 3 more loaded than the source stores.
-    check_moves(Town::new(3), 4, 2, |_| [1, 2])?;
-    check_moves(Town::new(4), 60, most, |_| [1, 2])?;
-    check_moves(Town::new(4).limited(2), 60, 2, |_| [1, 2])?;
+    check_moves(TestCluster::new(3), 4, 2, |_| [1, 2])?;
+    check_moves(TestCluster::new(4), 60, most, |_| [1, 2])?;
+    check_moves(TestCluster::new(4).limited(2), 60, 2, |_| [1, 2])?;
     // First one store holds nearly everything; then nearly all stores are full.
-    check_moves(Town::new(9), 60, most, |n| [1, 2 + n % 8])?;
-    check_moves(Town::new(9), 160, most, |n| [1 + n % 8, 1 + (n + 1) % 8])
+    check_moves(TestCluster::new(9), 60, most, |n| [1, 2 + n % 8])?;
+    check_moves(TestCluster::new(9), 160, most, |n| [1 + n % 8, 1 + (n + 1) % 8])
 }
 
 /// Places `regions` regions on two stores each, and checks that no store takes part in more than `most` moves
 /// at once.
-fn check_moves(mut town: Town, regions: u64, most: usize, homes: fn(u64) -> [u64; 2]) -> Check {
+fn check_moves(mut town: TestCluster, regions: u64, most: usize, homes: fn(u64) -> [u64; 2]) -> Check {
     for n in 0..regions {
         town = town.with(&homes(n), 10);
     }
@@ -255,7 +255,7 @@ const SAFE: Promise = Promise::new(
 
 /// Checks the operator's first step, and that the operator has not already timed out.
 pub fn the_new_peer_comes_first() -> Check {
-    let mut town = Town::new(3).with(&[1, 2], 30).with(&[1, 2], 30);
+    let mut town = TestCluster::new(3).with(&[1, 2], 30).with(&[1, 2], 30);
     let Some(mut operator) = town.propose() else {
         return Err(
             SAFE.broken("stores 1 and 2 hold all regions and store 3 is empty, but nothing moves".to_owned())
@@ -291,7 +291,7 @@ const SICK: Promise = Promise::new(
 
 /// Makes every region on the full stores unhealthy, each in a different way.
 pub fn regions_in_trouble_stay() -> Check {
-    let mut town = Town::new(3);
+    let mut town = TestCluster::new(3);
     for (number, change) in
         [(1, "no leader"), (2, "a peer is pending"), (3, "a peer is down"), (4, "a peer is missing")]
     {
@@ -324,7 +324,7 @@ pub fn the_balance_comes_to_rest() -> Check {
     let mut dice = Dice::new(0x3c, 2);
     for _ in 0..12 {
         let stores = dice.range(3, 6);
-        let mut town = Town::new(stores);
+        let mut town = TestCluster::new(stores);
         let (mut most, count) = (0, dice.range(10, 40));
         for _ in 0..count {
             let mib = dice.range(1, 30);

@@ -23,7 +23,7 @@ const NOW_MS: u64 = 1_000_000;
 const FIRST_ID: u64 = 1000;
 
 /// The scheduler's view of a test cluster with two replicas per region.
-pub struct Town {
+pub struct TestCluster {
     stores: BTreeMap<u64, Store>,
     stats: BTreeMap<u64, StoreStats>,
     liveness: Liveness,
@@ -47,10 +47,10 @@ pub enum Trouble {
     Full,
 }
 
-impl Town {
+impl TestCluster {
     /// Returns a cluster of the stores `1..=stores`, without regions.
-    pub fn new(stores: u64) -> Town {
-        let mut town = Town {
+    pub fn new(stores: u64) -> TestCluster {
+        let mut town = TestCluster {
             stores: BTreeMap::new(),
             stats: BTreeMap::new(),
             liveness: Liveness::default(),
@@ -69,7 +69,7 @@ impl Town {
     }
 
     /// Adds a region of `mib` MiB with peers on the stores `peers`. The first peer is the leader.
-    pub fn with(mut self, peers: &[u64], mib: u64) -> Town {
+    pub fn with(mut self, peers: &[u64], mib: u64) -> TestCluster {
         let number = self.regions.call(Regions::len) as u64 + 1;
         story::note(format!("region {number} has {mib} MiB, on the stores {peers:?}"));
         self.learns(region(number, peers, mib));
@@ -87,13 +87,13 @@ impl Town {
     }
 
     /// Limits each store to `moves_max` concurrent moves.
-    pub fn limited(mut self, moves_max: usize) -> Town {
+    pub fn limited(mut self, moves_max: usize) -> TestCluster {
         self.options.moves_max = moves_max;
         self
     }
 
     /// Makes store `id` unhealthy in the given way.
-    pub fn in_trouble(mut self, id: u64, trouble: Trouble) -> Town {
+    pub fn in_trouble(mut self, id: u64, trouble: Trouble) -> TestCluster {
         story::note(format!("store {id} is unhealthy: {trouble:?}"));
         let stats = self.stats.entry(id).or_default();
         match trouble {

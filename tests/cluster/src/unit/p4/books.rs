@@ -7,7 +7,7 @@ use kv::txn::mvcc::{Kind, Lock, MvccReader, MvccTxn, Write};
 use proto::kvrpcpb::KeyError;
 
 use crate::unit::p1::bench::{Table, changed, show};
-use crate::unit::p1::shelf::{Shelf, Trouble};
+use crate::unit::p1::shelf::{TableReader, Trouble};
 use crate::unit::{Check, Promise, ensure, story};
 use crate::witness::{Evidence, call};
 
@@ -87,12 +87,12 @@ pub fn long(letter: char) -> String {
 
 /// The contents of all column families.
 #[derive(Clone, Debug)]
-pub struct Books(pub Table);
+pub struct MvccRows(pub Table);
 
-impl Books {
+impl MvccRows {
     /// Returns data that consists of `rows`, and adds it to the event log.
-    pub fn of(rows: &[Row]) -> Books {
-        let books = Books(rows.iter().cloned().map(|row| (row.place, row.value)).collect());
+    pub fn of(rows: &[Row]) -> MvccRows {
+        let books = MvccRows(rows.iter().cloned().map(|row| (row.place, row.value)).collect());
         story::note(format!("the data is: {books}"));
         books
     }
@@ -108,7 +108,7 @@ impl Books {
         trouble: Trouble,
         read: impl FnOnce(MvccReader<'_>) -> T,
     ) -> (T, usize) {
-        let shelf = Shelf::silent(self.0.clone(), trouble);
+        let shelf = TableReader::silent(self.0.clone(), trouble);
         let answer = call(|| read(MvccReader::new(&shelf)));
         (answer, shelf.taken())
     }
@@ -118,13 +118,13 @@ impl Books {
         &self,
         start_ts: u64,
         command: impl FnOnce(&mut MvccTxn<'_>) -> T,
-    ) -> (T, Books) {
-        let shelf = Shelf::silent(self.0.clone(), Trouble::None);
+    ) -> (T, MvccRows) {
+        let shelf = TableReader::silent(self.0.clone(), Trouble::None);
         let (answer, modifies) = call(|| {
             let mut txn = MvccTxn::new(MvccReader::new(&shelf), start_ts);
             (command(&mut txn), txn.into_modifies())
         });
-        let books = Books(changed(self.0.clone(), &modifies));
+        let books = MvccRows(changed(self.0.clone(), &modifies));
         story::note(format!("the data afterwards is: {books}"));
         (answer, books)
     }
@@ -135,7 +135,7 @@ impl Books {
         &self,
         start_ts: u64,
         command: impl FnOnce(&mut MvccTxn<'_>) -> kv::txn::Result<T>,
-    ) -> (kv::txn::Result<T>, Books) {
+    ) -> (kv::txn::Result<T>, MvccRows) {
         let (answer, after) = self.after(start_ts, command);
         let after = if answer.is_ok() { after } else { self.clone() };
         (answer, after)
@@ -146,13 +146,13 @@ impl Books {
     /// # Errors
     /// A violation of `promise`, if the data differs.
     pub fn check(&self, promise: &Promise, what: &str, rows: &[Row]) -> Check {
-        let expected = Books(rows.iter().cloned().map(|row| (row.place, row.value)).collect());
+        let expected = MvccRows(rows.iter().cloned().map(|row| (row.place, row.value)).collect());
         ensure!(promise, self.0 == expected.0, "{what}: expected {expected}, but found {self}");
         Ok(())
     }
 }
 
-impl std::fmt::Display for Books {
+impl std::fmt::Display for MvccRows {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         if self.0.is_empty() {
             return write!(f, "nothing");

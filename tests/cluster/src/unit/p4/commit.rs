@@ -4,10 +4,10 @@ use kv::txn::commands;
 use kv::txn::mvcc::Kind;
 use proto::kvrpcpb::{CommitRequest, CommitResponse, KeyError};
 
-use super::books::{Books, Row, done, lock, long, long_value, refused, rollback, write};
+use super::books::{MvccRows, Row, done, lock, long, long_value, refused, rollback, write};
 use crate::unit::{Check, Promise, ensure, story};
 
-fn commit(books: &Books, keys: &[&'static str]) -> (String, kv::txn::Result<CommitResponse>, Books) {
+fn commit(books: &MvccRows, keys: &[&'static str]) -> (String, kv::txn::Result<CommitResponse>, MvccRows) {
     let what = format!("transaction 5 commits {}, at 9", keys.join(", "));
     story::note(what.clone());
     let request = CommitRequest {
@@ -21,7 +21,7 @@ fn commit(books: &Books, keys: &[&'static str]) -> (String, kv::txn::Result<Comm
 }
 
 fn check_done(promise: &Promise, before: &[Row], keys: &[&'static str], after: &[Row]) -> Check {
-    let (what, answer, books) = commit(&Books::of(before), keys);
+    let (what, answer, books) = commit(&MvccRows::of(before), keys);
     let answer = done(promise, &what, answer)?;
     ensure!(promise, answer.error.is_none(), "{what}; the response is {answer:?}");
     books.check(promise, &what, after)
@@ -93,7 +93,7 @@ const NO_LOCK: Promise = Promise::new(
 );
 
 fn check_refused(rows: &[Row]) -> Check<KeyError> {
-    let (what, answer, books) = commit(&Books::of(rows), &["a", "b"]);
+    let (what, answer, books) = commit(&MvccRows::of(rows), &["a", "b"]);
     let told = refused(&NO_LOCK, &what, answer)?;
     books.check(&NO_LOCK, &what, rows)?;
     Ok(told)

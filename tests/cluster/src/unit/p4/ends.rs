@@ -5,11 +5,14 @@ use kv::txn::commands;
 use kv::txn::mvcc::Kind;
 use proto::kvrpcpb::{BatchRollbackRequest, BatchRollbackResponse, Op};
 
-use super::books::{Books, Row, done, lock, long, long_value, refused, rollback, write};
+use super::books::{MvccRows, Row, done, lock, long, long_value, refused, rollback, write};
 use super::prewrite::prewrite;
 use crate::unit::{Check, Promise, ensure, story};
 
-fn roll_back(rows: &[Row], keys: &[&'static str]) -> (String, kv::txn::Result<BatchRollbackResponse>, Books) {
+fn roll_back(
+    rows: &[Row],
+    keys: &[&'static str],
+) -> (String, kv::txn::Result<BatchRollbackResponse>, MvccRows) {
     let what = format!("transaction 5 is rolled back at {}", keys.join(", "));
     story::note(what.clone());
     let request = BatchRollbackRequest {
@@ -17,7 +20,7 @@ fn roll_back(rows: &[Row], keys: &[&'static str]) -> (String, kv::txn::Result<Ba
         keys: keys.iter().map(|key| (*key).into()).collect(),
         ..BatchRollbackRequest::default()
     };
-    let (answer, after) = Books::of(rows).run(5, |txn| commands::batch_rollback(txn, &request));
+    let (answer, after) = MvccRows::of(rows).run(5, |txn| commands::batch_rollback(txn, &request));
     (what, answer, after)
 }
 
@@ -150,7 +153,7 @@ pub fn locks_go_as_the_primary_has_decided() -> Check {
         story::note(what.clone());
         let rows: Vec<Row> = others.iter().chain(&own).cloned().collect();
         let keys = ["g", "a", "d", "b", "e", "f", "c", "h"].map(Bytes::from);
-        let (answer, after) = Books::of(&rows).run(5, |txn| commands::resolve_lock(txn, &keys, commit_ts));
+        let (answer, after) = MvccRows::of(&rows).run(5, |txn| commands::resolve_lock(txn, &keys, commit_ts));
         done(&RESOLVE, &what, answer)?;
         let expected: Vec<Row> = others.iter().chain(ends).cloned().collect();
         after.check(&RESOLVE, &what, &expected)?;

@@ -4,7 +4,7 @@ use kv::txn::commands;
 use kv::txn::mvcc::Kind;
 use proto::kvrpcpb::{LockInfo, Op};
 
-use super::books::{Books, TTL_MS, done, lock, refused, write};
+use super::books::{MvccRows, TTL_MS, done, lock, refused, write};
 use crate::unit::p1::shelf::{Trouble, elsewhere};
 use crate::unit::{Check, Promise, ensure};
 
@@ -16,14 +16,14 @@ const SNAPSHOT: Promise = Promise::new(
 
 /// Reads before, at and after a commit timestamp.
 pub fn get_sees_its_snapshot() -> Check {
-    let books = Books::of(&[write("k", 12, 10, Kind::Put, "one"), write("k", 22, 20, Kind::Delete, "")]);
+    let books = MvccRows::of(&[write("k", 12, 10, Kind::Put, "one"), write("k", 22, 20, Kind::Delete, "")]);
     for (ts, expected) in [(11, None), (12, Some("one")), (21, Some("one")), (22, None)] {
         let answer = books.read(|reader| commands::get(reader, b"k", ts));
         let found = done(&SNAPSHOT, &format!("k is read at {ts}"), answer)?;
         let right = found.as_deref() == expected.map(str::as_bytes);
         ensure!(SNAPSHOT, right, "k at {ts} should be {expected:?}, and is {found:?}");
     }
-    let empty = Books::of(&[write("k", 12, 10, Kind::Put, "")]);
+    let empty = MvccRows::of(&[write("k", 12, 10, Kind::Put, "")]);
     let found = done(&SNAPSHOT, "k is read", empty.read(|reader| commands::get(reader, b"k", 20)))?;
     ensure!(SNAPSHOT, found.as_deref() == Some(b""), "k has an empty value, but is read as {found:?}");
     let (answer, _) = books.read_in(Trouble::Region, |reader| commands::get(reader, b"k", 30));
@@ -43,7 +43,7 @@ const WAITS: Promise = Promise::new(
 pub fn get_waits_for_earlier_locks() -> Check {
     let before = write("k", 12, 10, Kind::Put, "one");
     for (kind, value) in [(Kind::Put, "two"), (Kind::Delete, "")] {
-        let books = Books::of(&[before.clone(), lock("k", 20, kind, value)]);
+        let books = MvccRows::of(&[before.clone(), lock("k", 20, kind, value)]);
         for ts in [20, 21, u64::MAX] {
             let answer = books.read(|reader| commands::get(reader, b"k", ts));
             let what = format!("k is locked by transaction 20, and read at {ts}");
@@ -69,9 +69,10 @@ pub fn get_waits_for_earlier_locks() -> Check {
             "the lock is newer than timestamp 19, so k should be \"one\"; it is {found:?}"
         );
     }
-    let answer = Books::of(&[lock("a", 20, Kind::Put, "x")]).read(|reader| commands::get(reader, b"a", 30));
+    let answer =
+        MvccRows::of(&[lock("a", 20, Kind::Put, "x")]).read(|reader| commands::get(reader, b"a", 30));
     refused(&WAITS, "a is locked, and is the primary key itself", answer)?;
-    let books = Books::of(&[before, lock("k", 20, Kind::Lock, "")]);
+    let books = MvccRows::of(&[before, lock("k", 20, Kind::Lock, "")]);
     let found = done(
         &WAITS,
         "k has a lock of kind Lock, which does not block reads",

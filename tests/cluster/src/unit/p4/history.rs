@@ -7,7 +7,7 @@ use harness::rng::Dice;
 use kv::txn::mvcc::Kind;
 use kv::txn::time::at_ms;
 
-use super::books::{Books, Row, lock, long, long_value, rollback, write};
+use super::books::{MvccRows, Row, lock, long, long_value, rollback, write};
 use crate::unit::p1::bench::show;
 use crate::unit::p1::shelf::Trouble;
 use crate::unit::{Check, Promise, ensure};
@@ -36,7 +36,7 @@ fn a_history() -> Vec<Row> {
 
 /// Reads at each interesting timestamp of a history with every kind of record.
 pub fn value_by_the_table() -> Check {
-    let books = Books::of(&a_history());
+    let books = MvccRows::of(&a_history());
     let two = long('t');
     let table = [
         (11, None, "nothing was committed yet"),
@@ -66,7 +66,7 @@ pub fn value_by_the_table() -> Check {
     }
     let mut rows = vec![write("k", 2, 1, Kind::Put, ""), write("l", 2, 1, Kind::Put, "old")];
     rows.extend((10..300).map(|start_ts| rollback("l", start_ts)));
-    let books = Books::of(&rows);
+    let books = MvccRows::of(&rows);
     for (key, expected, why) in
         [("k", "", "the value is empty"), ("l", "old", "290 later writes were rolled back")]
     {
@@ -92,7 +92,7 @@ pub fn neighbours_do_not_count() -> Check {
         .iter()
         .map(|key| write(key, 12, 10, Kind::Put, "other"))
         .collect();
-    let books = Books::of(&rows);
+    let books = MvccRows::of(&rows);
     for key in ["k", "a key of more", "", "m"] {
         let key = key.as_bytes();
         let value = books.read(|reader| reader.get_value(key, 20));
@@ -120,7 +120,7 @@ pub fn most_recent_write_is_the_newest() -> Check {
         (vec![write("k", 12, 10, Kind::Put, "x"), rollback("k", 20)], Some((20, 20))),
         (vec![write("k", 12, 10, Kind::Put, "x"), write("k", 22, 20, Kind::Lock, "")], Some((22, 20))),
     ] {
-        let books = Books::of(&rows);
+        let books = MvccRows::of(&rows);
         let found = books.read(|reader| reader.most_recent_write(b"k"));
         let right = found
             .as_ref()
@@ -140,7 +140,7 @@ const CURRENT: Promise = Promise::new(
 /// Looks up records that lie under newer ones, and start timestamps that have no record.
 pub fn current_write_by_the_table() -> Check {
     let hours_later = at_ms(10_000_000);
-    let books = Books::of(&[
+    let books = MvccRows::of(&[
         write("k", hours_later, 7, Kind::Put, "slow"),
         write("k", 25, 10, Kind::Put, "x"),
         write("k", 35, 30, Kind::Put, "y"),
@@ -184,7 +184,7 @@ pub fn reads_what_it_needs() -> Check {
     /// The extra records allowed for implementations that read ahead.
     const SLACK: usize = 2;
     let rows: Vec<Row> = (1..1000).map(|n| write("k", 10 * n + 5, 10 * n, Kind::Put, "x")).collect();
-    let all = Books::of(&rows);
+    let all = MvccRows::of(&rows);
     let (_, taken) = all.read_in(Trouble::None, |reader| reader.get_value(b"k", 5000));
     ensure!(LAZY, taken <= 1 + SLACK, "of 999 versions, {taken} were read for the one at 5000");
     let (_, taken) = all.read_in(Trouble::None, |reader| reader.most_recent_write(b"k"));
@@ -234,7 +234,7 @@ pub fn any_history_is_read_as_it_was() -> Check {
                 }
             }
         }
-        let books = Books::of(&rows);
+        let books = MvccRows::of(&rows);
         for (key, ts) in (0..40).map(|_| (dice.pick(&keys), dice.range(1, 220))) {
             let expected = was.range((key, 0)..=(key, ts)).next_back().and_then(|(_, value)| value.clone());
             let found = books.read(|reader| reader.get_value(key.as_bytes(), ts));

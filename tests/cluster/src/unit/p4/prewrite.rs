@@ -5,7 +5,7 @@ use kv::txn::commands;
 use kv::txn::mvcc::{Kind, MvccTxn};
 use proto::kvrpcpb::{KeyError, Mutation, Op, PrewriteRequest, PrewriteResponse};
 
-use super::books::{Books, Row, TTL_MS, done, lock, long, long_value, rollback, write};
+use super::books::{MvccRows, Row, TTL_MS, done, lock, long, long_value, rollback, write};
 use crate::unit::p1::shelf::Trouble;
 use crate::unit::{Check, Promise, ensure, story};
 
@@ -28,10 +28,10 @@ pub fn request(start_ts: u64, mutations: &[(Op, &str, &str)]) -> PrewriteRequest
 /// Runs a prewrite, and returns its response and the resulting data.
 pub fn prewrite(
     promise: &Promise,
-    books: &Books,
+    books: &MvccRows,
     start_ts: u64,
     mutations: &[(Op, &str, &str)],
-) -> Check<(PrewriteResponse, Books)> {
+) -> Check<(PrewriteResponse, MvccRows)> {
     let named: Vec<String> = mutations.iter().map(|(op, key, _)| format!("{op:?} {key}")).collect();
     let what = format!("transaction {start_ts} prewrites {}", named.join(", "));
     story::note(what.clone());
@@ -59,7 +59,7 @@ pub fn prewrite_locks_every_key() -> Check {
         (Op::Put, "e", &edge),
         (Op::Put, "f", ""),
     ];
-    let (answer, after) = prewrite(&LOCKS, &Books::of(std::slice::from_ref(&before)), 5, &mutations)?;
+    let (answer, after) = prewrite(&LOCKS, &MvccRows::of(std::slice::from_ref(&before)), 5, &mutations)?;
     ensure!(LOCKS, answer.errors.is_empty(), "there is no conflict, but the response is {answer:?}");
     let rows = [
         before,
@@ -93,7 +93,7 @@ const AGAIN: Promise = Promise::new(
 pub fn prewrite_again_changes_nothing() -> Check {
     let rows = [lock("a", 5, Kind::Put, "new"), lock("b", 5, Kind::Delete, "")];
     let mutations = [(Op::Put, "a", "new"), (Op::Del, "b", ""), (Op::Put, "c", "new")];
-    let (answer, after) = prewrite(&AGAIN, &Books::of(&rows), 5, &mutations)?;
+    let (answer, after) = prewrite(&AGAIN, &MvccRows::of(&rows), 5, &mutations)?;
     ensure!(AGAIN, answer.errors.is_empty(), "the prewrite conflicts with its own locks: {answer:?}");
     let [a, b] = rows;
     after.check(&AGAIN, "two of three keys were locked already", &[a, b, lock("c", 5, Kind::Put, "new")])
@@ -115,7 +115,7 @@ fn check_refused(
     start_ts: u64,
     mutations: &[(Op, &str, &str)],
 ) -> Check<KeyError> {
-    let (answer, after) = prewrite(promise, &Books::of(rows), start_ts, mutations)?;
+    let (answer, after) = prewrite(promise, &MvccRows::of(rows), start_ts, mutations)?;
     let count = answer.errors.len();
     ensure!(promise, count == 1, "one key should fail, but the response has {count} errors: {answer:?}");
     after.check(promise, "the prewrite was rejected", rows)?;
@@ -169,7 +169,7 @@ pub fn prewrite_meets_what_was_written_since() -> Check {
         ensure!(CONFLICT, told.conflict.is_some(), "{op:?}: b was removed at 9; the error is {told:?}");
     }
     let rows = [write("b", 4, 3, Kind::Put, "old"), rollback("b", 2)];
-    let (answer, _) = prewrite(&CONFLICT, &Books::of(&rows), 5, &put)?;
+    let (answer, _) = prewrite(&CONFLICT, &MvccRows::of(&rows), 5, &put)?;
     ensure!(CONFLICT, answer.errors.is_empty(), "b was written before 5, and the response is {answer:?}");
     Ok(())
 }
@@ -185,7 +185,7 @@ pub fn prewrite_locks_all_or_none() -> Check {
     let rows = [lock("b", 3, Kind::Put, "theirs"), write("d", 9, 7, Kind::Put, "theirs")];
     let long = long('c');
     let mutations = [(Op::Put, "a", "1"), (Op::Put, "b", "2"), (Op::Put, "c", &long), (Op::Put, "d", "4")];
-    let (answer, after) = prewrite(&WHOLE, &Books::of(&rows), 5, &mutations)?;
+    let (answer, after) = prewrite(&WHOLE, &MvccRows::of(&rows), 5, &mutations)?;
     after.check(&WHOLE, "two of four keys conflict", &rows)?;
     let errors = &answer.errors;
     let (locked, conflicts) = (
@@ -195,7 +195,7 @@ pub fn prewrite_locks_all_or_none() -> Check {
     let right = (errors.len(), locked, conflicts) == (2, 1, 1);
     ensure!(WHOLE, right, "b is locked, d was written meanwhile; the error is {errors:?}");
     let request = request(5, &mutations);
-    let (answer, _) = Books::of(&[])
+    let (answer, _) = MvccRows::of(&[])
         .read_in(Trouble::Region, |reader| commands::prewrite(&mut MvccTxn::new(reader, 5), &request));
     ensure!(WHOLE, answer.is_err(), "the keys are in another region, and the response is {answer:?}");
     Ok(())
@@ -217,7 +217,7 @@ pub fn insert_needs_an_absent_key() -> Check {
     }
     let much = long('d');
     let mutations = [(Op::Insert, "b", "x"), (Op::CheckNotExists, "c", ""), (Op::Insert, "d", &much)];
-    let (answer, after) = prewrite(&INSERT, &Books::of(&rows), 5, &mutations)?;
+    let (answer, after) = prewrite(&INSERT, &MvccRows::of(&rows), 5, &mutations)?;
     ensure!(INSERT, answer.errors.is_empty(), "b, c and d have no value, and the response is {answer:?}");
     let locks = [lock("b", 5, Kind::Put, "x"), lock("d", 5, Kind::Put, &much), long_value("d", 5, &much)];
     let all: Vec<Row> = rows.into_iter().chain(locks).collect();

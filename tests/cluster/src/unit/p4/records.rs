@@ -2,7 +2,7 @@
 
 use kv::txn::mvcc::{Kind, Lock, Write};
 
-use super::books::{Books, TTL_MS, lock, long, long_value, no_lock, no_version, write};
+use super::books::{MvccRows, TTL_MS, lock, long, long_value, no_lock, no_version, write};
 use crate::unit::p1::shelf::{Trouble, elsewhere};
 use crate::unit::{Check, Promise, ensure};
 
@@ -19,7 +19,7 @@ fn a_lock(ts: u64) -> Lock {
 /// Writes a lock, and checks that it is found under its key and no other.
 pub fn locks_are_found_again() -> Check {
     for key in ["a", "a key that is longer than eight bytes", "\u{0}"] {
-        let ((), books) = Books::of(&[]).after(5, |txn| txn.put_lock(key.as_bytes(), &a_lock(5)));
+        let ((), books) = MvccRows::of(&[]).after(5, |txn| txn.put_lock(key.as_bytes(), &a_lock(5)));
         books.check(&LOCKS, &format!("{key:?} was locked"), &[lock(key, 5, Kind::Put, "x")])?;
         let found = books.read(|reader| reader.get_lock(key.as_bytes()));
         ensure!(LOCKS, found == Ok(Some(a_lock(5))), "{key:?} was locked, and the lock is read as {found:?}");
@@ -32,7 +32,7 @@ pub fn locks_are_found_again() -> Check {
 
 /// Checks that a new lock replaces the old one, and that deleting a lock affects only its key.
 pub fn a_key_has_one_lock() -> Check {
-    let books = Books::of(&[lock("a", 5, Kind::Delete, ""), lock("b", 5, Kind::Put, "x")]);
+    let books = MvccRows::of(&[lock("a", 5, Kind::Delete, ""), lock("b", 5, Kind::Put, "x")]);
     let ((), after) = books.after(7, |txn| txn.put_lock(b"a", &a_lock(7)));
     let rows = [lock("a", 7, Kind::Put, "x"), lock("b", 5, Kind::Put, "x")];
     after.check(&LOCKS, "a was locked again", &rows)?;
@@ -50,7 +50,7 @@ const VALUES: Promise = Promise::new(
 /// Puts and deletes a value next to those of other transactions.
 pub fn values_stand_at_the_start() -> Check {
     let others = [long_value("a", 3, &long('x')), long_value("b", 5, &long('y'))];
-    let ((), after) = Books::of(&others).after(5, |txn| txn.put_value(b"a", long('z').into()));
+    let ((), after) = MvccRows::of(&others).after(5, |txn| txn.put_value(b"a", long('z').into()));
     let [x, y] = others.clone();
     after.check(&VALUES, "transaction 5 has put a value for a", &[x, y, long_value("a", 5, &long('z'))])?;
     let ((), after) = after.after(5, |txn| txn.delete_value(b"a"));
@@ -67,7 +67,7 @@ const WRITES: Promise = Promise::new(
 pub fn writes_stand_at_their_timestamp() -> Check {
     let before = [write("a", 4, 3, Kind::Put, "x")];
     let record = Write { kind: Kind::Delete, start_ts: 5, short_value: None };
-    let ((), after) = Books::of(&before).after(5, |txn| txn.put_write(b"a", 9, &record));
+    let ((), after) = MvccRows::of(&before).after(5, |txn| txn.put_write(b"a", 9, &record));
     let [x] = before;
     after.check(&WRITES, "transaction 5 has removed a, at 9", &[x, write("a", 9, 5, Kind::Delete, "")])
 }
@@ -80,7 +80,7 @@ const ERRORS: Promise = Promise::new(
 
 /// Injects region errors and corrupt records, and checks that every read reports them.
 pub fn errors_are_passed_on() -> Check {
-    let books = Books::of(&[lock("a", 9, Kind::Put, "x"), write("a", 4, 3, Kind::Put, "x")]);
+    let books = MvccRows::of(&[lock("a", 9, Kind::Put, "x"), write("a", 4, 3, Kind::Put, "x")]);
     let (found, _) = books.read_in(Trouble::Region, |reader| {
         [
             reader.get_lock(b"a").err(),
@@ -97,15 +97,15 @@ pub fn errors_are_passed_on() -> Check {
     ensure!(ERRORS, found.is_err(), "a write record is damaged, and the newest is read as {found:?}");
     let (found, _) = books.read_in(Trouble::Corrupt(0), |reader| reader.current_write(b"a", 3));
     ensure!(ERRORS, found.is_err(), "a write record is damaged, and that of 3 is read as {found:?}");
-    let found = Books::of(&[no_lock("a")]).read(|reader| reader.get_lock(b"a"));
+    let found = MvccRows::of(&[no_lock("a")]).read(|reader| reader.get_lock(b"a"));
     ensure!(ERRORS, found.is_err(), "the lock cannot be decoded, but is read as {found:?}");
-    let found = Books::of(&[no_version("a", 4)]).read(|reader| reader.get_value(b"a", 5));
+    let found = MvccRows::of(&[no_version("a", 4)]).read(|reader| reader.get_value(b"a", 5));
     ensure!(
         ERRORS,
         found.is_err(),
         "a key among the write records is not a valid MVCC key, but a is read as {found:?}"
     );
-    let books = Books::of(&[write("a", 4, 3, Kind::Put, &long('x'))]);
+    let books = MvccRows::of(&[write("a", 4, 3, Kind::Put, &long('x'))]);
     let found = books.read(|reader| reader.get_value(b"a", 5));
     ensure!(ERRORS, found.is_err(), "the long value of a is missing, and it is read as {found:?}");
     Ok(())

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kv::txn::Error;
 use kv::txn::mvcc::{Direction, Kind, Scanner};
 
-use super::books::{Books, Row, TTL_MS, lock, long, long_value, no_version, rollback, words, write};
+use super::books::{MvccRows, Row, TTL_MS, lock, long, long_value, no_version, rollback, words, write};
 use crate::unit::p1::bench::show;
 use crate::unit::p1::shelf::Trouble;
 use crate::unit::{Check, Promise, ensure, story};
@@ -14,7 +14,7 @@ type Found = Vec<(String, std::result::Result<String, u64>)>;
 
 fn scan(
     promise: &Promise,
-    books: &Books,
+    books: &MvccRows,
     (start, end): (&str, &str),
     direction: Direction,
     ts: u64,
@@ -59,7 +59,13 @@ fn pairs_of(scanner: Scanner<'_>) -> Vec<kv::txn::Result<(Bytes, Bytes)>> {
 }
 
 /// Checks a scan in both directions.
-fn check(promise: &Promise, books: &Books, range: (&str, &str), ts: u64, expected: &[(&str, &str)]) -> Check {
+fn check(
+    promise: &Promise,
+    books: &MvccRows,
+    range: (&str, &str),
+    ts: u64,
+    expected: &[(&str, &str)],
+) -> Check {
     let mut expected: Found =
         expected.iter().map(|(key, value)| ((*key).to_owned(), Ok(show(value.as_bytes())))).collect();
     for direction in [Direction::Forward, Direction::Backward] {
@@ -98,7 +104,7 @@ fn versions() -> Vec<Row> {
 
 /// Scans at several timestamps and with several bounds.
 pub fn scan_brings_the_snapshot() -> Check {
-    let (books, a) = (Books::of(&versions()), long('a'));
+    let (books, a) = (MvccRows::of(&versions()), long('a'));
     let d = ("d-more-than-eight", "d1");
     check(&SNAPSHOT, &books, ("", ""), 11, &[])?;
     check(&SNAPSHOT, &books, ("", ""), 12, &[("a", "a1"), ("b\\x00", "b0"), ("c", "c1"), d])?;
@@ -130,13 +136,13 @@ pub fn scan_leaves_out_what_has_no_value() -> Check {
         write("f", 42, 40, Kind::Put, "f4"),
         write("g", 12, 10, Kind::Put, ""),
     ];
-    let books = Books::of(&rows);
+    let books = MvccRows::of(&rows);
     check(&NOTHING, &books, ("", ""), 30, &[("b", "b1"), ("e", "e1"), ("g", "")])?;
     check(&NOTHING, &books, ("", ""), 21, &[("b", "b1"), ("c", "c1"), ("e", "e1"), ("g", "")])?;
     // Scan across 50,000 deleted keys.
     let removed = (0..50_000).map(|n| write(&format!("k{n}"), 12, 10, Kind::Delete, ""));
     let rows: Vec<Row> = removed.chain([write("l", 12, 10, Kind::Put, "x")]).collect();
-    check(&NOTHING, &Books::of(&rows), ("", ""), 30, &[("l", "x")])
+    check(&NOTHING, &MvccRows::of(&rows), ("", ""), 30, &[("l", "x")])
 }
 
 const LOCKED: Promise = Promise::new(
@@ -159,7 +165,7 @@ pub fn scan_tells_of_locks() -> Check {
         lock("e", 20, Kind::Lock, ""),
         lock("f", 20, Kind::Put, "f2"),
     ];
-    let books = Books::of(&rows);
+    let books = MvccRows::of(&rows);
     let good = |key: &str, value: &str| (key.to_owned(), Ok(value.to_owned()));
     let locked = |key: &str| (key.to_owned(), Err(20));
     let mut expected: Found =
@@ -190,7 +196,8 @@ pub fn scan_reads_what_it_needs() -> Check {
     /// The extra records allowed for reading ahead in the lock and write column families.
     const SLACK: usize = 6;
     let names: Vec<String> = (0..300).map(|n| format!("k{n:03}")).collect();
-    let books = Books::of(&names.iter().map(|key| write(key, 12, 10, Kind::Put, "x")).collect::<Vec<Row>>());
+    let books =
+        MvccRows::of(&names.iter().map(|key| write(key, 12, 10, Kind::Put, "x")).collect::<Vec<Row>>());
     let take = |trouble: Trouble, count: usize| {
         books.read_in(trouble, |reader| {
             let scanner = Scanner::new(reader, (b"", b""), Direction::Forward, 20);
@@ -208,7 +215,7 @@ pub fn scan_reads_what_it_needs() -> Check {
         "the sixth record is damaged, and the scan returns {} keys",
         found.map_or(0, |found| found.len())
     );
-    let first = Books::of(&[no_version("a", 4)])
+    let first = MvccRows::of(&[no_version("a", 4)])
         .read(|reader| Scanner::new(reader, (b"", b""), Direction::Forward, 20)?.next().transpose());
     ensure!(
         LAZY,

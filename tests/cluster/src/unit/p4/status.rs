@@ -6,7 +6,7 @@ use kv::txn::time::at_ms;
 use proto::kvrpcpb::{Action, CheckTxnStatusRequest, CheckTxnStatusResponse, TxnNotFound};
 
 use super::books::{
-    Books, Row, TTL_MS, done, endless_lock, lock, long, long_value, refused, rollback, write,
+    MvccRows, Row, TTL_MS, done, endless_lock, lock, long, long_value, refused, rollback, write,
 };
 use crate::unit::{Check, Promise, ensure, story};
 
@@ -14,7 +14,7 @@ use crate::unit::{Check, Promise, ensure, story};
 const BEGAN_MS: u64 = 1_000;
 
 /// Checks the transaction's status `later_ms` milliseconds after it started.
-fn ask(promise: &Promise, rows: &[Row], later_ms: u64) -> Check<(CheckTxnStatusResponse, Books)> {
+fn ask(promise: &Promise, rows: &[Row], later_ms: u64) -> Check<(CheckTxnStatusResponse, MvccRows)> {
     let (lock_ts, current_ts) = (at_ms(BEGAN_MS) + 5, at_ms(BEGAN_MS.saturating_add(later_ms)));
     ask_at(promise, rows, lock_ts, current_ts)
 }
@@ -24,11 +24,11 @@ fn ask_at(
     rows: &[Row],
     lock_ts: u64,
     current_ts: u64,
-) -> Check<(CheckTxnStatusResponse, Books)> {
+) -> Check<(CheckTxnStatusResponse, MvccRows)> {
     let what = format!("a client checks the status of transaction {lock_ts} at timestamp {current_ts}");
     story::note(what.clone());
     let request = request(lock_ts, current_ts);
-    let (answer, after) = Books::of(rows).run(lock_ts, |txn| commands::check_txn_status(txn, &request));
+    let (answer, after) = MvccRows::of(rows).run(lock_ts, |txn| commands::check_txn_status(txn, &request));
     Ok((done(promise, &what, answer)?, after))
 }
 
@@ -122,7 +122,8 @@ fn nobody_ends_what_may_begin() -> Check {
         story::note(what.to_owned());
         let request =
             CheckTxnStatusRequest { rollback_if_not_exist: false, ..request(start_ts, at_ms(BEGAN_MS) + 9) };
-        let (answer, after) = Books::of(&rows).run(start_ts, |txn| commands::check_txn_status(txn, &request));
+        let (answer, after) =
+            MvccRows::of(&rows).run(start_ts, |txn| commands::check_txn_status(txn, &request));
         let told = refused(&ALIVE, what, answer)?;
         let is_named = |told: &TxnNotFound| told.start_ts == start_ts && told.primary_key == "a";
         ensure!(ALIVE, told.txn_not_found.as_ref().is_some_and(is_named), "{what}; the error is {told:?}");
@@ -146,7 +147,7 @@ pub fn dead_transactions_are_rolled_back() -> Check {
     let locked =
         [others.clone(), lock("a", start_ts, Kind::Put, &long('x')), long_value("a", start_ts, &long('x'))];
     let after_all = [others.clone(), rollback("a", start_ts)];
-    let check = |(answer, after): (CheckTxnStatusResponse, Books), action: Action| {
+    let check = |(answer, after): (CheckTxnStatusResponse, MvccRows), action: Action| {
         let expected = CheckTxnStatusResponse { action: action.into(), ..CheckTxnStatusResponse::default() };
         ensure!(DEAD, answer == expected, "the response should be {expected:?}, and is {answer:?}");
         after.check(&DEAD, "the transaction must be rolled back", &after_all)
