@@ -1,4 +1,4 @@
-# TinyKV in Rust. `make` lists what can be done.
+# TinyKV in Rust. `make` lists the targets.
 
 # The variables that users set. A value may be a file name that a student chose, so neither make nor the shell may
 # evaluate it: each is frozen here and exported, and recipes read it as "$$NAME". Only FLAGS is shell text.
@@ -38,8 +38,8 @@ help:
 	@echo '  make project2c            the two above'
 	@echo '  make project2             all of 2a, 2b, 2c'
 	@echo '  make project3a            leader transfer and membership change'
-	@echo '  make project3b            regions that split, and change their members'
-	@echo '  make project3c            the scheduler: what to believe, and what to move'
+	@echo '  make project3b            region splits and membership changes'
+	@echo '  make project3c            the scheduler: heartbeats and rebalancing'
 	@echo '  make project3             the three above'
 	@echo '  make project4a            multi-version storage (MVCC)'
 	@echo '  make project4b            two-phase commit'
@@ -49,8 +49,8 @@ help:
 	@echo ''
 	@echo 'How to run a part:'
 	@echo '  TEST=name SEEDS=n SEED=s BASE=n AUDIT=1 PLAN=file TRACE=1 JSON=file'
-	@echo '  make watch PART=2aa       tests what you edit, whenever you save'
-	@echo '  make fixcheck PLAN=file   a saved failure under 300 other noise seeds'
+	@echo '  make watch PART=2aa       runs the tests again whenever you save'
+	@echo '  make fixcheck PLAN=file   replays a saved failure with 300 other seeds'
 	@echo ''
 	@echo 'In a student tree:'
 	@echo '  make progress             the last result of each part; runs no test'
@@ -58,17 +58,17 @@ help:
 	@echo '  make update               merges corrections to the course; UPSTREAM=address'
 	@echo ''
 	@echo 'The system:'
-	@echo '  make demo                 a cluster on this machine that loses its leader;'
-	@echo '                            then it is yours until Ctrl-C, or ONCE=1 ends it;'
-	@echo '                            ETCD=1 has three schedulers, and kills one;'
-	@echo '                            PART=2b, 3b or 3c shows what needs no later part'
+	@echo '  make demo                 starts a local cluster and kills a store;'
+	@echo '                            it then runs until Ctrl-C, unless ONCE=1;'
+	@echo '                            ETCD=1 starts three schedulers and kills one;'
+	@echo '                            PART=2b, 3b or 3c needs no later part'
 	@echo '  make playground           a cluster on this machine that keeps its data;'
 	@echo '                            DIR=path STORES=n'
 	@echo ''
 	@echo 'The tree:'
-	@echo '  make test                 everything that must pass'
+	@echo '  make test                 runs the checks that must always pass'
 	@echo '  make fix                  formats the code, and applies what clippy suggests'
-	@echo '  make docs                 the book, in target/book'
+	@echo '  make docs                 builds the book into target/book'
 	@$(if $(wildcard labs/staff.mk),$(MAKE) -s help-staff)
 
 course $(PARTS):

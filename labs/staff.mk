@@ -1,4 +1,4 @@
-# Targets of the reference tree: making the course, and testing it.
+# Targets for instructors and maintainers. Student trees do not have this file.
 
 .PHONY: help-staff test-full grader-tests init-course publish gradebook grade grade-all audit attacks submissions class why guide bench-scheduler bench-regions bench-edit lab verify bugs bugs-caught mutants mutants-shard checkpoints selftest soak soak-store bench-raft bench-kv bench-txn limits proof kill9 failover placement compat
 
@@ -6,7 +6,7 @@ help-staff:
 	@echo ''
 	@echo 'Teaching:'
 	@echo '  make init-course OUT=dir PART=2aa'
-	@echo '                            a tree for students, and what grades it on'
+	@echo '                            a student tree, and the files that grade it on'
 	@echo '                            GitHub, GitLab, Gradescope and Docker; LEVEL=open'
 	@echo '  make publish OUT=dir      commits and pushes the corrected course; PART=2ab'
 	@echo '                            also changes the part that the platforms grade'
@@ -18,7 +18,7 @@ help-staff:
 	@echo '  make gradebook OUT=grades ROSTER=roster.csv'
 	@echo '                            writes the gradebook again, without grading'
 	@echo '  make audit PART=2b SUBMISSIONS=folder OUT=grades SAMPLE=5'
-	@echo '                            has anybody changed a result? Grades 5 % again'
+	@echo '                            verifies the signatures, and grades 5 % again'
 	@echo '  All of them: KEY=course.key BASE=n JOBS=n COURSE=dir'
 	@echo '  make grade:  FORMAT="gradescope=results.json junit=junit.xml"'
 	@echo ''
@@ -32,22 +32,20 @@ help-staff:
 	@echo '                            resumable; SHARD=i/n ONLY=name FLAGS=--list'
 	@echo ''
 	@echo 'Benchmarks and long runs:'
-	@echo '  make bench-raft           our core against raft-rs'
-	@echo '  make bench-kv             our store against etcd; FLAGS=--help: its options'
-	@echo '  make bench-txn            transactions of ours against those of etcd'
-	@echo '  make bench-scheduler      what a scheduler bears'
-	@echo '  make bench-regions        one region and ten thousand: what they cost'
-	@echo '  make limits               memory, disks and outages, on processes;'
+	@echo '  make bench-raft           compares our Raft core with raft-rs'
+	@echo '  make bench-kv             compares our store with etcd; FLAGS=--help'
+	@echo '  make bench-txn            compares our transactions with those of etcd'
+	@echo '  make bench-scheduler      the throughput and memory use of a scheduler'
+	@echo '  make bench-regions        the cost of one region and of ten thousand'
+	@echo '  make limits               tests memory limits, full disks and outages;'
 	@echo '                            ONLY=scan,sigterm SCALE=0.1 DATA=dir'
-	@echo '  make kill9                stores killed -9 a hundred times under load;'
-	@echo '                            KILLS=n TXN=1; GONE=1: one is killed for good'
-	@echo '  make failover             the leading one of three schedulers killed -9'
-	@echo '                            thirty times, and then etcd away; KILLS=n'
-	@echo '  make placement            a hundred stores and 100,000 regions, simulated;'
+	@echo '  make kill9                kills stores a hundred times under load;'
+	@echo '                            KILLS=n TXN=1; GONE=1 kills one permanently'
+	@echo '  make failover             kills the leader of three schedulers thirty'
+	@echo '                            times, and then stops etcd; KILLS=n'
+	@echo '  make placement            simulates 100 stores with 100,000 regions;'
 	@echo '                            STORES=n REGIONS=n'
-	@echo '  make upgrades             a rolling upgrade under load from each release'
-	@echo '  make api                  Rust programs for earlier releases still compile'
-	@echo '  make compat               our cluster driven by the published TiKV clients'
+	@echo '  make compat               runs the published TiKV clients on our cluster'
 	@echo ''
 	@echo 'Releases:'
 	@echo '  make dist                 the crate packages and an archive of the programs,'
@@ -93,7 +91,7 @@ grader-tests:
 	$(GRADINGS)
 	$(GRADING)
 
-# Submissions that want more than they deserve. ATTACKS=name tries some.
+# Submissions that try to cheat. ATTACKS=name selects attacks.
 attacks:
 	$(GRADINGS)
 	ATTACKS="$${ATTACKS:-all}" $(GRADING) attacks
@@ -103,17 +101,17 @@ submissions:
 	$(GRADINGS)
 	ORDINARY="$${ONLY:-all}" $(GRADING) ordinary
 
-# A class of students that are made here, graded by a grader that is killed in the middle; and what the jail costs.
+# Grades a generated class, kills the grader halfway, and measures the cost of the sandbox.
 class:
 	$(GRADINGS)
 	CLASS="$${CLASS:-200}" ALONE="$${ALONE:-200}" TURNS="$${TURNS:-4}" PART="$${PART:-2aa}" $(GRADING) class
 
-# Whether `grader why` finds planted bugs.
+# Checks that `grader why` finds planted bugs.
 why:
 	$(GRADINGS)
 	BLAMED="$${BLAMED:-50}" $(GRADING) blame
 
-# Whether the commands in the guide, and the files for each platform, do what is said of them.
+# Runs the commands of the instructor's guide, and the files for each grading platform.
 guide:
 	$(RUN_CARGO) build -p grader --example guide
 	cargo run -q -p grader --example guide
@@ -131,7 +129,7 @@ verify:
 	$(STAFF) check
 	sh labs/run book book --phone
 
-# Each planted bug is caught by its part; `bugs` tells by which of its tests.
+# Checks that each planted bug fails its part. `bugs` also reports which tests catch it.
 bugs-caught:
 	@$(STAFF) selftest bugs
 
@@ -152,7 +150,7 @@ selftest:
 bugs:
 	@$(STAFF) bugs
 
-# Goes on where it was stopped.
+# This target resumes after an interruption.
 mutants:
 	@$(STAFF) mutants $(if $(PART),--part "$$PART") $(if $(ONLY),--only "$$ONLY") $(if $(SURVIVORS),--survivors) $(if $(SEEDS),--seeds "$$SEEDS")
 
@@ -179,7 +177,7 @@ install-check:
 bench-edit:
 	@$(STAFF) bench-edit "$${PART:-2b}"
 
-# raft-proto's build script asks for protoc: it gets a stand-in, which is built first.
+# The build script of raft-proto needs protoc, so a replacement for protoc is built first.
 BENCH := tests/bench-raft
 BENCH_BUILD := --release --manifest-path $(BENCH)/Cargo.toml --target-dir $(BENCH)/target
 
@@ -187,21 +185,21 @@ bench-raft:
 	$(RUN_CARGO) build $(BENCH_BUILD) -p protoc
 	PROTOC='$(CURDIR)/$(BENCH)/target/release/protoc' cargo run $(BENCH_BUILD) -p bench-raft
 
-# Servers are built as they are shipped. DATA=dir chooses the disk.
+# The benchmarks use release builds of the servers. DATA=dir chooses the disk.
 bench-kv:
 	$(RUN_CARGO) build --release -p tinykv-server -p tinyscheduler-server
 	cargo run --release --manifest-path tests/bench-kv/Cargo.toml --target-dir tests/bench-kv/target -- $(if $(DATA),--data "$$DATA") $(FLAGS)
 
-# The same program.
+# Runs the transaction benchmarks of bench-kv.
 bench-txn:
 	@$(MAKE) bench-kv FLAGS='--operations transfer,snapshot,txn-put,txn-get,put,get $(FLAGS)'
 
-# The same servers. ONLY=scan,sigterm chooses scenarios, SCALE=0.1 makes them small, DATA=dir chooses the disk.
+# ONLY=scan,sigterm chooses scenarios, SCALE=0.1 makes them small, DATA=dir chooses the disk.
 limits:
 	$(RUN_CARGO) build --release -p tinykv-server -p tinyscheduler-server -p limits
 	cargo run -q --release -p limits -- $(if $(ONLY),--only "$$ONLY") $(if $(SCALE),--scale "$$SCALE") $(if $(DATA),--data "$$DATA")
 
-# The batch system and its threads, step by step in every order that shuttle thinks of.
+# Model checks the threads and locks of the store, under the interleavings that shuttle explores.
 PROOF := $(RUN_CARGO) test -p tinykv-kv --lib --features shuttle proof -- -q
 
 proof:
@@ -223,11 +221,11 @@ bench-scheduler:
 	$(RUN_CARGO) build --release -p tinyscheduler-server --example bench
 	cargo run --release -q -p tinyscheduler-server --example bench
 
-# Bars and figures: one region, and thousands of them.
+# Measures the cost of one region and of thousands.
 bench-regions:
 	@$(MAKE) limits ONLY=regions
 
-# The published clients against a cluster of our own. The wheel is optional: not every machine can fetch it.
+# Runs the published clients on a local cluster. Outside CI, the Python client is skipped if it cannot be installed.
 COMPAT := tests/compat/target
 WITH_CLUSTER := cargo run -q -p tinykv-server --bin tinykv-demo --
 
