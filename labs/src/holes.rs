@@ -1,7 +1,7 @@
-//! The functions of a part as a table: what a chapter says under *What you write*.
+//! Generates the table of a part's functions for the section *What you write* of its chapter.
 //!
-//! Chapters of the reference have a mark in its place, so that they cannot differ from the manifest. The stamper and the
-//! book's builder put the table there.
+//! The chapters in the reference tree contain only a placeholder, so the table cannot get out of sync with
+//! the manifest. The stamper and the book builder replace the placeholder with the table.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -11,15 +11,17 @@ use anyhow::{Context, Result, ensure};
 use crate::manifest::{Hole, Part};
 use crate::syntax::Crates;
 
-/// What stands in a chapter where the table of `part` belongs.
+/// Returns the placeholder that marks the position of the table of `part` in a chapter.
 pub fn mark(part: &str) -> String {
     format!("<!-- generated: holes {part} -->")
 }
 
-/// The table: each function with a link to it, the section that explains it, and how its contract begins.
+/// Returns the Markdown table of the holes in `part`. Each row links to the function and to the section that
+/// explains it, and quotes the first sentence of its doc comment.
 ///
 /// # Errors
-/// A hole that the sources below `root` do not have, or that has no doc comment: that is what students go by.
+/// A hole is missing from the sources below `root`, or has no doc comment. Students need that comment,
+/// because it specifies the function.
 pub fn table(root: &Path, crates: &Crates, part: &Part) -> Result<String> {
     let mut table = String::from("| function | section | what it is for |\n|---|---|---|\n");
     for hole in &part.holes {
@@ -41,14 +43,15 @@ pub fn table(root: &Path, crates: &Crates, part: &Part) -> Result<String> {
     Ok(table)
 }
 
-/// A hole by its type, if it has one, and its name: `Raft::campaign`.
+/// Returns the short name of a hole: the function's name, preceded by its type if it has one, as in
+/// `Raft::campaign`.
 fn name(hole: &Hole) -> &str {
     let modules = hole.path.split("::").take_while(|name| !name.starts_with(char::is_uppercase));
     let owner: usize = modules.map(|name| name.len() + 2).sum();
     hole.path.get(owner..).unwrap_or_else(|| hole.path.rsplit("::").next().unwrap_or_default())
 }
 
-/// The first sentence of the doc comment with which an item begins.
+/// Returns the first sentence of the doc comment at the start of the source text `item`.
 fn summary(item: &str) -> String {
     let doc = item.lines().map_while(|line| line.trim().strip_prefix("///")).map(str::trim);
     let first: Vec<&str> = doc.take_while(|line| !line.is_empty()).collect();

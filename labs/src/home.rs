@@ -17,13 +17,13 @@ const BUILD_FOLDER: &str = "target/submission";
 /// Number of compiler errors that are reported from that folder.
 const ERRORS_MAX: usize = 3;
 
-/// A student's tree with its handout.
+/// A student's tree, together with the original files that the student received (the handout).
 pub struct StudentTree {
     root: PathBuf,
     handout: Files,
     /// The rules of the release that the tree was stamped from.
     pub rules: Rules,
-    /// The files as they are now.
+    /// The tree's current source files.
     pub sources: Sources,
 }
 
@@ -96,7 +96,7 @@ impl StudentTree {
     }
 }
 
-/// Returns the notes of [`StudentTree::check`] for the tree at `root`; none for the course's own tree.
+/// Returns the notes of [`StudentTree::check`] for the tree at `root`, or no notes for the course's own tree.
 ///
 /// A tree that cannot be checked gets a note that says why, because the grader may still accept it.
 pub fn check(root: &Path, suites: &[&str], compiles: bool) -> Vec<Note> {

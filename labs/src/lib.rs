@@ -1,25 +1,26 @@
-//! The course around the code: student trees, grading, and tests of the grading.
+//! The course's tooling: generates student trees, and grades them.
 //!
 //! | module | what it does |
 //! |---|---|
 //! | [`manifest`] | `labs/parts/*.toml`: which functions students write, part by part |
 //! | [`config`] | `course.toml`: the graded parts, their weights and the dropped tests |
-//! | [`holes`] | the same as a table, for the chapters |
-//! | [`syntax`] | from an item path to byte ranges of source text |
-//! | [`stamp`] | a student tree: a copy of this one in which those functions say `todo!` |
-//! | [`grade`] | builds the suites around a tree's code and runs each test in processes of its own |
+//! | [`holes`] | the table of each part's functions, for the chapters |
+//! | [`syntax`] | finds the source text of an item by its path |
+//! | [`stamp`] | generates a student tree: a copy of this one in which those functions say `todo!` |
+//! | [`grade`] | compiles the test suites against a tree's code, and runs each test in separate processes |
 //! | [`submission`] | the submission rules, which the instructor's grader applies too |
-//! | [`home`], [`handin`] | the same rules in a student's own tree; `make handin` |
+//! | [`home`], [`handin`] | applies the submission rules in a student's own tree; `make handin` |
 //! | [`progress`] | the last result of each part, for `make progress` |
-//! | [`report`] | the scorecard, failures in words, and JSON |
-//! | [`trace`] | one run as a picture: an HTML file that opens from disk |
+//! | [`report`] | the scorecard, the explanations of failures, and JSON |
+//! | [`trace`] | draws one run as a diagram in a self-contained HTML file |
 //! | [`version`] | `--version`, with the commit of the course |
-//! | [`watch`] | grades again whenever a file is saved, what was edited first |
+//! | [`watch`] | grades again whenever a file is saved, starting with the tests of the edited code |
 //!
-//! This crate imports neither `raft` nor the suites: it reads source text, and talks to the suites' workers in the words
-//! of `verdict`. So it builds and reports even when a student's code does not compile.
+//! This crate depends on neither `raft` nor the test suites. It reads source text, and talks to the suites'
+//! worker processes through the protocol of the crate `verdict`. It therefore builds and reports even when a
+//! student's code does not compile.
 //!
-//! # How a grading goes
+//! # Steps of a grading run
 //!
 //! ```text
 //! lab grade 2aa
@@ -34,8 +35,8 @@
 //!   scorecard, failures in words, JSON; status 0 exactly when points are full
 //! ```
 //!
-//! A verdict is a record on the worker's channel and nothing else ([`grade::worker`]): a process that ends without one
-//! has failed its test, whatever it printed and whatever its exit status.
+//! A test's result comes only from a record that the worker sends to its supervisor ([`grade::worker`]). A
+//! process that ends without such a record has failed its test, regardless of its output and exit status.
 
 pub mod config;
 pub mod grade;

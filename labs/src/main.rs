@@ -1,4 +1,4 @@
-//! The `lab` command: what the Makefile's targets call.
+//! The `lab` command, which the targets of the Makefile call.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -28,16 +28,18 @@ struct Lab {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Grade targets such as `2aa`, `2a` or `course`. Status 0: full points, 1: points missing, 2: does not
-    /// compile or would be rejected by the grader, 3: the grader's own error.
+    /// Grade a target such as `2aa`, `2a` or `course`. Exit status 0: full points; 1: points missing; 2: the
+    /// code does not compile or the grader would reject it; 3: internal error.
     Grade(Grade),
-    /// Grade a target whenever one of its files is saved, beginning with the tests of what was edited. Ctrl-C ends it.
+    /// Grade a target whenever one of its files is saved, starting with the tests of the edited code. Press
+    /// Ctrl-C to stop.
     Watch(Grade),
-    /// Run a saved failure under 300 other noise seeds: is the bug really gone?
+    /// Check that a bug is fixed: replay a saved failing run many times with different random delays and
+    /// losses.
     Fixcheck {
-        /// The saved run.
+        /// The file with the saved plan of the failing run.
         plan: PathBuf,
-        /// How many noise seeds.
+        /// Number of replays, each with a different noise seed.
         #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..))]
         runs: u64,
     },
@@ -56,31 +58,33 @@ enum Command {
 
 #[derive(Args)]
 struct Grade {
-    /// What to grade.
+    /// The part or group of parts to grade, such as `2aa`, `2a` or `course`.
     #[arg(required = true)]
     target: String,
-    /// Seeds of each simulation, instead of the default number.
+    /// Number of seeds for each simulation, instead of the test's default.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     seeds: Option<u64>,
-    /// Only this seed.
+    /// Run only this seed.
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// All seeds derive from this one.
+    /// The base seed, from which all other seeds are derived.
     #[arg(long, value_name = "N", default_value_t = 1)]
     base: u64,
-    /// Only the test of this name, or the tests whose names hold it.
+    /// Run only the test with this name, or the tests whose names contain this text.
     #[arg(long, value_name = "NAME")]
     test: Option<String>,
-    /// Only this saved run; of a result, the first run that has failed, or that of --test.
+    /// Replay only the plan saved in this file. If the file is a JSON result, replay its first failing run,
+    /// or the run of the test that --test names.
     #[arg(long, value_name = "FILE")]
     plan: Option<PathBuf>,
-    /// Draw failing runs (and the one asked for by --seed or --plan) as target/trace/<test>.html.
+    /// Write a diagram of each failing run, and of the run selected by --seed or --plan, to
+    /// target/trace/<test>.html.
     #[arg(long)]
     trace: bool,
-    /// Run every seed twice and compare.
+    /// Run every seed twice, and check that both runs are identical.
     #[arg(long)]
     audit: bool,
-    /// Write the result as JSON.
+    /// Write the result to this file as JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
 }
@@ -131,7 +135,7 @@ impl Grade {
 fn grade(root: &Path, asked: &Grade) -> Result<u8> {
     let course = Course::load(root)?;
     let options = asked.options(root, &course)?;
-    // A file that cannot be written is told now, and not after all the work.
+    // Report an unwritable file now, and not after all tests have run.
     let unwritable = |file: &Path| format!("cannot write {}", file.display());
     let json = match asked.json.as_deref() {
         Some(file) => Some((File::create(file).with_context(|| unwritable(file))?, file)),

@@ -6,8 +6,8 @@
 //! handout = "2a.md"                 # chapter, under docs/src
 //! points = 90                       # sum of its tests' points
 //! order = 10                        # parts are built in this order
-//! suite = "raft"                    # judged by the package raft-tests; the default
-//! # share = true                    # a simulated test gives points for the share of its seeds that pass, and not all or nothing
+//! suite = "raft"                    # tested by the package raft-tests; the default
+//! # share = true                    # partial credit for the fraction of a simulation's seeds that pass
 //!
 //! # Given files. The grader uses the course's version of each, plus what a student has added to it.
 //! restore = ["raft/src/types.rs"]
@@ -16,9 +16,9 @@
 //! [[hole]]
 //! path = "raft::election::Raft::campaign"
 //! handout = "2a.md#campaign"        # section that explains it; the part's handout if left out
-//! # stub = "Ok(())"                 # inert body instead of `todo!`, for functions that an earlier part passes through
+//! # stub = "Ok(())"                 # placeholder instead of `todo!`, if an earlier part calls the function
 //!
-//! # A helper that would give a solution away: disappears with its doc comment.
+//! # A helper that would give a solution away: it is removed, with its doc comment.
 //! [[drop]]
 //! path = "raft::election::Raft::count_votes"
 //! ```
@@ -29,10 +29,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
-/// All parts, in the order in which they are built.
+/// The course manifest: all parts, in the order in which students implement them.
 #[derive(Clone, Debug)]
 pub struct Course {
-    /// The parts.
+    /// The parts, in course order.
     pub parts: Vec<Part>,
 }
 
@@ -42,24 +42,25 @@ pub struct Course {
 pub struct Part {
     /// Short name, as in `2aa`.
     pub id: String,
-    /// What the part is about, in a few words.
+    /// A short title, such as "leader election".
     pub title: String,
-    /// Chapter that teaches it, as a file under `docs/src`.
+    /// The chapter that teaches the part, as a file name under `docs/src`.
     pub handout: String,
-    /// Points that its tests add up to.
+    /// The sum of the points of the part's tests.
     pub points: u32,
-    /// Parts are built in this order.
+    /// The part's position in the course. Students implement the parts in ascending order.
     pub order: u32,
-    /// Which graded suites judge it: package `<suite>-tests` with the program `<suite>-worker`.
+    /// The suite that tests the part: the package `<suite>-tests`, with the program `<suite>-worker`.
     #[serde(default = "raft_suite")]
     pub suite: String,
-    /// Whether a simulated test gives points for the share of its seeds that pass; else all or nothing.
+    /// Whether a simulation earns partial credit for the fraction of its seeds that pass. Otherwise all seeds
+    /// must pass.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub share: bool,
     /// Functions whose bodies the student writes.
     #[serde(default, rename = "hole", skip_serializing_if = "Vec::is_empty")]
     pub holes: Vec<Hole>,
-    /// Helpers that disappear.
+    /// Helpers of the reference solution that are removed from student trees.
     #[serde(default, rename = "drop", skip_serializing_if = "Vec::is_empty")]
     pub drops: Vec<Dropped>,
     /// Given files. The grader uses the course's version of each, plus what a student has added to it.
@@ -73,14 +74,14 @@ pub struct Part {
 pub struct Hole {
     /// Item path, as in `raft::election::Raft::campaign`.
     pub path: String,
-    /// Section that explains it; empty means the part's handout.
+    /// The section of the book that explains the function. If empty, the part's chapter is used.
     #[serde(default)]
     pub handout: String,
-    /// Inert body instead of `todo!`, for a function that earlier parts pass through.
+    /// A placeholder body to use instead of `todo!`, for a function that the tests of earlier parts call.
     pub stub: Option<String>,
 }
 
-/// A helper that disappears.
+/// A helper of the reference solution that is removed from student trees.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Dropped {
@@ -104,12 +105,12 @@ impl Part {
         suites
     }
 
-    /// Name of the make target that grades this part.
+    /// Returns the name of the make target that grades this part.
     pub fn target(&self) -> String {
         format!("project{}", self.id)
     }
 
-    /// The text that a stamped hole of this part holds, which is also what its panic says.
+    /// Returns the message inside the `todo!` of the hole at `path`, which is also its panic message.
     pub fn label(&self, path: &str) -> String {
         format!("{}: {path}", self.id)
     }
@@ -134,7 +135,7 @@ impl Course {
         Course::new(parts)
     }
 
-    /// A course of these parts, if they fit together.
+    /// Creates a course from `parts`, and checks that they are consistent.
     pub fn new(mut parts: Vec<Part>) -> Result<Course> {
         parts.sort_by_key(|part| part.order);
         ensure!(!parts.is_empty(), "labs/parts holds no part");
@@ -162,7 +163,7 @@ impl Course {
         Ok(Course { parts })
     }
 
-    /// The part with this id.
+    /// Returns the part with this id.
     pub fn part(&self, id: &str) -> Result<&Part> {
         self.parts
             .iter()
@@ -170,23 +171,23 @@ impl Course {
             .with_context(|| format!("there is no part `{id}`: the parts are {}", ids(&self.parts)))
     }
 
-    /// The suites that judge the course, in the order of their first parts.
+    /// Returns the course's test suites, in the order of their first parts.
     pub fn suites(&self) -> Vec<&str> {
         Part::suites(&self.parts.iter().collect::<Vec<_>>())
     }
 
-    /// Crates in which students write, by name.
+    /// Returns the names of the crates in which students write code.
     pub fn student_crates(&self) -> BTreeSet<&str> {
         let holes = self.parts.iter().flat_map(|part| &part.holes);
         holes.map(|hole| hole.path.split("::").next().unwrap_or_default()).collect()
     }
 
-    /// The part and the hole with this path.
+    /// Returns the hole with this item path, and the part that it belongs to.
     pub fn hole(&self, path: &str) -> Option<(&Part, &Hole)> {
         self.parts.iter().find_map(|part| Some((part, part.holes.iter().find(|hole| hole.path == path)?)))
     }
 
-    /// Section of the handout that explains a hole, empty if the path is not a hole.
+    /// Returns the section of the book that explains a hole, or an empty string if `path` is not a hole.
     pub fn handout_of(&self, path: &str) -> String {
         match self.hole(path) {
             Some((part, hole)) if hole.handout.is_empty() => part.handout.clone(),
@@ -195,9 +196,9 @@ impl Course {
         }
     }
 
-    /// What a target such as `2aa`, `project2a` or `course` stands for: its full name and its parts.
+    /// Resolves a target such as `2aa`, `project2a` or `course` to its full name and its parts.
     ///
-    /// A name that is no part stands for the parts whose ids begin with it.
+    /// A name that is not a part's id selects all parts whose ids start with it.
     pub fn target(&self, name: &str) -> Result<(String, Vec<&Part>)> {
         let id = name.strip_prefix("project").unwrap_or(name);
         if id == "course" {
@@ -217,7 +218,8 @@ fn ids(parts: &[Part]) -> String {
     parts.iter().map(|part| part.id.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-/// What stands between the braces of an open hole. An inert body is marked, or nobody would see that there is something to do.
+/// Returns the body that a hole has in a student tree, without braces. A placeholder body gets a comment that
+/// marks it, because students would otherwise not notice that they must replace it.
 pub fn hole_body(part: &Part, hole: &Hole) -> Result<String> {
     match &hole.stub {
         None => Ok(format!("todo!({:?})", part.label(&hole.path))),

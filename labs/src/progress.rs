@@ -23,7 +23,7 @@ struct Last {
     points: u32,
     /// Why the part has no points, if it was not tested or would be rejected.
     problem: Option<String>,
-    /// Digest of the students' crates at that time.
+    /// Digest of the students' crates at the time of the result.
     sources: String,
 }
 

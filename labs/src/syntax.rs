@@ -1,7 +1,8 @@
-//! From an item path to byte ranges of source text.
+//! Finds the byte range of an item in the source text, given the item's path.
 //!
-//! A path is `crate::module::function`, `crate::module::Type::function` or `crate::module::Type.field`; the module is the one
-//! in which the `impl` block stands. If a name is ambiguous because several traits define it, write `crate::module::<Type as Trait>::name`.
+//! A path is `crate::module::function`, `crate::module::Type::function` or `crate::module::Type.field`, where
+//! the module is the one that contains the `impl` block. If a name is ambiguous because several traits define
+//! it, write `crate::module::<Type as Trait>::name`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,19 +17,20 @@ use syn::spanned::Spanned;
 #[derive(Clone, Debug)]
 pub struct Crates {
     root: PathBuf,
-    /// Name to the folder that holds `lib.rs`, relative to the root.
+    /// Maps each crate's name to the folder that holds its `lib.rs`, relative to the root.
     folders: BTreeMap<String, PathBuf>,
 }
 
-/// A text, and what is in it.
+/// The text of a source file, and its parsed items.
 type Parsed = (String, Rc<[syn::Item]>);
 
 thread_local! {
-    /// Files that were parsed, each with its text: most are asked for again and again. What syn has parsed stays in its thread.
+    /// Cache of parsed files, most of which are looked up repeatedly. It is thread-local because syn's syntax
+    /// trees cannot be shared between threads.
     static PARSED: RefCell<BTreeMap<PathBuf, Parsed>> = RefCell::default();
 }
 
-/// Where an item stands.
+/// The location of an item in the source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// File, relative to the root.
@@ -37,9 +39,9 @@ pub struct Place {
     pub item: Range<usize>,
     /// The body with its braces, if the item is a function that has one.
     pub body: Option<Range<usize>>,
-    /// The trait that it implements, if it does, which says what it must do.
+    /// The trait that the item implements, if any. The trait's documentation then specifies the item.
     pub of_trait: Option<String>,
-    /// Why the body cannot be replaced, if so: `const fn` and the like, with what to do about it.
+    /// If the body cannot be replaced with `todo!()`, as in a `const fn`: the reason, and how to fix it.
     pub refusal: Option<&'static str>,
 }
 
@@ -49,12 +51,12 @@ impl Crates {
         Ok(Crates { root: root.into(), folders: crate_folders(&|file| read_toml(&root.join(file)))? })
     }
 
-    /// Folder of the crate with this name, relative to the root (`raft/src`).
+    /// Returns the source folder of the crate `name`, relative to the root, such as `raft/src`.
     pub fn folder(&self, name: &str) -> Option<&Path> {
         self.folders.get(name).map(PathBuf::as_path)
     }
 
-    /// The folders of all crates.
+    /// Returns the source folders of all crates.
     pub fn folders(&self) -> impl Iterator<Item = &Path> {
         self.folders.values().map(PathBuf::as_path)
     }
@@ -64,7 +66,7 @@ impl Crates {
         self.search(path).with_context(|| format!("`{path}`"))
     }
 
-    /// The body of a function, by its path.
+    /// Returns the body of the function at `path`.
     pub fn body(&self, path: &str) -> Result<String> {
         let place = self.locate(path)?;
         let text = std::fs::read_to_string(self.root.join(&place.file))?;
@@ -192,7 +194,8 @@ fn split(path: &str) -> Result<Vec<String>> {
     Ok(segments)
 }
 
-/// Adds the places in `item` that `names` (one item, or a type and one of its functions) stands for.
+/// Adds to `found` the locations in `item` that match `names`, which is one item name, or a type and a
+/// member.
 fn collect(item: &syn::Item, names: &[String], file: &Path, found: &mut Vec<Place>) {
     match (item, names) {
         (syn::Item::Fn(function), [name]) if function.sig.ident == name => {
@@ -267,7 +270,7 @@ fn named(item: &syn::Item) -> Option<&syn::Ident> {
     }
 }
 
-/// Does this block define functions of `owner`, which is `Type` or `<Type as Trait>`?
+/// Returns whether the `impl` block belongs to `owner`, which is `Type` or `<Type as Trait>`.
 fn owns(block: &syn::ItemImpl, owner: &str) -> bool {
     let last = |path: &syn::Path| path.segments.last().map(|s| s.ident.to_string()).unwrap_or_default();
     let syn::Type::Path(of) = &*block.self_ty else { return false };
@@ -282,7 +285,8 @@ fn owns(block: &syn::ItemImpl, owner: &str) -> bool {
     }
 }
 
-/// Bodies of some functions cannot become `todo!()` without an error or a warning.
+/// Returns the reason why a function with this signature cannot have the body `todo!()` without an error or a
+/// warning, or `None` if it can.
 fn refusal(signature: &syn::Signature) -> Option<&'static str> {
     if signature.constness.is_some() {
         return Some(

@@ -1,12 +1,13 @@
-//! Functions of parts that a student has not written, and is not to read by accident.
+//! A macro that decodes obfuscated function bodies, so that a student does not read a solution by accident.
 //!
-//! Whoever begins with a later part needs the earlier ones. In a tree of `make lab FROM=2b SEALED=1` they are there, and do what they
-//! should, but their text stands in an envelope: `sealed_body::sealed!("2aa 3b4c…")`. The compiler opens it. That is no safe: whoever
-//! wants to know how it is done finds ways. He only cannot say that he did not mean to.
+//! A student who starts with a later part needs the earlier parts solved. In a tree from
+//! `make lab FROM=2b SEALED=1`, the solved functions work normally, but each body is encoded as a *seal*:
+//! `sealed_body::sealed!("2aa 3b4c…")`. The macro decodes it at compile time. This is not encryption: a
+//! determined student can recover the source, but cannot claim to have seen it by accident.
 
 use proc_macro::TokenStream;
 
-/// The body that was sealed: a part, and digits.
+/// Expands to the original function body. The argument is a string with a part id and the hex-encoded body.
 #[proc_macro]
 pub fn sealed(seal: TokenStream) -> TokenStream {
     let body = open(&seal.to_string()).and_then(|body| body.parse().ok());
@@ -28,7 +29,8 @@ fn open(seal: &str) -> Option<String> {
     String::from_utf8(bytes.collect::<Option<_>>()?).ok()
 }
 
-/// What the byte at `n` is mixed with. The stamper does the same: `labs/src/stamp/seal.rs`.
+/// Returns the value that the byte at offset `n` is XORed with. `labs/src/stamp/seal.rs` has the same
+/// function.
 fn mask(n: usize) -> u8 {
     (n.wrapping_mul(167) + 89) as u8
 }

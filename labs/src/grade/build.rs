@@ -1,6 +1,6 @@
-//! Building the graded suites around the student's code. A compile error is a report of its own.
+//! Compiles the graded test suites against the student's code, and collects compile errors for the report.
 //!
-//! Cargo runs below the script `labs/cargo`, which says what it does while it takes long.
+//! Cargo is started through the script `labs/cargo`, which prints progress during long builds.
 
 use std::io::{IsTerminal, Read};
 use std::os::unix::process::CommandExt;
@@ -16,34 +16,35 @@ pub use crate::manifest::suite_manifest;
 
 const CARGO: &str = include_str!("../../cargo");
 
-/// Goes before that script: whoever holds its standard input stops all that it has started by closing it, and so by dying.
+/// Shell code that is prepended to the script `labs/cargo`. It interrupts the script's process group when
+/// standard input is closed, so the build stops when the parent process closes the pipe or dies.
 const UNTIL_CLOSED: &str = "exec 3<&0 </dev/null\n{ cat <&3; kill -INT 0; } >/dev/null 2>&1 &\nexec 3<&-\n";
 
-/// What an edit compiles anew. For exact tests it is compiled without optimisation and debug information: that takes a fifth
-/// of the time.
+/// The packages that are recompiled after a student's edit. For unit tests they are compiled without
+/// optimisation and debug information, which takes a fifth of the time.
 const EDITED: [&str; 4] = ["tinykv-raft", "tinykv-kv", "raft-tests", "cluster-tests"];
 
-/// What cargo may say. A macro can make errors that are longer than any memory.
+/// Maximum number of bytes read from cargo's output. A macro can generate errors that do not fit into memory.
 const SAID_BYTES_MAX: u64 = 64 << 20;
-/// Errors that are passed on, and the length of each, in bytes.
+/// Maximum number of compile errors that are reported. The next constant limits the length of each, in bytes.
 const ERRORS_MAX: usize = 200;
 const ERROR_BYTES_MAX: usize = 16 << 10;
 
-/// How a build went.
+/// The outcome of a build.
 #[derive(Debug)]
 pub enum Build {
-    /// It is built.
+    /// The build succeeded.
     Done {
         /// The worker's executable.
         worker: PathBuf,
-        /// What the compiler warned of.
+        /// The compiler's warnings.
         warnings: Vec<String>,
     },
     /// The code does not compile.
     Broken(CompileErrors),
 }
 
-/// What the compiler refused.
+/// The errors of a failed build.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct CompileErrors {
     /// Crate that did not compile.
@@ -53,7 +54,7 @@ pub struct CompileErrors {
 }
 
 impl CompileErrors {
-    /// Whether any of them points into the source.
+    /// Returns whether at least one error has a source location.
     pub fn has_place(&self) -> bool {
         self.errors.iter().any(|error| !error.at.is_empty())
     }
@@ -62,7 +63,7 @@ impl CompileErrors {
 /// One error of the compiler.
 #[derive(Clone, Debug, Serialize)]
 pub struct CompileError {
-    /// File and line, as in `raft/src/log.rs:12`; empty if the error has no place.
+    /// File and line, as in `raft/src/log.rs:12`; empty if the error has no source location.
     pub at: String,
     /// First line of the message.
     pub message: String,
@@ -96,7 +97,7 @@ struct Span {
     file_name: String,
     line_start: u64,
     is_primary: bool,
-    /// Set in what a macro made: where it was called.
+    /// The macro call that generated this code, if a macro did.
     expansion: Option<Box<Expansion>>,
 }
 
@@ -106,41 +107,43 @@ struct Expansion {
 }
 
 impl Span {
-    /// The line that somebody wrote.
+    /// Returns the span in the written source, following macro expansions back to their call site.
     fn written(&self) -> &Span {
         self.expansion.as_ref().map_or(self, |expansion| expansion.span.written())
     }
 }
 
-/// What is spent on compiling, to be saved in running.
+/// The optimisation level of a build, which trades compile time for run time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effort {
-    /// A fifth of the usual. Enough for exact tests; for simulations the worker is too slow.
+    /// Compiles in a fifth of the usual time. The worker is fast enough for unit tests, but not for
+    /// simulations.
     Quick,
-    /// As code is graded.
+    /// The settings that are used for grading.
     Usual,
-    /// Minutes, for a worker that is nearly twice as fast. Its runs are the same.
+    /// Takes minutes to compile, and makes the worker nearly twice as fast. Runs give the same results.
     Soak,
 }
 
-/// How to build.
+/// The parameters of one build.
 struct Order<'a> {
     worker: String,
-    /// The tree is a copy of this one, and is built in its target folder.
+    /// If the tree is a copy: the root of the original tree, and the target folder that the two share.
     copy_of: Option<(&'a Path, PathBuf)>,
     effort: Effort,
-    /// Program that starts cargo's shell, with its arguments; none: this one does.
+    /// Command prefix that starts cargo's shell, such as a sandbox. If empty, the shell is started directly.
     starter: &'a [String],
     cancelled: &'a (dyn Fn() -> bool + Sync),
 }
 
-/// Builds the worker of a suite in the tree at `root`. An error is none of the student's doing.
+/// Builds the worker of a suite in the tree at `root`. Compile errors are returned as [`Build::Broken`];
+/// `Err` means a failure that the student did not cause.
 pub fn build(root: &Path, suite: &str) -> Result<Build> {
     build_until(root, suite, Effort::Usual, &|| false)
 }
 
-/// The same for code that somebody else has written: `starter` starts the compiler, which may take so long. If it does not get to an end
-/// within its limits, the code is broken.
+/// Builds the worker of a suite from untrusted code. The command prefix `starter` starts the compiler, which
+/// may run for at most `time`. A compiler that exceeds its limits counts as a compile error.
 pub fn build_within(root: &Path, suite: &str, starter: &[String], time: Duration) -> Result<Build> {
     let (worker, began) = (format!("{suite}-worker"), Instant::now());
     let cancelled = || began.elapsed() > time;
@@ -148,7 +151,7 @@ pub fn build_within(root: &Path, suite: &str, starter: &[String], time: Duration
     build_as(root, suite, order)
 }
 
-/// The same, until nobody waits for it any more: then it ends in an error.
+/// Builds the worker of a suite, but stops with an error as soon as the caller cancels the build.
 pub fn build_until(
     root: &Path,
     suite: &str,
@@ -159,8 +162,8 @@ pub fn build_until(
     build_as(root, suite, Order { worker, copy_of: None, effort, starter: &[], cancelled })
 }
 
-/// Builds a tree that was made out of the one at `of`, in the same target folder, so that libraries are compiled once.
-/// [`rename_worker`] has given its worker another name there.
+/// Builds a modified copy of the tree at `of` in the original's target folder, so that libraries are compiled
+/// only once. The copy's worker must have been renamed to `name` with [`rename_worker`].
 pub fn build_copy(of: &Path, root: &Path, suite: &str, name: &str) -> Result<Build> {
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or("target".into(), PathBuf::from);
     let worker = format!("{suite}-worker-{name}");
@@ -182,9 +185,9 @@ pub fn check(root: &Path, suite: &str) -> Result<Option<CompileErrors>> {
     Ok((!passed).then_some(errors))
 }
 
-/// Fetches the packages that a suite is built from, for a compiler that reaches no network.
+/// Downloads the dependencies of a suite in advance, because the sandboxed compiler has no network access.
 pub fn fetch(root: &Path, suite: &str) -> Result<()> {
-    // `cargo fetch` would take those of the whole workspace.
+    // `cargo fetch` would download the dependencies of the whole workspace.
     let mut cargo = Command::new("cargo");
     cargo.args(["tree", "--quiet", "--edges", "no-dev", "-p", &format!("{suite}-tests")]).current_dir(root);
     let status = cargo.stdout(Stdio::null()).status().context("cannot run cargo")?;
@@ -192,7 +195,7 @@ pub fn fetch(root: &Path, suite: &str) -> Result<()> {
     Ok(())
 }
 
-/// The manifest of a suite with another name for its worker, for [`build_copy`].
+/// Returns a suite's Cargo manifest with the worker binary renamed to `name`, for [`build_copy`].
 pub fn rename_worker(manifest: &str, suite: &str, name: &str) -> Result<String> {
     let old = format!("name = \"{suite}-worker\"");
     ensure!(manifest.contains(&old), "the suite's Cargo.toml names no worker");
@@ -201,7 +204,8 @@ pub fn rename_worker(manifest: &str, suite: &str, name: &str) -> Result<String> 
 
 fn build_as(root: &Path, suite: &str, order: Order<'_>) -> Result<Build> {
     let Order { worker, copy_of, effort, starter, cancelled } = order;
-    // A copy is our own work. Thousands of its mutants are refused, and each error that is not told costs another build.
+    // Copies contain only the course's own code, so all errors are kept. Thousands of mutants fail to
+    // compile, and each error that is not reported would cost another build.
     let errors_max = if copy_of.is_some() { usize::MAX } else { ERRORS_MAX };
     let loud = std::io::stderr().is_terminal();
     let mut cargo = cargo(root, starter);
@@ -213,7 +217,7 @@ fn build_as(root: &Path, suite: &str, order: Order<'_>) -> Result<Build> {
             cargo.args(["--config", &format!("profile.dev.package.{package}.{setting}")]);
         }
     }
-    // A copy passes for the tree that it was made of.
+    // Build the copy as if it were the original tree, so that the compiled libraries are reused.
     if let Some((of, target)) = copy_of {
         cargo.env("CARGO_TARGET_DIR", target).env("TINYKV_TREE", of.join(""));
     }
@@ -229,7 +233,7 @@ fn build_as(root: &Path, suite: &str, order: Order<'_>) -> Result<Build> {
         return Ok(Build::Done { worker: keep(&artifact, root, effort)?, warnings });
     }
     let errors = errors(&lines, errors_max);
-    // What has no place in the source is not the student's: a linker that was killed, a disk that is full.
+    // An error without a source location, such as a killed linker or a full disk, is not the student's fault.
     if !errors.has_place()
         && starter.is_empty()
         && let Some(first) = errors.errors.first()
@@ -267,7 +271,7 @@ fn messages(cargo: &mut Command, cancelled: &(dyn Fn() -> bool + Sync)) -> Resul
     Ok((succeeded, lines.collect()))
 }
 
-/// Runs a script that begins with [`UNTIL_CLOSED`]: whether it succeeded, and what it wrote to standard output.
+/// Runs a script that begins with [`UNTIL_CLOSED`]. Returns whether it succeeded, and its standard output.
 fn run(script: &mut Command, cancelled: &(dyn Fn() -> bool + Sync)) -> std::io::Result<(bool, Vec<u8>)> {
     let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0).spawn()?;
     let (mut input, mut output, mut said) = (child.stdin.take(), child.stdout.take(), Vec::new());
@@ -280,7 +284,7 @@ fn run(script: &mut Command, cancelled: &(dyn Fn() -> bool + Sync)) -> std::io::
             input.take();
         });
         let read = output.iter_mut().try_for_each(|output| {
-            // Behind that, nobody listens, and whoever goes on talking ends.
+            // The pipe is closed after this limit, which ends a process that keeps writing to it.
             output.by_ref().take(SAID_BYTES_MAX).read_to_end(&mut said).map(drop)
         });
         output.take();
@@ -291,8 +295,8 @@ fn run(script: &mut Command, cancelled: &(dyn Fn() -> bool + Sync)) -> std::io::
     })
 }
 
-/// Gives a worker a name of its own: this tree, or another one that shares the target folder, may be built again while it runs. Those of
-/// gradings that are over go.
+/// Saves a worker executable under a unique name and returns its path. This tree, or another one that shares
+/// the target folder, may be rebuilt while the worker runs. Executables of finished grading runs are deleted.
 fn keep(worker: &Path, root: &Path, effort: Effort) -> Result<PathBuf> {
     let mut tree = blake3::Hasher::new();
     let tree = tree.update(root.as_os_str().as_encoded_bytes()).update(&[effort as u8]).finalize().to_hex();
@@ -305,7 +309,7 @@ fn keep(worker: &Path, root: &Path, effort: Effort) -> Result<PathBuf> {
         let process = number.and_then(rustix::process::Pid::from_raw);
         let is_gone = |process| rustix::process::test_kill_process(process) == Err(rustix::io::Errno::SRCH);
         if process.is_some_and(is_gone) {
-            // Somebody else may be about to do the same.
+            // Another process may be deleting the same file.
             let _ = std::fs::remove_file(entry.path());
         }
     }
@@ -313,13 +317,13 @@ fn keep(worker: &Path, root: &Path, effort: Effort) -> Result<PathBuf> {
     Ok(kept)
 }
 
-/// The beginning of a text that may be very long.
+/// Truncates a compiler message that may be very long.
 fn cut(text: &str) -> String {
     let end = text.floor_char_boundary(ERROR_BYTES_MAX);
     if end < text.len() { format!("{}…", &text[..end]) } else { text.to_owned() }
 }
 
-/// What a compiler has not said that was stopped.
+/// Returns the error that is reported when the compiler was stopped for exceeding its limits.
 fn endless() -> CompileErrors {
     let message = "the compiler came to no end within the time and memory that it may take: look for macros, constants or types \
                    that go on for ever";
@@ -339,7 +343,7 @@ fn errors(lines: &[Line], max: usize) -> CompileErrors {
             continue;
         }
         let at = message.spans.iter().find(|span| span.is_primary).map(Span::written);
-        // The closing "aborting due to 2 previous errors" has no place and says nothing new.
+        // The closing "aborting due to 2 previous errors" has no source location and adds no information.
         if at.is_none() && message.message.starts_with("aborting due to") {
             continue;
         }

@@ -1,8 +1,11 @@
-//! A second look at what has passed, in processes that know nothing of the first.
+//! Verifies passed tests again in fresh processes.
 //!
-//! - The first seed of a simulation must give the same run there. Within one process, code could keep what it needs to look alike.
-//! - Where there is a judge without any of the code under test ([`Options::judges`](super::Options::judges)), the run must pass there as
-//!   well, by the answers that this code has given. The process that has run it may say whatever that code has made it say.
+//! - The first seed of a simulation must produce the same run in a new process. Within one process, student
+//!   code could keep state that makes two runs look identical.
+//! - A *judge* is a worker that is built without student code ([`Options::judges`](super::Options::judges)).
+//!   If the suite has one, it replays the recorded responses of the student's code, and the run must pass
+//!   there too. The process that ran the student's code cannot be trusted, because that code can make it
+//!   report anything.
 
 use std::collections::BTreeSet;
 
@@ -13,15 +16,18 @@ use super::run::{Runner, Said, Verdict};
 use super::worker::Program;
 use super::{Status, TestResult};
 
-/// Seeds of a simulation that a judge looks at: the first, and others that the test's name and the base seed choose.
+/// Number of seeds per simulation that are verified without student code: the first seed, and others derived
+/// from the test's name and the base seed.
 const JUDGED: u64 = 3;
-/// A second look may take so many times as long as the first: writing down what is answered must not fail anybody.
+/// Factor by which the time limit is extended for a verification run, so that the cost of recording responses
+/// cannot fail a correct solution.
 const SLOWER: u64 = 3;
-/// What is broken by a verdict that does not follow from the run.
+/// Id of the rule that is violated when a reported pass does not follow from the recorded responses.
 const RULE: &str = "evidence";
 
 impl Runner<'_> {
-    /// Looks again at a test that has passed: it fails if it does not bear that.
+    /// Verifies a passed test in fresh processes, and changes `result` to a failure if the pass is not
+    /// confirmed.
     pub(super) fn confirm(&self, info: &TestInfo, result: &mut TestResult) -> Result<()> {
         let is_judged = self.judge_of(info).is_some();
         let seeds = match info.kind {
@@ -38,7 +44,8 @@ impl Runner<'_> {
         self.options.judges.get(&self.course.part(part).ok()?.suite)
     }
 
-    /// Looks again at seeds that have passed: false if one does not bear that, and then the test has failed by it.
+    /// Runs passed `seeds` again in fresh processes. If one is not confirmed, records the failure in `result`
+    /// and returns `false`.
     pub(super) fn look_again(&self, info: &TestInfo, result: &mut TestResult, seeds: &[u64]) -> Result<bool> {
         let judge = self.judge_of(info);
         for &seed in BTreeSet::from_iter(seeds) {
@@ -56,7 +63,8 @@ impl Runner<'_> {
                     let judged = self.work(judge, info, SLOWER, &judged, &|| false, |_| {})?;
                     match judged.verdict {
                         Some(Verdict::Cancelled) => return Ok(true),
-                        // Want of time or memory says nothing about the answers: nobody is accused.
+                        // Running out of time or memory is no evidence of forgery, so it is reported as a
+                        // crash.
                         Some(Verdict::Died(how)) => return Ok(died(result, seed, &how)),
                         Some(Verdict::Passed(_)) if judged.hash == said.hash => continue,
                         _ => forged(&judged),
@@ -71,7 +79,8 @@ impl Runner<'_> {
         Ok(true)
     }
 
-    /// One of so many seeds, which the test's name and the base seed choose.
+    /// Returns the `nth` seed to verify, out of `0..seeds`. The first is always 0; the others are derived
+    /// from the test's name and the base seed.
     pub(super) fn chosen(&self, info: &TestInfo, seeds: u64, nth: u64) -> u64 {
         if nth == 0 {
             return 0;
@@ -83,14 +92,14 @@ impl Runner<'_> {
     }
 }
 
-/// The test has not been confirmed, as a process came to no end. Returns false.
+/// Marks the test as crashed because a verification process did not finish. Always returns `false`.
 fn died(result: &mut TestResult, seed: u64, how: &str) -> bool {
     (result.status, result.points, result.seed) = (Status::Crashed, 0, Some(seed));
     result.died = Some(how.to_owned());
     false
 }
 
-/// If one verdict was forged, none of the others is worth anything.
+/// Fails every test in `results` that earned points if any of the results was forged.
 pub(super) fn distrust(results: &mut [TestResult]) {
     let is_forged = |result: &TestResult| {
         result.failure.iter().flat_map(|failure| &failure.findings).any(|finding| finding.rule == RULE)

@@ -1,4 +1,4 @@
-//! Is a bug really gone? Its run again, and others like it.
+//! Checks that a bug is fixed, by replaying its saved plan with different random delays and losses.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,8 @@ use super::worker::Program;
 use super::{Options, Status, TestResult};
 use crate::manifest::{Course, Part};
 
-/// Runs a plan under `runs` noise seeds, its own among them: how many failed, and the first that did.
+/// Runs `plan` with `runs` different noise seeds, starting with the plan's own. Returns the number of failed
+/// runs and the result of the first one.
 pub fn fixcheck(
     course: &Course,
     program: Program,
@@ -32,9 +33,10 @@ pub fn fixcheck(
             if n >= runs {
                 return Ok(());
             }
-            // An odd factor: the noises are all different, and the first is the plan's own.
+            // The factor is odd, so all noise seeds differ. The first is the plan's own.
             let noise = plan.noise.wrapping_add(n.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-            // Told step by step, a run replays one order of events; the plan behind it is what other noise varies.
+            // A recorded schedule fixes the order of events. Drop it in the other runs, so that their noise
+            // seeds take effect.
             let schedule = if n == 0 { plan.schedule.clone() } else { Vec::new() };
             let result = runner.replay(info, &Plan { noise, schedule, ..plan.clone() })?;
             if result.status != Status::Passed {

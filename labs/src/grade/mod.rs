@@ -1,4 +1,5 @@
-//! Grading: builds the suites around the student's code, runs every test in processes of its own, collects verdicts.
+//! Grading: compiles the test suites against the student's code, runs each test in separate processes, and
+//! collects the results.
 
 pub mod build;
 pub mod confirm;
@@ -30,7 +31,7 @@ use run::Runner;
 use untouched::Untouched;
 use worker::Program;
 
-/// How long a compiler with limits may take for one suite: some ten times as long as it does.
+/// Time limit for compiling one suite in the sandbox: about ten times the normal duration.
 pub const COMPILING_MAX: Duration = Duration::from_secs(900);
 
 /// Grades a target of the tree at `root`: builds it, then runs it.
@@ -92,12 +93,12 @@ pub fn grade(
     Ok(graded)
 }
 
-/// The worker at `path`, with the little environment that it needs.
+/// Returns the command for the worker at `path`, with a minimal environment.
 pub fn program(path: PathBuf) -> Program {
     Program { path, args: vec![], env: vec![("RUST_BACKTRACE".into(), "0".into())] }
 }
 
-/// Runs the wanted tests of one part; returns also how many it has.
+/// Runs the selected tests of one part. Returns their results and the total number of tests in the part.
 pub fn run_part(
     part: &Part,
     program: Program,
@@ -120,7 +121,7 @@ pub fn run_part(
     Ok((all.len(), results))
 }
 
-/// Runs tests side by side, and tells of them in order.
+/// Runs tests concurrently, and reports their results in test order.
 fn run_tests(
     runner: &Runner<'_>,
     wanted: &[TestInfo],
@@ -132,7 +133,8 @@ fn run_tests(
     let stopped = || stop.load(Ordering::Relaxed) || options.cancelled.load(Ordering::Relaxed);
     let (sender, results) = channel();
     std::thread::scope(|scope| {
-        // One more than there are processes, so that the tail of one test's shards overlaps with the next test.
+        // Use one more thread than there are processes, so that a test's last shards overlap with the next
+        // test.
         for _ in 0..=options.jobs {
             let (sender, next, stop, stopped) = (sender.clone(), &next, &stop, &stopped);
             scope.spawn(move || {
@@ -154,7 +156,7 @@ fn run_tests(
         let mut done = Vec::new();
         for (n, result) in results {
             waiting.insert(n, result.with_context(|| wanted[n].name.clone())?);
-            // What was cut off in its middle is no result.
+            // Discard the result of a test that was cancelled while it ran.
             if options.cancelled.load(Ordering::Relaxed) {
                 break;
             }

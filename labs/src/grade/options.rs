@@ -16,57 +16,57 @@ use crate::config::CourseConfig;
 /// The maximum and default width of a report, in columns. Longer lines are hard to read.
 pub const WIDEST: usize = 108;
 
-/// What was asked for.
+/// The options of one grading run.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Seeds of each simulation, if not the default number.
+    /// Number of seeds for each simulation; `None` uses the test's default.
     pub seeds: Option<u64>,
-    /// Only this seed.
+    /// If set, only this seed is run.
     pub seed: Option<u64>,
-    /// All seeds derive from this one.
+    /// The seed from which all other seeds are derived.
     pub base_seed: u64,
-    /// Only tests of this name, or whose name holds it.
+    /// If set, only the test with this name is run, or else the tests whose names contain it.
     pub test: Option<String>,
-    /// Only this run.
+    /// If set, only this saved plan is replayed.
     pub plan: Option<Plan>,
-    /// Where `plan` was read from.
+    /// The file that `plan` was read from.
     pub plan_path: Option<PathBuf>,
-    /// Draw failing runs.
+    /// Whether to write an HTML diagram of each failing run.
     pub trace: bool,
-    /// Run every seed twice.
+    /// Whether to run every seed twice, to check determinism.
     pub audit: bool,
-    /// Checks that are on.
+    /// The layers of checks that are enabled.
     pub layers: Layers,
-    /// Kinds of tests that run.
+    /// The kinds of tests to run.
     pub kinds: Vec<TestKind>,
-    /// Processes at a time.
+    /// Maximum number of concurrent worker processes.
     pub jobs: usize,
-    /// Where failing runs are saved, and read again by later gradings.
+    /// The folder in which failing runs are saved. Later grading runs replay them first.
     pub failures: PathBuf,
-    /// Whether they are.
+    /// Whether failing runs are saved in the `failures` folder.
     pub save: bool,
-    /// Simulated events that may be played to make the first failing run of a part smaller; 0: none is.
+    /// Budget of simulated events for shrinking the first failing run of a part; 0 disables shrinking.
     pub shrink_events: u64,
-    /// Stop after the first test that does not pass.
+    /// Whether to stop after the first test that does not pass.
     pub stop_early: bool,
-    /// Program that starts the workers, with its arguments; none: the supervisor itself does.
+    /// Command prefix that starts each worker, such as a sandbox. If empty, workers are started directly.
     pub starter: Vec<String>,
-    /// Program that starts the compiler, with its arguments; none: it has neither jail nor limits.
+    /// Command prefix that starts the compiler. If empty, the compiler runs without a sandbox or limits.
     pub builder: Vec<String>,
-    /// How long the tests of a part may take together; none: the sum of what each may.
+    /// Time limit for all tests of one part together. With `None`, only the limits of the single tests apply.
     pub part_time: Option<Duration>,
-    /// Workers without any of the code under test, by suite: they judge what has passed again, by what that
-    /// code has answered.
+    /// Workers built without student code, by suite. They verify passed tests by replaying the recorded
+    /// responses of the student's code.
     pub judges: BTreeMap<String, Program>,
-    /// CPU time of one process, if it is to get less than its test allows.
+    /// CPU time limit for one process, if it should be lower than the test's own limit.
     pub limit: Option<Duration>,
-    /// Holes that nobody has touched.
+    /// The holes that the student has not edited yet.
     pub untouched: Untouched,
-    /// Exact tests of these sections of the handout run before the others.
+    /// Sections of the handout whose unit tests run before the other tests.
     pub topics: Vec<String>,
-    /// Set by another thread: nobody waits for the result any more.
+    /// Set by another thread to cancel the grading run.
     pub cancelled: Arc<AtomicBool>,
-    /// Columns of what is told.
+    /// Width of the report, in columns.
     pub width: usize,
     /// The graded parts and the dropped tests.
     pub config: CourseConfig,
@@ -92,7 +92,7 @@ impl Default for Options {
             jobs: std::thread::available_parallelism().map_or(2, usize::from),
             failures: "failures".into(),
             save: true,
-            // Three to eight seconds.
+            // Shrinking with this budget takes three to eight seconds.
             shrink_events: 2_000_000,
             stop_early: false,
             starter: Vec::new(),
@@ -112,7 +112,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// For tests of the grading itself: nothing is saved, nothing is minimised.
+    /// Returns options for testing the grader itself: failing runs are neither saved nor shrunk.
     pub fn bare() -> Options {
         Options { save: false, shrink_events: 0, ..Options::default() }
     }
@@ -122,12 +122,13 @@ impl Options {
         self.deadline.map_or(limit, |deadline| limit.min(deadline.saturating_duration_since(Instant::now())))
     }
 
-    /// Whether one run is asked for, by its plan or its seed.
+    /// Returns whether a single run was requested, by its plan or its seed.
     pub(super) fn is_one_run(&self) -> bool {
         self.plan.is_some() || self.seed.is_some()
     }
 
-    /// Is this test asked for? An exact name leaves out all others.
+    /// Returns whether the test filter selects this test. With `exact`, the filter must be the test's name
+    /// and not just a part of it.
     pub(super) fn wants(&self, info: &TestInfo, exact: bool) -> bool {
         if self.plan.as_ref().is_some_and(|plan| plan.test != info.name) || !self.kinds.contains(&info.kind) {
             return false;
@@ -145,17 +146,18 @@ pub(super) fn is_named(info: &TestInfo, name: &str) -> bool {
 }
 
 impl TestResult {
-    /// The command that runs the drawn run again at its full size; `None` if none was drawn.
+    /// Returns the command that replays the failing seed without shrinking; `None` if the run did not come
+    /// from a seed.
     pub fn replay_seed(&self, options: &Options) -> Option<String> {
         let base =
             if options.base_seed == 1 { String::new() } else { format!(" BASE={}", options.base_seed) };
         self.seed.map(|seed| format!("{} SEED={seed}{base}", self.again()))
     }
 
-    /// The command that runs exactly this again.
+    /// Returns the command that reproduces exactly this run.
     pub fn replay(&self, options: &Options) -> String {
         match options.plan_path.as_ref().or(self.plan_file.as_ref()) {
-            // A result holds the runs of several tests.
+            // A result file contains the runs of several tests, so the command must name the test.
             Some(plan) if options.plan_path.is_some() && options.test.is_some() => {
                 format!("{} PLAN={}", self.again(), plan.display())
             }

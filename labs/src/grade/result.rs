@@ -9,44 +9,44 @@ use super::build::CompileErrors;
 use crate::manifest::Part;
 use crate::submission::Note;
 
-/// How a test ended.
+/// The outcome of a test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Status {
-    /// Full points.
+    /// The test passed and earns full points.
     Passed,
-    /// A promise was broken.
+    /// The code violated a requirement that the test checks.
     Failed,
     /// The process died or was stopped.
     Crashed,
-    /// A hole was called.
+    /// The test called a function that the student has not implemented yet.
     NotImplemented,
 }
 
-/// A hole that was called.
+/// An unimplemented function that a test called.
 #[derive(Clone, Debug, Serialize)]
 pub struct Missing {
-    /// Its path.
+    /// The function's item path, as in `raft::election::Raft::campaign`.
     pub path: String,
-    /// Section of the handout that explains it.
+    /// The section of the handout that explains the function.
     pub handout: String,
 }
 
-/// How large a run is.
+/// The size of a simulated run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Size {
     /// Faults in the plan.
     pub faults: usize,
     /// Client operations in the plan.
     pub operations: usize,
-    /// Steps of a run that is told step by step.
+    /// Number of steps, if the run is recorded as an explicit schedule.
     pub steps: usize,
-    /// Peers.
+    /// Number of nodes.
     pub nodes: u64,
 }
 
 impl Size {
-    /// The size of a plan.
+    /// Returns the size of the run that `plan` describes.
     pub fn of(plan: &Plan) -> Size {
         Size {
             faults: plan.faults.len(),
@@ -57,46 +57,46 @@ impl Size {
     }
 }
 
-/// What came of one test.
+/// The result of one test.
 #[derive(Clone, Debug)]
 pub struct TestResult {
-    /// The test.
+    /// The test's name, kind, points and other metadata.
     pub info: TestInfo,
-    /// How it ended.
+    /// The outcome of the test.
     pub status: Status,
     /// Points earned.
     pub points: u32,
-    /// Seeds that were to run.
+    /// Number of seeds that were scheduled to run.
     pub seeds: u64,
-    /// Seeds that passed, if points are given for their share, and some failed.
+    /// Number of seeds that passed. Set only if some seeds failed and the part gives partial credit.
     pub passed: Option<u64>,
     /// Trace hash of the first seed.
     pub hash: Option<String>,
-    /// What passing runs did.
+    /// The resources, such as messages and writes, that the passing runs used.
     pub cost: Cost,
-    /// What was broken.
+    /// The violated requirements, if the test failed.
     pub failure: Option<Failure>,
-    /// How the process ended, if it did not report.
+    /// The reason why the worker process ended, if it ended without reporting a result.
     pub died: Option<String>,
-    /// What it printed last.
+    /// The last lines of the worker's output.
     pub printed: String,
-    /// The hole that was called.
+    /// The unimplemented function that the test called, if any.
     pub missing: Option<Missing>,
-    /// Holes of the part whose inert bodies are still the ones handed out: what the test found may be their doing.
+    /// Holes of the part that still have their placeholder bodies, and may therefore have caused the failure.
     pub inert: Vec<String>,
-    /// Seed of the failing run as it was found.
+    /// Seed of the original failing run, before shrinking.
     pub seed: Option<u64>,
-    /// Size of the failing run as it was found.
+    /// Size of the original failing run, before shrinking.
     pub found: Option<Size>,
-    /// Is `failure` a smaller run than the one that was found?
+    /// Whether `failure` describes a shrunk run instead of the original one.
     pub smaller: bool,
-    /// Was the search for a smaller run given up before its end?
+    /// Whether shrinking was stopped before it had finished.
     pub cut_short: bool,
-    /// Did the run fail that an earlier grading saved?
+    /// Whether the failure comes from replaying a run that an earlier grading saved.
     pub saved: bool,
-    /// Where the failing run is saved.
+    /// The file in which the failing run's plan is saved.
     pub plan_file: Option<PathBuf>,
-    /// Where the picture is.
+    /// The HTML file with the diagram of the run.
     pub trace_file: Option<PathBuf>,
 }
 
@@ -125,39 +125,39 @@ impl TestResult {
         }
     }
 
-    /// Name of the make target of the test's part.
+    /// Returns the name of the make target that grades the test's part.
     pub fn target(&self) -> String {
         format!("project{}", self.info.name.split("::").next().unwrap_or_default())
     }
 
-    /// The command that runs the test again.
+    /// Returns the command that runs the test again.
     pub fn again(&self) -> String {
         let name = self.info.name.split_once("::").map_or(self.info.name.as_str(), |(_, short)| short);
         format!("make {} TEST={name}", self.target())
     }
 
-    /// Did the checks run into a bug of their own?
+    /// Returns whether the failure is a bug in the course's checkers, and not in the student's code.
     pub fn is_ours(&self) -> bool {
         self.failure.as_ref().is_some_and(|failure| failure.kind == FailureKind::Harness)
     }
 }
 
-/// What came of a target.
+/// The result of grading one target.
 #[derive(Clone, Debug)]
 pub struct Graded {
-    /// Its name, as in `project2aa`.
+    /// The target's name, as in `project2aa`.
     pub target: String,
     /// Points earned.
     pub points: u32,
-    /// Points that there are.
+    /// Maximum number of points.
     pub max: u32,
-    /// Did all tests of the target run, each with its default number of seeds at least?
+    /// Whether all tests of the target ran, each with at least its default number of seeds.
     pub whole: bool,
-    /// Why nothing was run.
+    /// The compile errors, if no test ran because the code does not compile.
     pub broken: Option<CompileErrors>,
-    /// Parts that are ours in this tree, sealed, with the points that are not given for them.
+    /// Parts that contain the course's obfuscated solution and earn no points, each with its maximum points.
     pub sealed: Vec<(String, u32)>,
-    /// The tests, in order.
+    /// The results of the tests, in test order.
     pub tests: Vec<TestResult>,
     /// The findings of the submission rules.
     pub notes: Vec<Note>,
@@ -166,7 +166,7 @@ pub struct Graded {
 }
 
 impl Graded {
-    /// A target of which nothing has run yet.
+    /// Returns an empty result for `target`.
     pub fn new(target: &str) -> Graded {
         let (broken, sealed, tests, notes, release) = Default::default();
         Graded {
@@ -182,20 +182,20 @@ impl Graded {
         }
     }
 
-    /// Adds what came of some tests.
+    /// Adds the results of `tests`, and their points.
     pub fn add(&mut self, tests: Vec<TestResult>) {
         self.points += tests.iter().map(|test| test.points).sum::<u32>();
         self.max += tests.iter().map(|test| test.info.points).sum::<u32>();
         self.tests.extend(tests);
     }
 
-    /// Points that there are for parts that are sealed.
+    /// Returns the total points of the parts that contain the course's obfuscated solution.
     pub(super) fn sealed_points(&self) -> u32 {
         self.sealed.iter().map(|(_, points)| points).sum()
     }
 
-    /// Exit status of the grader: 0 full points, 1 points missing, 2 does not compile or is rejected, 3 our
-    /// own bug.
+    /// Returns the grader's exit status: 0 for full points, 1 if points are missing, 2 if the code does not
+    /// compile or is rejected, and 3 for a bug in the grader.
     pub fn status(&self) -> u8 {
         if self.broken.is_some() || self.notes.iter().any(Note::is_rejection) {
             2
@@ -207,19 +207,19 @@ impl Graded {
     }
 }
 
-/// Told about a grading while it runs.
+/// An observer that is notified of the progress of a grading run.
 pub trait Watch: Sync {
-    /// These tests will run.
+    /// Called before a part is tested, with the tests that will run.
     fn begin(&self, _: &Part, _: &[TestInfo]) {}
-    /// A test is under way: seeds done, of how many.
+    /// Called while a test runs, with its name, the number of finished seeds and the total number of seeds.
     fn progress(&self, _: &str, _: u64, _: u64) {}
-    /// A test is done. Called in the order of the tests.
+    /// Called when a test has finished. The calls come in test order.
     fn done(&self, _: &TestResult) {}
-    /// All tests of a part are done, and their failing runs are made smaller: so many are, of how many.
+    /// Called while the failing runs of a part are shrunk, with the number of finished runs and their total.
     fn shrinking(&self, _: usize, _: usize) {}
 }
 
-/// Watches nothing.
+/// An observer that ignores all progress.
 pub struct Silent;
 
 impl Watch for Silent {}

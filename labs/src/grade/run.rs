@@ -1,4 +1,4 @@
-//! One graded test from start to verdict: saved failure, shards of seeds.
+//! Runs one graded test: first its saved failing run, if there is one, and then its seeds in parallel shards.
 
 mod share;
 mod show;
@@ -15,24 +15,26 @@ use super::worker::{self, Ending, Limits, Program};
 use super::{Options, Status, TestResult};
 use crate::manifest::Course;
 
-/// A test with thousands of seeds gets a process for every so many, so that none runs into its limits.
+/// Maximum number of seeds per process, so that a test with thousands of seeds stays within the process
+/// limits.
 const SHARD_SEEDS: u64 = 200;
 
-/// Runs tests of one program, so many processes at a time.
+/// Runs the tests of one worker program, with a bounded number of concurrent processes.
 pub struct Runner<'a> {
-    /// What runs the tests.
+    /// The worker program that runs the tests.
     pub program: Program,
-    /// Explains holes.
+    /// The course manifest, which maps holes to sections of the handout.
     pub course: &'a Course,
-    /// What was asked for.
+    /// The options of the grading run.
     pub options: &'a Options,
-    /// Told as seeds pass: test, seeds done, of how many.
+    /// Called as seeds pass, with the test's name, the number of finished seeds and the total number of
+    /// seeds.
     pub progress: &'a (dyn Fn(&str, u64, u64) + Sync),
     permits: Permits,
     began: Instant,
 }
 
-/// What one process, or several shards together, said about a test.
+/// The report of one worker process about a test, or the merged reports of several shards.
 #[derive(Debug, Default)]
 pub(super) struct Said {
     pub verdict: Option<Verdict>,
@@ -54,7 +56,7 @@ pub(super) enum Verdict {
 }
 
 impl<'a> Runner<'a> {
-    /// A runner that keeps `options.jobs` processes busy.
+    /// Creates a runner that runs up to `options.jobs` processes at a time.
     pub fn new(
         program: Program,
         course: &'a Course,
@@ -75,7 +77,7 @@ impl<'a> Runner<'a> {
         self.options.cancelled.load(Ordering::Relaxed)
     }
 
-    /// The tests of a part, as its suite tells them.
+    /// Asks the worker for the list of tests in `part`.
     pub fn list(&self, part: &str) -> Result<Vec<TestInfo>> {
         let mut tests = None;
         let job = Job::List { part: part.into() };
@@ -94,7 +96,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Runs one test, whole.
+    /// Runs one test and returns its result.
     pub fn test(&self, info: &TestInfo) -> Result<TestResult> {
         let mut result = TestResult::new(info);
         let single = self.options.is_one_run();
@@ -114,7 +116,8 @@ impl<'a> Runner<'a> {
         };
         self.judge(info, said, &mut result);
         match result.status {
-            // Also if the first seed is asked for, whose second run may be what has failed.
+            // Also verify when only seed 0 was requested, because its verification run may be the one that
+            // failed.
             Status::Passed if !single || (self.options.seed == Some(0) && self.options.plan.is_none()) => {
                 self.confirm(info, &mut result)?;
             }
@@ -124,7 +127,7 @@ impl<'a> Runner<'a> {
         Ok(result)
     }
 
-    /// One run of a plan.
+    /// Replays `plan` once and returns the result.
     pub fn replay(&self, info: &TestInfo, plan: &Plan) -> Result<TestResult> {
         let mut result = TestResult::new(info);
         let said = self.one(info, Some(plan.clone()), false)?;
@@ -132,7 +135,8 @@ impl<'a> Runner<'a> {
         Ok(result)
     }
 
-    /// Runs the asked-for seeds, in shards. The failure of the lowest seed counts, whichever comes first.
+    /// Runs the requested seeds in parallel shards. If several fail, the lowest seed is reported, regardless
+    /// of which shard finishes first.
     fn seeds(&self, info: &TestInfo, result: &mut TestResult) -> Result<Said> {
         let (first, count) = match self.options.seed {
             _ if info.seeds == 0 => (0, 1),
@@ -170,7 +174,7 @@ impl<'a> Runner<'a> {
         Ok(merge(said, &starts, first))
     }
 
-    /// One run, of a plan or of what the options say.
+    /// Executes a single run: `plan` if it is given, and otherwise the run that the options select.
     fn one(&self, info: &TestInfo, plan: Option<Plan>, trace: bool) -> Result<Said> {
         let job = Run { plan, trace, ..self.job(info, self.options.seed.unwrap_or(0), 1) };
         self.process(info, job, &|| false, |_| {})
@@ -201,7 +205,7 @@ impl<'a> Runner<'a> {
         self.work(&self.program, info, share, &Job::Run(run), stop, passed)
     }
 
-    /// Has a program do a job that may take so many times as long as the test.
+    /// Runs one job in a worker process. The time limit is the test's own, multiplied by the given factor.
     pub(super) fn work(
         &self,
         program: &Program,
@@ -277,12 +281,13 @@ impl<'a> Runner<'a> {
         self.options.untouched.correct(result);
     }
 
-    /// Where the failing run of a test is saved.
+    /// Returns the path at which the failing run of a test is saved.
     fn plan_file(&self, info: &TestInfo) -> PathBuf {
         self.options.failures.join(format!("{}.json", file_stem(&info.name)))
     }
 
-    /// The failing run that an earlier grading saved. One that cannot be read is of an older version: ignored.
+    /// Loads the failing run that an earlier grading saved for this test. A file that cannot be parsed is
+    /// assumed to come from an older version, and is ignored.
     fn saved(&self, info: &TestInfo) -> Result<Option<(PathBuf, Plan)>> {
         let file = self.plan_file(info);
         if !self.options.save || info.seeds == 0 || !file.exists() {
@@ -293,7 +298,7 @@ impl<'a> Runner<'a> {
     }
 }
 
-/// A test's name as a file name.
+/// Converts a test's name to a file name without an extension.
 pub fn file_stem(test: &str) -> String {
     test.replace("::", "-")
 }
@@ -317,7 +322,7 @@ fn merge(shards: Vec<Said>, starts: &[u64], first: u64) -> Said {
     Said { verdict: Some(Verdict::Passed(total)), hash, ..Said::default() }
 }
 
-/// Bounds how many processes run at a time.
+/// A semaphore that limits the number of concurrent worker processes.
 struct Permits {
     free: Mutex<usize>,
     returned: Condvar,

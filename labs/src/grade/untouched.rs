@@ -1,7 +1,8 @@
-//! Which holes still stand as they were handed out.
+//! Finds the holes that the student has not edited.
 //!
-//! Most untouched holes say so when they are called. Those that an earlier part passes through have an inert body instead,
-//! which says nothing: whether it is still there is seen in the source.
+//! Most unedited holes panic with `todo!` when they are called. A hole that the tests of an earlier part must
+//! call has a placeholder ("inert") body instead. That body does not panic, so it can only be detected in the
+//! source.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,15 +20,15 @@ pub struct Untouched {
 /// The untouched holes of one part.
 #[derive(Clone, Debug, Default)]
 struct OpenPart {
-    /// If no hole of the part was touched: one to name.
+    /// If the student has edited no hole of the part: one hole to name in the report.
     all: Option<Missing>,
-    /// Untouched holes with an inert body.
+    /// Unedited holes that have a placeholder body instead of `todo!`.
     inert: Vec<Missing>,
 }
 
 impl Untouched {
-    /// Looks at the holes of `parts` in the sources below `root`. What cannot be found or parsed counts as touched: the compiler will
-    /// tell.
+    /// Finds the unedited holes of `parts` in the sources below `root`. A hole that cannot be found or parsed
+    /// counts as edited; the compiler will report any problem with it.
     pub fn find<'a>(root: &Path, course: &Course, parts: impl IntoIterator<Item = &'a Part>) -> Untouched {
         let Ok(crates) = Crates::find(root) else { return Untouched::default() };
         let look = |part: &Part| {
@@ -47,8 +48,9 @@ impl Untouched {
         Untouched { parts: parts.into_iter().map(look).collect() }
     }
 
-    /// Corrects a verdict: in a part that nobody has begun, no test can pass, and none fails for another reason; in a part
-    /// that is begun, a failed test is told which inert bodies may be why.
+    /// Adjusts a test's result for unedited holes. If the student has not started the part, every test counts
+    /// as not implemented. Otherwise a failed test lists the placeholder bodies that may have caused the
+    /// failure.
     pub fn correct(&self, result: &mut TestResult) {
         let part = result.info.name.split("::").next().unwrap_or_default();
         let Some(open) = self.parts.get(part) else { return };
@@ -67,7 +69,7 @@ impl Untouched {
     }
 }
 
-/// Text of a function's body, without its braces and the mark that it is a hole.
+/// Returns the text of a function's body, without its braces and without the comment that marks it as a hole.
 fn inside(root: &Path, crates: &Crates, path: &str) -> Option<String> {
     let place = crates.locate(path).ok()?;
     let text = std::fs::read_to_string(root.join(&place.file)).ok()?;

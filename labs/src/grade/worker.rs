@@ -1,7 +1,7 @@
-//! One worker process: started with a job, watched, and stopped when it breaks a limit.
+//! Supervises one worker process: sends it a job, monitors it, and kills it if it exceeds a limit.
 //!
-//! Results come only from the records on the channel. The output of student code is kept only for display,
-//! and the exit status matters only if the process ends without [`Record::End`].
+//! Results come only from the records that the worker sends over its socket. The output of student code is
+//! kept only for display, and the exit status matters only if the process ends without [`Record::End`].
 
 mod limits;
 mod program;
@@ -25,31 +25,31 @@ pub use self::limits::Limits;
 use self::limits::{MemoryWatch, Method};
 pub use self::program::Program;
 
-/// What became of a worker.
+/// The outcome of one worker process.
 #[derive(Debug)]
 pub struct Outcome {
-    /// How it ended.
+    /// The way in which the process ended.
     pub ending: Ending,
-    /// The seed that was running when it ended.
+    /// The seed that was running when the process ended.
     pub in_flight: Option<u64>,
-    /// The last lines that it printed.
+    /// The last lines of the process's output.
     pub printed: String,
 }
 
-/// How a worker ended.
+/// The way in which a worker process ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// With [`Record::End`], as it should.
+    /// The worker finished normally, by sending [`Record::End`].
     Done,
-    /// The process went away first: why, in words.
+    /// The process died before it had finished the job. The text gives the reason.
     Died(String),
-    /// It was stopped because the result is no longer needed.
+    /// The worker was stopped because its result is no longer needed.
     Cancelled,
 }
 
-/// How long a worker may take to leave after [`Record::End`].
+/// Time that a worker gets to exit after it has sent [`Record::End`].
 const GRACE: Duration = Duration::from_secs(1);
-/// So much of what it printed is kept.
+/// Number of bytes that are kept from the end of a worker's output.
 const TAIL: usize = 8 << 10;
 
 enum News {
@@ -122,7 +122,7 @@ fn run_with(
     Ok(Outcome { ending, in_flight, printed: printed.text() })
 }
 
-/// Kills a worker's whole process group, however this supervisor leaves.
+/// Kills a worker's whole process group when it is dropped, including on an error or a panic.
 struct Guard(Pid);
 
 impl Drop for Guard {
@@ -139,7 +139,7 @@ fn random_key() -> Result<Key> {
     Ok(Key::new(bytes))
 }
 
-/// Sends the job and passes on what the worker answers.
+/// Sends the job to the worker, and forwards the worker's records to `news`.
 fn listen(stream: UnixStream, key: Key, job: &Job, news: &Sender<News>) {
     let talk = || -> Result<(), Error> {
         let mut channel = Channel::open(stream, key)?;
@@ -156,8 +156,8 @@ fn listen(stream: UnixStream, key: Key, job: &Job, news: &Sender<News>) {
     }
 }
 
-/// Waits until the worker is done or breaks a limit. An empty reason means that it is gone and its status
-/// tells why.
+/// Waits until the worker finishes or exceeds a limit. `Ending::Died` with an empty reason means that the
+/// process has exited, and that its exit status gives the reason.
 fn watch(
     news: &Receiver<News>,
     limits: Limits,
@@ -208,7 +208,7 @@ fn too_much(limits: Limits) -> String {
     format!("printed more than {} MiB", limits.output >> 20)
 }
 
-/// Gives a worker that is on its way out the time to leave, and finds out how it went.
+/// Waits briefly for a worker to exit, and determines how it ended.
 fn finish(child: &mut Child, ending: Ending, printed: &Printed, limits: Limits) -> Ending {
     let gone = match &ending {
         Ending::Done => return ending,
@@ -245,7 +245,8 @@ fn in_words(status: ExitStatus, limits: Limits) -> String {
     }
 }
 
-/// What the runtime printed tells an abort's cause. Only for the reader: the test has failed already.
+/// Adds the cause of an abort to `how`, based on the Rust runtime's message in `printed`. This affects only
+/// the report; the test has already failed.
 fn explain(how: &str, printed: &str) -> String {
     let says = |words: &[&str]| words.iter().any(|word| printed.contains(word));
     if says(&["has overflowed its stack"]) {
@@ -261,7 +262,7 @@ fn explain(how: &str, printed: &str) -> String {
     }
 }
 
-/// What a worker prints: counted, and the end of it kept.
+/// A worker's output: the total number of bytes, and the last of them.
 #[derive(Default)]
 struct Printed {
     length: AtomicU64,
@@ -286,7 +287,7 @@ impl Printed {
         self.length.load(Ordering::Relaxed)
     }
 
-    /// The end of what was printed, without control characters that could fool a terminal.
+    /// Returns the end of the output, without control characters that a terminal would interpret.
     fn text(&self) -> String {
         let tail = self.tail.lock().unwrap_or_else(|e| e.into_inner());
         String::from_utf8_lossy(&tail).chars().filter(|c| *c == '\n' || !c.is_control()).collect()

@@ -1,4 +1,4 @@
-//! What a solution costs, in units that no machine changes.
+//! Reports the cost of a solution in machine-independent units, such as messages and writes.
 
 use verdict::{Cost, Rate, TestKind};
 
@@ -7,7 +7,7 @@ use crate::grade::{Graded, Status};
 /// Ticks in a virtual second.
 const SECOND: u64 = 100;
 
-/// A line for each thing that the tests which have passed have measured.
+/// Returns one line for each cost that the passed tests have measured.
 pub fn costs(graded: &Graded) -> Vec<String> {
     let (mut all, mut busy) = (Cost::default(), Cost::default());
     for result in graded.tests.iter().filter(|result| result.status == Status::Passed) {
@@ -38,7 +38,8 @@ fn of_an_entry(cost: &Cost) -> Option<String> {
     (!parts.is_empty()).then(|| format!("a committed entry took {}, all peers together", parts.join(", ")))
 }
 
-/// What one unit took, to a tenth; `None` if that is nothing, or unknown.
+/// Formats the cost per unit with one decimal place. Returns `None` if the cost is below 0.1 or there are no
+/// units.
 fn each(rate: Rate) -> Option<String> {
     let tenths = (rate.spent * 10).checked_div(rate.units).filter(|tenths| *tenths > 0)?;
     Some(format!("{}.{}", tenths / 10, tenths % 10))

@@ -1,4 +1,5 @@
-//! A failed test in words: what was promised, what was seen, why it matters, where to read, how to see it again.
+//! Explains a failed test: the requirement, the observed behaviour, why it matters, what to read, and how to
+//! reproduce the failure.
 
 use verdict::{FailureKind, Finding, Strength, TestKind};
 
@@ -7,10 +8,10 @@ use super::text::{BAD, FAINT, Page, STRONG, count, paint, tame, wrap};
 use crate::grade::build::CompileErrors;
 use crate::grade::{Graded, Options, Size, Status, TestResult};
 
-/// So many failures are told in full; the others are named.
+/// Number of failures that are explained in full. Further failures are only listed by name.
 const IN_FULL: usize = 4;
 
-/// All failures of a grading; empty if there is none.
+/// Returns the explanations of all failures in `graded`, or an empty string if there are none.
 pub fn failures(graded: &Graded, options: &Options) -> String {
     let failed: Vec<&TestResult> =
         graded.tests.iter().filter(|t| matches!(t.status, Status::Failed | Status::Crashed)).collect();
@@ -30,7 +31,7 @@ pub fn failures(graded: &Graded, options: &Options) -> String {
     text
 }
 
-/// One failure.
+/// Returns the explanation of one failed test.
 pub fn failure(result: &TestResult, options: &Options) -> String {
     let mut page = Page::new(options.width);
     let points = count(result.info.points as usize, "point", "points");
@@ -59,7 +60,7 @@ pub fn failure(result: &TestResult, options: &Options) -> String {
             }
             if !failure.story.is_empty() {
                 page.item("story", "what led to it, oldest first");
-                // After the time and the peer, if the line has them.
+                // Indent continuation lines past the time and the peer's name, if the line has them.
                 let hang = |line: &str| line.find("  n").map_or(4, |at| at + 6);
                 failure.story.iter().for_each(|line| page.hanging(4, hang(line), &tame(line)));
             }
@@ -84,8 +85,8 @@ fn told(page: &mut Page, finding: &Finding, handout: &str) {
     }
 }
 
-/// Where to read about a broken promise: in the paper or the thesis, and in the section of this book that it names itself, or
-/// else in the test's.
+/// Returns the references for a violated requirement: the section of the Raft paper or thesis, and a section
+/// of this book. The latter is the one in `named` if there is one, and otherwise the test's `handout`.
 fn sections(named: &str, handout: &str) -> String {
     let is_place = |part: &&str| [".md", "§", "figure"].iter().any(|mark| part.contains(mark));
     let mut read: Vec<&str> = named.split(", ").filter(is_place).collect();
@@ -109,7 +110,7 @@ fn died(page: &mut Page, result: &TestResult) {
     }
 }
 
-/// Which run it was, and how it was made smaller.
+/// Writes which run failed, and how far it was shrunk.
 fn run(page: &mut Page, result: &TestResult) {
     let Some(failure) = &result.failure else { return };
     if result.saved {
@@ -149,7 +150,7 @@ fn run(page: &mut Page, result: &TestResult) {
     }
 }
 
-/// The commands that show it again.
+/// Writes the commands that reproduce the failure.
 fn commands(page: &mut Page, result: &TestResult, options: &Options) {
     let plan = options.plan_path.as_ref().or(result.plan_file.as_ref());
     let seed = result.replay_seed(options);
@@ -158,7 +159,7 @@ fn commands(page: &mut Page, result: &TestResult, options: &Options) {
         if let Some(seed) = &seed {
             page.command("as found", seed);
         }
-        // Steps that are all given would be the same under other noise.
+        // A run whose steps are all fixed would not change with another noise seed.
         page.command(
             "after a fix",
             &match result.info.kind {
@@ -176,7 +177,7 @@ fn commands(page: &mut Page, result: &TestResult, options: &Options) {
     }
 }
 
-/// What stands in place of a scorecard when the code does not compile.
+/// Returns the report that replaces the scorecard when the code does not compile.
 pub fn compile_errors(errors: &CompileErrors, student: bool, width: usize) -> String {
     let n = count(errors.errors.len(), "error", "errors");
     let head = if student {

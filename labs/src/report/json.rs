@@ -1,5 +1,5 @@
-//! The result as JSON, for programs. Its fields are described in `docs/src/result.schema.json`, which a test holds against
-//! real results.
+//! The result of a grading run as JSON. `docs/src/result.schema.json` describes the fields, and a test
+//! validates real results against that schema.
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ use crate::grade::build::CompileError;
 use crate::grade::{Graded, Missing, Options, Status, TestResult};
 use crate::submission::Note;
 
-/// Names the format.
+/// The name and version of the JSON format.
 pub const SCHEMA: &str = "tinykv/result/2";
 
 #[derive(Serialize)]
@@ -78,11 +78,12 @@ struct Test<'a> {
     plan: Option<String>,
 }
 
-/// The result of a grading as JSON. It has no times in it: the same code gives the same bytes.
+/// Returns the result of a grading run as JSON. It contains no timings, so the same code always gives the
+/// same bytes.
 pub fn render(graded: &Graded, options: &Options) -> String {
     let report = Report {
         schema: SCHEMA,
-        // Without the label of a stamped tree: a result is the same in all of them.
+        // Omit the version suffix of a stamped tree, so that the result is the same in every tree.
         harness: env!("CARGO_PKG_VERSION").split('-').next().unwrap_or_default(),
         target: &graded.target,
         points: graded.points,
@@ -107,7 +108,8 @@ pub fn render(graded: &Graded, options: &Options) -> String {
     serde_json::to_string_pretty(&report).expect("a report has nothing that JSON cannot hold")
 }
 
-/// The run that a file holds: it is one that was saved, or a result, of which the first failing run is meant, or that of `test`.
+/// Parses the plan to replay from `file`, which is a saved plan or a JSON result. From a result, returns the
+/// failing run of `test`, or by default the first failing run.
 pub fn plan(file: &[u8], test: Option<&str>) -> Result<Plan> {
     let file: Value = serde_json::from_slice(file)?;
     if file.get("schema").is_none() {
@@ -153,7 +155,8 @@ pub fn version(result: &Value) -> Result<u32> {
     Ok(found)
 }
 
-/// What a terminal would show in colours has none here; and no line names the file, another each time, into which the compiler writes a long type.
+/// Returns `error` without colour codes, and without the lines that name the file to which the compiler wrote
+/// a long type. That file's name differs in every build.
 fn plain(error: &CompileError) -> CompileError {
     let rendered = anstream::adapter::strip_str(&error.rendered).to_string();
     let rendered = rendered.split_inclusive('\n').filter(|line| !line.contains(".long-type-")).collect();

@@ -1,4 +1,4 @@
-//! What a grading looks like: on the terminal while it runs, in words afterwards, as JSON for programs.
+//! The output of a grading run: live progress on the terminal, explanations of failures, and JSON.
 
 pub mod costs;
 pub mod explain;

@@ -3,7 +3,7 @@
 use super::text::{BAD, FAINT, Page, paint, say, width};
 use crate::submission::Note;
 
-/// Prints each note with its effect and place. Prints nothing if there are none.
+/// Prints each note with its effect and source location. Prints nothing if there are no notes.
 pub fn print(notes: &[Note]) {
     if notes.is_empty() {
         return;

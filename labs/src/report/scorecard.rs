@@ -1,4 +1,4 @@
-//! The scorecard: one line for each test, printed as the tests get done.
+//! The scorecard: one line for each test, printed as the tests finish.
 
 use std::io::{IsTerminal, Write};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -10,14 +10,15 @@ use super::text::{BAD, FAINT, GOOD, Page, STRONG, columns, count, paint, say, wi
 use crate::grade::{Graded, Missing, Status, TestResult, Watch};
 use crate::manifest::Part;
 
-/// Where nobody sees the line of progress move, it comes anew when nothing was said for so long.
+/// If the output is not an interactive terminal, a new progress line is printed after this long without
+/// output.
 const SILENCE: Duration = Duration::from_secs(8);
-/// How often the line of progress moves on a terminal.
+/// The interval at which the progress line is redrawn on a terminal.
 const BEAT: Duration = Duration::from_millis(250);
-/// What a test shows stands beside its name if there are so many columns for it.
+/// Minimum number of free columns for printing a test's description on the same line as its name.
 const BESIDE: usize = 36;
 
-/// Prints the scorecard, and says what runs while nothing else is said.
+/// Prints the scorecard, and shows a progress line while tests are running.
 pub struct Scorecard(Arc<Mutex<State>>);
 
 struct State {
@@ -25,22 +26,22 @@ struct State {
     name_width: usize,
     first: bool,
     live: bool,
-    /// A line of progress stands below the scorecard.
+    /// Whether a progress line is currently displayed below the scorecard.
     shown: bool,
-    /// When anything was said.
+    /// The time of the last output.
     said: Instant,
-    /// What runs: tests with the seeds that they have done, of how many.
+    /// The running tests, each with its number of finished seeds and its total number of seeds.
     running: Vec<(String, u64, u64)>,
 }
 
 impl Scorecard {
-    /// A scorecard on this process's terminal.
+    /// Creates a scorecard that prints to this process's terminal.
     pub fn new() -> Scorecard {
         let state = Arc::new(Mutex::new(State {
             width: width(),
             name_width: 0,
             first: true,
-            // Who calls himself dumb shows each escape as it is.
+            // A terminal with `TERM=dumb` prints ANSI escape sequences literally.
             live: std::io::stderr().is_terminal()
                 && std::env::var_os("TERM").is_none_or(|term| term != "dumb"),
             shown: false,
@@ -71,7 +72,7 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(|e| e.into_inner())
 }
 
-/// Says what runs, again and again, until the scorecard is gone.
+/// Updates the progress line periodically until the scorecard is dropped.
 fn keep_talking(state: &Weak<Mutex<State>>) {
     while let Some(state) = state.upgrade() {
         lock(&state).tell_progress();
@@ -138,18 +139,18 @@ impl Watch for Scorecard {
     }
 }
 
-/// A test's name without its part.
+/// Returns a test's name without the prefix that names its part.
 pub fn short(test: &str) -> &str {
     test.split_once("::").map_or(test, |(_, name)| name)
 }
 
-/// What an open hole says.
+/// Returns the message for a test that called an unimplemented function.
 pub fn not_implemented(missing: &Missing) -> String {
     let see = if missing.handout.is_empty() { String::new() } else { format!(", see {}", missing.handout) };
     format!("not implemented yet: {}{see}", missing.path)
 }
 
-/// The last line of a grading.
+/// Returns the last line of the scorecard, with the total points.
 pub fn total(graded: &Graded) -> String {
     let total = format!("{}: {}/{} points", graded.target, graded.points, graded.max);
     let sealed: Vec<&str> = graded.sealed.iter().map(|(part, _)| part.as_str()).collect();
@@ -169,8 +170,8 @@ fn head(part: &Part, tests: &[TestInfo], width: usize) -> String {
     format!("{}{:gap$}{}", paint(STRONG, title), "", paint(FAINT, size))
 }
 
-/// One test of the scorecard. Where there is no room beside its name, the next line has what is to say of it, unless it is
-/// an exact test that passed: its name says enough.
+/// Formats the scorecard's entry for one test. If the description does not fit beside the name, it moves to
+/// the next line. For a passed unit test it is then omitted, because the name says enough.
 pub fn line(result: &TestResult, name_width: usize, width: usize) -> String {
     let (mark, style) = match result.status {
         Status::Passed => ('✔', GOOD),
@@ -207,7 +208,7 @@ pub fn line(result: &TestResult, name_width: usize, width: usize) -> String {
     page.text
 }
 
-/// What was run, for tests that draw their runs.
+/// Summarises the runs of a test that generates them, such as a simulation.
 fn done(result: &TestResult) -> String {
     if result.status != Status::Passed || result.info.kind == TestKind::Unit {
         return String::new();

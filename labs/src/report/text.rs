@@ -1,30 +1,31 @@
-//! Words on a terminal: colours (only where the terminal shows them), as wide as the terminal, aligned.
+//! Text formatting for the terminal: colours where they are supported, line wrapping and alignment.
 
 use anstyle::{AnsiColor, Effects, Style};
 
 pub use crate::grade::WIDEST;
 
-/// Passed.
+/// The style of a passed test.
 pub const GOOD: Style = AnsiColor::Green.on_default();
-/// Failed.
+/// The style of a failed test.
 pub const BAD: Style = AnsiColor::Red.on_default();
-/// Headings.
+/// The style of headings.
 pub const STRONG: Style = Style::new().effects(Effects::BOLD);
-/// What may be skipped while reading.
+/// The style of secondary information.
 pub const FAINT: Style = Style::new().effects(Effects::DIMMED);
 
-/// Columns of a label.
+/// Width of the label column, in characters.
 const LABEL: usize = 12;
-/// A terminal that does not tell its width, or a narrower one, is written to as if it had so many columns.
+/// Minimum width of the output, in columns. It is also used for a terminal that does not report its width.
 const NARROWEST: usize = 80;
 
-/// Columns of a line on standard output: as many as the terminal has, but 80 at least and 108 at most. In a file 108.
+/// Returns the line width for standard output: the terminal's width clamped to 80 to 108 columns, or 108 if
+/// the output is not a terminal.
 pub fn width() -> usize {
     let size = rustix::termios::tcgetwinsize(std::io::stdout());
     size.map_or(WIDEST, |size| usize::from(size.ws_col).clamp(NARROWEST, WIDEST))
 }
 
-/// Prints a text and ends the line. A locale that is named and has no UTF-8 gets ASCII.
+/// Prints `text` and a newline. Falls back to ASCII if a locale is set that does not use UTF-8.
 pub fn say(text: impl std::fmt::Display) {
     let locale = ["LC_ALL", "LC_CTYPE", "LANG"].iter().filter_map(|name| std::env::var(name).ok());
     let named = locale.map(|name| name.to_lowercase()).find(|name| !name.is_empty());
@@ -50,17 +51,17 @@ fn in_ascii(text: &str) -> String {
     text.chars().map(plain).collect()
 }
 
-/// The text in a style.
+/// Returns `text` wrapped in the escape sequences of `style`.
 pub fn paint(style: Style, text: impl std::fmt::Display) -> String {
     format!("{style}{text}{style:#}")
 }
 
-/// Number of columns that a text without colours takes.
+/// Returns the display width of `text`, which must not contain colour codes.
 pub fn columns(text: &str) -> usize {
     text.chars().count()
 }
 
-/// Breaks a text at spaces into lines of at most `width` columns; line ends in it stay.
+/// Wraps `text` at spaces into lines of at most `width` columns. Existing line breaks are kept.
 pub fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines = Vec::new();
     for paragraph in text.lines() {
@@ -80,33 +81,33 @@ pub fn wrap(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// A text that is written line by line, none of them wider than the page.
+/// A text buffer that wraps its lines to a fixed width.
 #[derive(Debug)]
 pub struct Page {
-    /// What is written so far.
+    /// The text written so far.
     pub text: String,
     width: usize,
 }
 
 impl Page {
-    /// An empty page of so many columns.
+    /// Creates an empty page that is `width` columns wide.
     pub fn new(width: usize) -> Page {
         Page { text: String::new(), width }
     }
 
-    /// One labelled paragraph: the label in its column, the text beside it.
+    /// Appends a paragraph with `label` in the left column and `text` beside it.
     pub fn item(&mut self, label: &str, text: &str) {
         for (n, line) in wrap(text, self.width - LABEL - 2).iter().enumerate() {
             self.command(if n == 0 { label } else { "" }, line);
         }
     }
 
-    /// A labelled command, which stays whole, so that it can be copied.
+    /// Appends a labelled command. The command is not wrapped, so that it can be copied.
     pub fn command(&mut self, label: &str, command: &str) {
         self.line(&format!("  {}{command}", paint(FAINT, format!("{label:LABEL$}"))));
     }
 
-    /// A text that begins `indent` columns from the left, and goes on `hang` columns further right where it is broken.
+    /// Appends `text`, indented by `indent` columns. Continuation lines are indented by `hang` more columns.
     pub fn hanging(&mut self, indent: usize, hang: usize, text: &str) {
         let Some(first) = wrap(text, self.width - indent).into_iter().next() else { return };
         self.line(&format!("{:indent$}{first}", ""));
@@ -116,19 +117,20 @@ impl Page {
         }
     }
 
-    /// A line as it is.
+    /// Appends `line` without wrapping it.
     pub fn line(&mut self, line: &str) {
         self.text.push_str(line);
         self.text.push('\n');
     }
 }
 
-/// `n` things, in words.
+/// Formats `n` followed by the singular noun `one` or the plural noun `many`.
 pub fn count(n: usize, one: &str, many: &str) -> String {
     if n == 1 { format!("1 {one}") } else { format!("{n} {many}") }
 }
 
-/// A text from student code or from the compiler, without what could fool a terminal, but with colours.
+/// Sanitizes output of student code or of the compiler: removes control sequences that could manipulate a
+/// terminal, but keeps colours.
 pub fn tame(text: &str) -> String {
     text.chars().filter(|c| *c == '\n' || *c == '\x1b' || !c.is_control()).collect()
 }

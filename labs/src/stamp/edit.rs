@@ -5,17 +5,17 @@ use std::ops::Range;
 use anyhow::{Result, ensure};
 use syn::spanned::Spanned;
 
-/// Replaces a range of a text.
+/// A replacement of one byte range in a text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Edit {
-    /// Bytes of the original text.
+    /// The byte range to replace in the original text.
     pub range: Range<usize>,
-    /// What stands there instead.
+    /// The replacement text.
     pub text: String,
 }
 
 impl Edit {
-    /// Removes an item together with its indentation, its line end and one of the blank lines around it.
+    /// Returns an edit that removes an item with its indentation, its line break and one adjacent blank line.
     pub fn removal(text: &str, item: Range<usize>) -> Edit {
         let line_start = text[..item.start].rfind('\n').map_or(0, |at| at + 1);
         let alone = text[line_start..item.start].trim().is_empty();
@@ -34,7 +34,7 @@ impl Edit {
     }
 }
 
-/// The text with all edits made.
+/// Returns `text` with all `edits` applied.
 pub fn apply(text: &str, edits: &[Edit]) -> Result<String> {
     let mut edits: Vec<&Edit> = edits.iter().collect();
     edits.sort_by_key(|edit| edit.range.start);
@@ -54,7 +54,7 @@ pub fn apply(text: &str, edits: &[Edit]) -> Result<String> {
     Ok(result)
 }
 
-/// A block `{ inside }`, laid out as rustfmt would where `body` stands.
+/// Returns the block `{ inside }`, formatted as rustfmt would format it at the position of `body`.
 pub fn block(text: &str, body: &Range<usize>, inside: &str) -> String {
     let line_start = text[..body.end].rfind('\n').map_or(0, |at| at + 1);
     let line = &text[line_start..];
@@ -71,7 +71,8 @@ pub fn block(text: &str, body: &Range<usize>, inside: &str) -> String {
     result
 }
 
-/// The file without its `#[cfg(test)]` items, and the names of those that are modules with files of their own.
+/// Removes the `#[cfg(test)]` items from a source file. Returns the remaining text, and the names of the
+/// removed modules that have their own files.
 pub fn without_tests(text: &str) -> Result<(String, Vec<String>)> {
     let file = syn::parse_file(text)?;
     let (mut edits, mut modules) = (Vec::new(), Vec::new());

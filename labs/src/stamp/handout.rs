@@ -32,12 +32,12 @@ pub struct Mark {
     pub level: Option<String>,
     /// The ids of the parts that the student writes.
     pub open: Vec<String>,
-    /// Whether all solved parts are sealed.
+    /// Whether all solved parts are obfuscated.
     pub sealed: bool,
 }
 
 impl Mark {
-    /// Parses a mark. Returns `None` if the text is not one.
+    /// Parses the contents of `labs/stamped.toml`. Returns `None` if they are invalid.
     pub fn parse(bytes: &[u8]) -> Option<Mark> {
         toml::from_slice(bytes).ok()
     }

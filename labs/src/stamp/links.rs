@@ -1,4 +1,5 @@
-//! Links that a stamped tree would leave hanging: refused in doc comments, where they warn, and taken out of pages.
+//! Handles links whose targets a stamped tree lacks. In doc comments they are errors, because rustdoc would
+//! warn about them. In Markdown pages they are removed.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -9,7 +10,8 @@ use syn::visit::Visit;
 use super::edit::Edit;
 use super::tree::left_out;
 
-/// Refuses a doc comment in `text` that links to one of the dropped items, unless it disappears itself.
+/// Fails if a doc comment in `text` links to one of the `dropped` items, unless the edits in `gone` remove
+/// the comment too.
 pub fn check_docs(file: &Path, text: &str, gone: &[Edit], dropped: &[&str]) -> Result<()> {
     let mut docs = Docs(Vec::new());
     docs.visit_file(&syn::parse_file(text)?);
@@ -31,7 +33,7 @@ pub fn check_docs(file: &Path, text: &str, gone: &[Edit], dropped: &[&str]) -> R
     Ok(())
 }
 
-/// Collects each line of doc comment with its place.
+/// A syntax visitor that collects each doc comment line with its position.
 struct Docs(Vec<(usize, String)>);
 
 impl<'ast> Visit<'ast> for Docs {
@@ -46,7 +48,7 @@ impl<'ast> Visit<'ast> for Docs {
     }
 }
 
-/// Targets of the links in a line of Markdown: `[target]`, or `[text](target)`.
+/// Returns the targets of the links in a line of Markdown: `[target]` or `[text](target)`.
 pub(super) fn links(line: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut rest = line;
@@ -65,7 +67,8 @@ pub(super) fn links(line: &str) -> Vec<String> {
     found
 }
 
-/// May a doc link mean the item at `path`? The last name is the same, and the one before does not say otherwise.
+/// Returns whether a doc link may refer to the item at `path`: the last segments are equal, and the link's
+/// preceding segment, if any, does not rule it out.
 pub(super) fn means(link: &str, path: &str) -> bool {
     let link = link.trim_end_matches("()");
     let (mut link, mut path) = (link.rsplit("::"), path.rsplit("::"));
@@ -78,8 +81,8 @@ pub(super) fn means(link: &str, path: &str) -> bool {
     }
 }
 
-/// A page of Markdown without its links to pages left out: their words stay. A paragraph that is nothing but such a link
-/// goes, and in the book's summary the whole line.
+/// Replaces the links to pages in `leave_out` with their plain text. A paragraph that consists only of such a
+/// link is removed, and so is the link's line in the book's table of contents.
 pub fn unlink(file: &Path, text: &str, leave_out: &[String]) -> String {
     let summary = file.ends_with("SUMMARY.md");
     let mut result = String::with_capacity(text.len());

@@ -1,4 +1,5 @@
-//! The lock file of a tree that lacks some packages: as cargo would write it, so that the first build changes no file.
+//! Prunes `Cargo.lock` for a tree that lacks some packages. The result is what cargo would write, so the
+//! first build changes no file.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,7 +14,7 @@ struct Locked<'a> {
     name: &'a str,
     version: &'a str,
     ours: bool,
-    /// Names, with versions where a name is not enough.
+    /// The package's dependencies: their names, with versions where a name is ambiguous.
     needs: Vec<&'a str>,
 }
 

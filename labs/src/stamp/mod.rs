@@ -1,10 +1,12 @@
-//! Student trees, stamped out of the reference.
+//! Generates ("stamps") student trees from the reference tree.
 //!
-//! A stamped tree is a copy of the reference in which the bodies of the open parts' holes say `todo!("2aa: <path>")`
-//! and their dropped helpers are gone; every other byte of the source stays as it is. What students do not need
-//! (`leave_out` in `labs/stamp.toml`) is not copied, what only they need (`labs/overlay`) is added, and lints about
-//! unused code are switched off, since an open hole uses nothing. Trees of the open [`level`] have less. Solved parts may be
-//! sealed ([`seal`]).
+//! A stamped tree is a copy of the reference. In the *open* parts, which the student writes, the body of each
+//! hole becomes `todo!("2aa: <path>")` and the solution's helpers are removed. The rest of the source is
+//! unchanged. Files that students do not need (`leave_out` in `labs/stamp.toml`) are not copied, and files
+//! that only students need (`labs/overlay`) are added. Lints about unused code are turned off, since an empty
+//! hole uses nothing.
+//!
+//! The open [`level`] removes more code. Solved parts can be obfuscated ([`seal`]).
 
 pub mod edit;
 pub mod handout;
@@ -29,16 +31,16 @@ use edit::Edit;
 use level::OpenLevel;
 pub use tree::MARK;
 
-/// Which parts are open in a stamped tree.
+/// Selects the parts of a stamped tree that the student writes.
 #[derive(Clone, Debug)]
 pub enum Open {
     /// This part and all later ones.
     From(String),
-    /// All but these.
+    /// All parts except the listed ones.
     AllBut(Vec<String>),
 }
 
-/// What is left out of stamped trees: `labs/stamp.toml`.
+/// The contents of `labs/stamp.toml`, which lists the files that stamped trees omit.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Settings {
@@ -53,14 +55,14 @@ pub struct Settings {
 /// How much of the open parts is left in a student tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Level {
-    /// All but the bodies that students write.
+    /// Students get everything except the function bodies that they write.
     Guided,
-    /// Only what others use.
+    /// Students get only the items that other code uses, and design the rest.
     Open,
 }
 
 impl Level {
-    /// What makes trees of this level of the course at `root`.
+    /// Returns a stamper for trees of this level from the course at `root`.
     pub fn stamper(self, root: &Path) -> Result<Stamper> {
         match self {
             Level::Guided => Stamper::new(root),
@@ -69,23 +71,24 @@ impl Level {
     }
 }
 
-/// Stamps trees out of one reference.
+/// Generates student trees from one reference tree.
 pub struct Stamper {
     root: PathBuf,
     course: Course,
     config: CourseConfig,
     crates: Crates,
     settings: Settings,
-    /// Trees of the open level; else of the guided one.
+    /// The configuration of the open level, or `None` for the guided level.
     level: Option<OpenLevel>,
-    /// Whether what is solved can be read.
+    /// Whether the solved parts are obfuscated.
     is_sealed: bool,
-    /// Tells the packages of stamped trees from others; else their first open part and their level do.
+    /// Version suffix that distinguishes the packages of the stamped tree from those of other trees. By
+    /// default it is derived from the first open part and the level.
     label: Option<String>,
 }
 
 impl Stamper {
-    /// A stamper for the reference tree at `root`.
+    /// Creates a stamper for the reference tree at `root`.
     pub fn new(root: &Path) -> Result<Stamper> {
         let file = root.join("labs/stamp.toml");
         let settings: Settings = match std::fs::read_to_string(&file) {
@@ -112,19 +115,21 @@ impl Stamper {
         })
     }
 
-    /// The same, for trees that take each other's place: what two of them have in common is built once.
+    /// Gives all stamped trees the version suffix `label`. Trees that replace each other in one folder then
+    /// reuse the build results of their common code.
     pub fn in_one_place(self, label: &str) -> Stamper {
         Stamper { label: Some(label.into()), ..self }
     }
 
-    /// The same, for trees that have `folder`, which students do not get, but for what is `without`.
+    /// Includes `folder`, which students normally do not get, in the stamped trees, except for the paths in
+    /// `without`.
     pub fn with(mut self, folder: &str, without: &[&str]) -> Stamper {
         self.settings.leave_out.retain(|left_out| left_out != folder);
         self.settings.leave_out.extend(without.iter().map(|left_out| (*left_out).to_owned()));
         self
     }
 
-    /// The same, for trees of the open level.
+    /// Makes the stamper generate trees of the open level.
     pub fn open_level(mut self) -> Result<Stamper> {
         let level = OpenLevel::load(&self.root)?;
         self.settings.leave_out.extend(level.leave_out.iter().cloned());
@@ -132,21 +137,21 @@ impl Stamper {
         Ok(self)
     }
 
-    /// The same, for trees in which nobody reads how the solved parts are solved.
+    /// Makes the stamper obfuscate the solved parts.
     pub fn sealed(self) -> Stamper {
         Stamper { is_sealed: true, ..self }
     }
 
-    /// The course that the reference's manifest describes.
+    /// Returns the course manifest of the reference tree.
     pub fn course(&self) -> &Course {
         &self.course
     }
 
-    /// The parts that are open.
+    /// Returns the parts that `open` selects for the student to write.
     pub fn open_parts(&self, open: &Open) -> Result<Vec<&Part>> {
         match open {
             Open::From(first) => {
-                // Several parts, such as 2c, begin with their first.
+                // A group of parts, such as 2c, starts at its first part.
                 let (_, first) = self.course.target(first)?;
                 let first = first.iter().map(|part| part.order).min();
                 Ok(self.course.parts.iter().filter(|part| Some(part.order) >= first).collect())
@@ -160,8 +165,9 @@ impl Stamper {
         }
     }
 
-    /// Writes a student tree to `out`, which must be new, empty, or (with `again`) an earlier stamp; then only what
-    /// differs is written. Returns how many bodies are open.
+    /// Writes a student tree to `out`, which must be new or empty. With `again`, `out` may be a tree that was
+    /// stamped earlier, and only changed files are written. Returns the number of bodies that the student
+    /// must write.
     pub fn stamp(&self, open: &Open, out: &Path, again: bool) -> Result<usize> {
         let (files, holes) = self.files(open)?;
         tree::write(&handout::add_to(files)?, out, again)?;
@@ -209,7 +215,7 @@ impl Stamper {
         Ok((files, open.iter().map(|part| part.holes.len()).sum()))
     }
 
-    /// Makes a workspace of its own out of the files, and says in it what is open.
+    /// Turns `files` into a standalone Cargo workspace, and records in it which parts are open.
     fn finish(&self, parts: &[&Part], files: &mut tree::Files) -> Result<()> {
         let manifest = files.get_mut(Path::new("Cargo.toml")).context("the tree has no Cargo.toml")?;
         let text = relax(std::str::from_utf8(&manifest.bytes)?)?;
@@ -237,7 +243,8 @@ impl Stamper {
         Ok(())
     }
 
-    /// Puts the list of its functions into the chapter of each part: students read pages as they are, and not only the book.
+    /// Inserts the table of each part's functions into its chapter, because students also read the Markdown
+    /// files directly, without building the book.
     fn list_holes<'a>(&self, parts: impl Iterator<Item = &'a Part>, files: &mut tree::Files) -> Result<()> {
         for part in parts {
             let page = Path::new("docs/src").join(&part.handout);
@@ -251,7 +258,7 @@ impl Stamper {
         Ok(())
     }
 
-    /// The edits that open these parts, by file.
+    /// Returns the edits that remove the solutions of `parts`, by file.
     pub fn edits(&self, parts: &[&Part]) -> Result<BTreeMap<PathBuf, Vec<Edit>>> {
         let mut edits: BTreeMap<PathBuf, Vec<Edit>> = BTreeMap::new();
         let mut dropped = Vec::new();
@@ -276,7 +283,7 @@ impl Stamper {
         Ok(edits)
     }
 
-    /// The edits that seal a part: what is a hole while it is open, and the helpers that are gone then.
+    /// Returns the edits that obfuscate the solution of `part`: the bodies of its holes and of its helpers.
     pub fn seals(&self, part: &Part) -> Result<Vec<(PathBuf, Edit)>> {
         let (holes, drops) =
             (part.holes.iter().map(|hole| &hole.path), part.drops.iter().map(|gone| &gone.path));
@@ -293,7 +300,7 @@ impl Stamper {
         Ok(seals)
     }
 
-    /// The edit that opens one hole.
+    /// Returns the edit that removes the solution from one hole, and the file that it applies to.
     pub fn open_hole(&self, part: &Part, hole: &Hole) -> Result<(PathBuf, Edit)> {
         let place = self.crates.locate(&hole.path)?;
         if let Some(reason) = place.refusal {
@@ -306,18 +313,18 @@ impl Stamper {
         Ok((place.file, Edit { range: body, text: filled }))
     }
 
-    /// Where the reference's items are.
+    /// Returns the index that locates items in the reference tree.
     pub fn crates(&self) -> &Crates {
         &self.crates
     }
 
-    /// Text of a file of the reference.
+    /// Reads a file of the reference tree.
     pub fn read(&self, file: &Path) -> Result<String> {
         std::fs::read_to_string(self.root.join(file))
             .with_context(|| format!("cannot read {}", file.display()))
     }
 
-    /// Every Rust file of the crates in which students write.
+    /// Returns the path and text of every Rust file in the crates in which students write.
     fn sources(&self) -> Result<Vec<(PathBuf, String)>> {
         let folders: Vec<_> =
             self.course.student_crates().iter().filter_map(|name| self.crates.folder(name)).collect();
@@ -358,7 +365,8 @@ impl Stamper {
     }
 }
 
-/// Open holes leave variables, imports and helpers unused: no reason to warn students.
+/// Turns off the lints about unused code in a Cargo manifest, because empty holes leave variables, imports
+/// and helpers unused.
 fn relax(manifest: &str) -> Result<String> {
     const HEAD: &str = "[workspace.lints.rust]\n";
     ensure!(manifest.contains(HEAD), "Cargo.toml has no [workspace.lints.rust] to relax for open holes");
@@ -368,7 +376,7 @@ fn relax(manifest: &str) -> Result<String> {
     Ok(manifest.replacen(HEAD, &unused, 1).replace("\ntodo = \"deny\"\n", "\n"))
 }
 
-/// Packages that are left out are no members.
+/// Removes the packages in `leave_out` from the workspace members of a Cargo manifest.
 fn fewer_members(manifest: &str, leave_out: &[String]) -> String {
     let Some(start) = manifest.find("members = [") else { return manifest.into() };
     let end = manifest[start..].find(']').map_or(manifest.len(), |at| start + at);

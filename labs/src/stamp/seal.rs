@@ -1,4 +1,5 @@
-//! Sealed parts: they are solved, and nobody reads by accident how. See `labs/sealed`, which opens what is closed here.
+//! Obfuscates the function bodies of solved parts, so that students do not read them by accident. An encoded
+//! body is called a *seal*. The macro in `labs/sealed` decodes it at compile time.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -11,17 +12,18 @@ use proc_macro2::{TokenStream, TokenTree};
 use crate::manifest::Course;
 use crate::syntax::Crates;
 
-/// The crate that opens seals.
+/// The name of the crate whose macro decodes obfuscated bodies.
 const CRATE: &str = "sealed_body";
-/// Bytes on a line, with two digits each.
+/// Number of bytes per line of an obfuscated body. Each byte takes two hex digits.
 const LINE: usize = 48;
 
-/// What the compiler needs of a body: its words, without comments and lines. How we explain it is in no seal.
+/// Returns the tokens of `body` as text, without comments and line breaks, so that an obfuscated body
+/// contains no explanation of the solution.
 pub fn words(body: &str) -> Result<String> {
     Ok(TokenStream::from_str(body).ok().context("it is not Rust")?.to_string())
 }
 
-/// What stands between the braces of a function of `part` whose body is sealed.
+/// Returns the macro call that replaces `body`, a function body of `part`, in obfuscated form.
 pub fn close(part: &str, body: &str) -> String {
     let mut text = format!("{CRATE}::sealed!(\n    \"{part}");
     for (n, byte) in body.bytes().enumerate() {
@@ -48,17 +50,19 @@ fn mask(n: usize) -> u8 {
     (n.wrapping_mul(167) + 89) as u8
 }
 
-/// What tells a seal from all others: its part and its digits, however they are broken into lines.
+/// Returns the canonical form of an obfuscated body: its part id and its hex digits, regardless of line
+/// breaks.
 pub fn name(text: &str) -> String {
     let text = text.strip_prefix('"').and_then(|text| text.strip_suffix('"')).unwrap_or(text);
     let mut words = text.split_whitespace();
     format!("{} {}", words.next().unwrap_or_default(), words.collect::<String>())
 }
 
-/// Where a source names the crate that opens seals: the line, and the [`name`] of the seal there, if one is opened.
+/// Finds the uses of the decoding crate in `source`. Returns the line of each, with the [`name`] of the
+/// obfuscated body if the use is a call of the macro.
 pub fn find(source: &str) -> Vec<(usize, Option<String>)> {
     let mut found = Vec::new();
-    // What does not fall into words does not compile either.
+    // Source that cannot be tokenized does not compile either, so it can be skipped.
     if let (true, Ok(tokens)) = (source.contains(CRATE), TokenStream::from_str(source)) {
         look(tokens, &mut found);
     }
@@ -78,7 +82,7 @@ fn look(tokens: TokenStream, found: &mut Vec<(usize, Option<String>)>) {
     }
 }
 
-/// The name of the seal if the tokens begin with `sealed_body::sealed!("…")`.
+/// Returns the canonical form of the obfuscated body if `tokens` begin with `sealed_body::sealed!("…")`.
 fn opened(tokens: &[TokenTree]) -> Option<String> {
     let [name, a, b, call, not, TokenTree::Group(seal), ..] = tokens else { return None };
     let words: String = [name, a, b, call, not].map(ToString::to_string).concat();
@@ -87,7 +91,7 @@ fn opened(tokens: &[TokenTree]) -> Option<String> {
     (words == format!("{CRATE}::sealed!")).then(|| self::name(&text.to_string()))
 }
 
-/// The parts of which anything is sealed in the tree at `root`.
+/// Returns the ids of the parts that have at least one obfuscated body in the tree at `root`.
 pub fn parts(root: &Path, course: &Course) -> Result<BTreeSet<String>> {
     let crates = Crates::find(root)?;
     let mut parts = BTreeSet::new();

@@ -11,10 +11,10 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::syntax::Crates;
 
-/// Marks a stamped tree, and says what is open in it.
+/// The file that identifies a stamped tree and lists its open parts.
 pub const MARK: &str = "labs/stamped.toml";
 
-/// What the top folder of a course holds besides the folders of its crates.
+/// The entries of a course's top folder, other than the folders of its crates.
 pub const TOP: [&str; 16] = [
     ".cargo",
     ".ci",
@@ -40,24 +40,25 @@ pub const COMMIT_FILE: &str = "kv/cli/commit";
 /// Files by their path below the root.
 pub type Files = BTreeMap<PathBuf, Content>;
 
-/// One file.
+/// The contents and the executable bit of one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Content {
-    /// What it holds.
+    /// The file's contents.
     pub bytes: Vec<u8>,
-    /// May it be executed?
+    /// Whether the file is executable.
     pub executable: bool,
 }
 
 impl Content {
-    /// An ordinary file.
+    /// Creates a non-executable file with the contents `text`.
     pub fn new(text: impl Into<Vec<u8>>) -> Content {
         Content { bytes: text.into(), executable: false }
     }
 }
 
-/// The files of a tree that belong to it: what git tracks or would track (all, if it is no repository), without what `leave_out` names (a file, or a
-/// folder with a slash at the end) and without stamped trees inside it.
+/// Lists the files of the tree at `root` that git tracks or would track, or all files if it is not a
+/// repository. Skips nested stamped trees and the entries of `leave_out`, which are files, or folders with a
+/// trailing slash.
 pub fn names(root: &Path, leave_out: &[String]) -> Result<Vec<PathBuf>> {
     let names = if root.join(".git").exists() {
         tracked(root)?
@@ -115,7 +116,7 @@ pub fn release(root: &Path, files: &Files) -> String {
     })
 }
 
-/// Does `leave_out` name this file?
+/// Returns whether `leave_out` lists `file` or a folder that contains it.
 pub fn left_out(file: &Path, leave_out: &[String]) -> bool {
     leave_out.iter().any(|entry| match entry.strip_suffix('/') {
         Some(folder) => file.starts_with(folder),
@@ -128,7 +129,8 @@ pub fn files(root: &Path, leave_out: &[String]) -> Result<Files> {
     read(root, names(root, leave_out)?)
 }
 
-/// Reads those that are the course's own. Whatever else lies in its top folder is its user's, and goes to nobody: submissions, grades, a key.
+/// Reads only the files that belong to the course. Anything else in the top folder, such as submissions,
+/// grades or a key, is the instructor's and must not be handed out.
 pub fn of_course(root: &Path, leave_out: &[String]) -> Result<Files> {
     let crates = Crates::find(root)?;
     let is_own = |top: &OsStr| {
@@ -162,8 +164,9 @@ pub fn overlay(folder: &Path, part: &str, files: &mut Files) -> Result<()> {
     Ok(())
 }
 
-/// Writes a tree. Without `again`, `out` must be new or empty; with it, files that are the same stay untouched (so that
-/// cargo does not build them again) and files that do not belong disappear, except below `target`.
+/// Writes `files` to the folder `out`. Without `again`, `out` must be new or empty. With `again`, unchanged
+/// files are left untouched, so that cargo does not rebuild them, and other files are deleted, except below
+/// `target`.
 pub fn write(files: &Files, out: &Path, again: bool) -> Result<()> {
     let mut old = Vec::new();
     if out.is_dir() {
@@ -188,8 +191,9 @@ pub fn write(files: &Files, out: &Path, again: bool) -> Result<()> {
     Ok(())
 }
 
-/// Appends `-label` to the version of a workspace's packages. Cargo tells packages apart by name, version and
-/// place *within* their workspace, so two copies that share a target folder would take each other's libraries.
+/// Appends `-label` to the version of a workspace's packages. Cargo identifies a package by its name, version
+/// and path *within* the workspace, so two copies that share a target folder would otherwise use each other's
+/// libraries.
 ///
 /// The copy cannot be published. Its path dependencies lose their version requirements, which the new version
 /// would not meet.
@@ -224,7 +228,7 @@ pub fn relabel(files: &mut Files, label: &str) -> Result<()> {
     Ok(())
 }
 
-/// Adds the names of all files below `root/folder`, but for `.git` and `target`.
+/// Adds the paths of all files below `root/folder` to `names`, skipping `.git` and `target`.
 fn walk(root: &Path, folder: &Path, names: &mut Vec<PathBuf>) -> Result<()> {
     let path = root.join(folder);
     for entry in std::fs::read_dir(&path).with_context(|| format!("cannot read {}", path.display()))? {

@@ -1,19 +1,24 @@
-// Draws the lanes: one column a node, time downwards, messages as arrows.
+// Draws the space-time diagram: one lane (column) per node, time running downwards, and messages as arrows.
 "use strict";
 
 const SVG = "http://www.w3.org/2000/svg";
 const LABEL_WIDTH = 74;
 const PILL_WIDTH = 40;
 const CELL = 16;
-/** Most entries of a log in a lane; the table beside shows more. */
+/** Maximum number of log entries drawn in a lane. The state table shows more. */
 const CELLS_MAX = 5;
-/** An arrow that falls further is drawn at its ends only, until it is selected: many of them would cross into a hedge. */
+/**
+ * An arrow that spans more rows than this is drawn only at its ends unless it is selected, to avoid clutter.
+ */
 const FALL_MAX = 170;
 
-/** Up to this many rows are all in the document, so that the browser finds text in them; of more, those near the view. */
+/**
+ * Up to this many rows are all rendered, so that the browser's search works. Longer traces render only the
+ * rows near the viewport.
+ */
 const ROWS_AT_ONCE = 1500;
 
-/** An SVG element with attributes; text, if any, goes in as text, never as markup. */
+/** Creates an SVG element with attributes. Any text is inserted as text, never as markup. */
 function svg(name, attributes, parent, text) {
   const node = document.createElementNS(SVG, name);
   for (const [key, value] of Object.entries(attributes)) node.setAttribute(key, value);
@@ -23,8 +28,8 @@ function svg(name, attributes, parent, text) {
 }
 
 /**
- * What fits into lanes of a picture so wide: logs and words on the arrows, then no logs, then roles only. Where there is not
- * even room for the time, the rows tell it.
+ * Chooses the level of detail for the available width: logs and arrow labels, then no logs, then only roles.
+ * If even the time column does not fit, the rows of the event list show the time.
  */
 function measure(trace, shown, roomWidth) {
   const nodes = trace.nodes.length;
@@ -37,7 +42,9 @@ function measure(trace, shown, roomWidth) {
   return { detail: 0, lane: Math.max(17, Math.min(34, (roomWidth - 6) / nodes)), cells: 0, time: 0, words: 0 };
 }
 
-/** Where everything goes: rows for the shown events, with idle stretches cut short, and lanes for the nodes. */
+/**
+ * Computes the layout: a row for each shown event, with idle periods compressed, and a lane for each node.
+ */
 function layOut(trace, shown, options, size, heights) {
   const { rows, quiet, height } = layOutRows(shown, heights);
   const at = new Array(trace.events.length).fill(null);
@@ -54,7 +61,7 @@ function layOut(trace, shown, options, size, heights) {
   return { ...size, rows, heights, quiet, at, upTo, x, width, height, shown, causal: options.causal };
 }
 
-/** Each row begins below the text of the one before. */
+/** Positions each row below the text of the previous row. */
 function layOutRows(shown, heights) {
   const steps = shown.slice(1).map((event, k) => event.at_us - shown[k].at_us).filter((us) => us > 0).sort((a, b) => a - b);
   const usual = steps.length > 0 ? steps[steps.length >> 1] : 1000;
@@ -79,7 +86,7 @@ function layOutRows(shown, heights) {
   return { rows, quiet, height: y + 40 + (heights[heights.length - 1] || 0) };
 }
 
-/** Which rows to have in the document for a view from `top` to `bottom`. */
+/** Returns the rows to render for a viewport from `top` to `bottom`. */
 function rowsNear(place, top, bottom) {
   if (place.rows.length <= ROWS_AT_ONCE) return [0, place.rows.length];
   const from = place.rows.findIndex((y) => y >= top - 3000);
@@ -87,7 +94,7 @@ function rowsNear(place, top, bottom) {
   return [from < 0 ? place.rows.length : from, to < 0 ? place.rows.length : to];
 }
 
-/** The picture, with the rows `from..to` of it. */
+/** Draws the rows `from..to` of the diagram. */
 function drawLanes(trace, place, [from, to]) {
   const root = svg("svg", { width: place.width, height: place.height, "aria-hidden": "true", focusable: "false" });
   const top = from === 0 ? 0 : place.rows[from];
@@ -122,7 +129,10 @@ function drawBands(trace, place, root) {
   }
 }
 
-/** The bar of one node: thin for followers, wide for leaders, dotted while down; a hair line where nothing is shown. */
+/**
+ * Draws a node's lifeline: thin for a follower, wide for a leader, dotted while the node is down, and a
+ * hairline where nothing is shown.
+ */
 function drawLifeline(trace, place, node, root) {
   const x = place.x.get(node);
   const bottom = place.height - 8;
@@ -170,7 +180,8 @@ function drawMessage(trace, place, message, layer) {
   for (const i of message.losses) {
     ended = true;
     const row = place.at[i] === null ? start + 16 : place.at[i];
-    // Lost at once, or long after: a short arrow. Lost where it should have arrived: all the way.
+    // A message that was lost when sent, or much later, gets a short arrow. One lost on arrival gets a full
+    // arrow.
     const atOnce = trace.events[i].at_us === trace.events[message.send].at_us || row - start > FALL_MAX;
     const far = atOnce ? Math.max(12, right ? place.lane - 26 : place.words - 10) : Math.abs(place.x.get(message.to) - from.x) - 12;
     const y = atOnce ? Math.min(Math.max(row, start + 8), start + 44) : row;
@@ -185,7 +196,10 @@ function drawMessage(trace, place, message, layer) {
   }
 }
 
-/** The two ends of an arrow that falls far, each with what is at the other; the whole of it only while it is selected. */
+/**
+ * Draws the two ends of a long arrow, each labelled with the other end. The full arrow appears only while it
+ * is selected.
+ */
 function drawEnds(from, to, message, kind, layer, link, stop) {
   const side = Math.sign(to.x - from.x);
   const reach = Math.min(26, Math.abs(to.x - from.x) / 2);
@@ -204,7 +218,7 @@ function cross(x, y, r) {
   return `M${x - r} ${y - r}L${x + r} ${y + r}M${x - r} ${y + r}L${x + r} ${y - r}`;
 }
 
-/** A line with a head, and its words in the free strip to the left of a lane, where no log is drawn. */
+/** Draws an arrow, with its label in the free strip to the left of a lane, where no log is drawn. */
 function drawArrow(from, to, words, kind, layer, link, stop) {
   const angle = Math.atan2(to.y - from.y, to.x - from.x);
   const tip = { x: to.x - stop * Math.cos(angle), y: to.y - stop * Math.sin(angle) };
@@ -222,7 +236,7 @@ function drawArrow(from, to, words, kind, layer, link, stop) {
   svg("text", { transform: `translate(${middle} ${y - 3.5}) rotate(${turn})` }, group, words);
 }
 
-/** Dot, time, and what changed: role and term as a pill, the log as cells. */
+/** Draws an event: its dot, its time, and the changed state (role and term as a badge, the log as cells). */
 function drawEvent(trace, place, event, k, root) {
   const y = place.rows[k];
   const before = k > 0 ? place.shown[k - 1] : null;
@@ -267,7 +281,7 @@ function drawDot(event, x, y, root) {
   else svg("circle", { cx: x, cy: y, r: 4, class: "dot" }, root);
 }
 
-/** Role and term; the role alone where lanes are narrow. */
+/** Draws a badge with the role and term, or only the role if the lanes are narrow. */
 function pillWidth(place) {
   return place.detail === 0 ? 16 : PILL_WIDTH;
 }
@@ -278,7 +292,10 @@ function drawPill(event, x, y, width, root) {
   svg("text", { x: x + width / 2, y: y + 4, class: `pill-text ${roleClass(event.role)}` }, root, words);
 }
 
-/** Cells coloured by term, with the term inside: dashed while not on disk, underlined once committed. */
+/**
+ * Draws log entries as cells that are coloured and labelled by term: dashed until persisted, underlined once
+ * committed.
+ */
 function drawLog(event, cells, x, y, root) {
   const group = svg("g", { class: "log" }, root);
   if (event.log.length === 0) {

@@ -1,8 +1,8 @@
-//! Hand-written runs to draw: the story of figure 8 of the Raft paper, and a long dull one.
+//! Example traces for tests: the scenario in Figure 8 of the Raft paper, and a long uneventful run.
 
 use verdict::{Event, EventKind, Finding, Strength, Trace};
 
-/// Writes a trace event by event, and keeps each node's state in between.
+/// Builds a trace event by event, and tracks the state of each node.
 pub struct Teller {
     trace: Trace,
     now_us: u64,
@@ -17,7 +17,7 @@ struct Node {
     vote: u64,
     commit: u64,
     durable: u64,
-    /// Terms of entries 1, 2, …
+    /// The term of each log entry, starting at index 1.
     log: Vec<u64>,
 }
 
@@ -157,7 +157,8 @@ impl Teller {
     }
 }
 
-/// Figure 8 with three nodes, at a peer that commits an entry of an earlier term by counting replicas.
+/// Returns the scenario of Figure 8 with three nodes, in which a faulty leader commits an entry of an earlier
+/// term by counting replicas.
 pub fn figure_8() -> Trace {
     let mut t = Teller::new("project2ab: figure_8, seed 1", 3);
     t.start(1).start(2).start(3);
@@ -207,7 +208,7 @@ fn finding_of_figure_8() -> Finding {
     }
 }
 
-/// `events` events of five nodes that do little.
+/// Returns an uneventful trace of five nodes with `events` events.
 pub fn long(events: usize) -> Trace {
     let mut t = Teller::new("project2ac: steady, seed 7", 5);
     for node in 1..=5 {

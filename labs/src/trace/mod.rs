@@ -1,15 +1,15 @@
-//! Draws a [`Trace`] as a space-time diagram: one HTML file that opens from disk and loads nothing.
+//! Draws a [`Trace`] as a space-time diagram in one self-contained HTML file.
 //!
 //! | file | what |
 //! |---|---|
-//! | `page.html` | the body, empty |
-//! | `page.css` | looks, light and dark |
-//! | `model.js` | who precedes whom, which message is which, what can have led to the failure |
-//! | `draw.js` | the lanes, as SVG |
-//! | `page.js` | list of events, state at the cursor, keys |
+//! | `page.html` | the empty skeleton of the page |
+//! | `page.css` | the light and dark styles |
+//! | `model.js` | the order of events, the matching of sends to deliveries, and the causal past of a failure |
+//! | `draw.js` | the diagram, as SVG with one lane per node |
+//! | `page.js` | the event list, the state at the cursor, and keyboard shortcuts |
 //!
-//! The run travels as JSON inside the page, and the scripts put every text of it into the document as text, never as
-//! markup: a trace holds what student code printed.
+//! The trace is embedded in the page as JSON. The scripts insert its strings into the document only as text,
+//! never as markup, because a trace contains output of student code.
 
 #[cfg(test)]
 mod fixture;
@@ -24,17 +24,17 @@ const HTML: &str = include_str!("page.html");
 const CSS: &str = include_str!("page.css");
 const SCRIPTS: [&str; 3] = [include_str!("model.js"), include_str!("draw.js"), include_str!("page.js")];
 
-/// Nothing is loaded, nothing is sent: a browser holds the page to that.
+/// The content security policy, with which the browser stops the page from loading or sending anything.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; base-uri 'none'; form-action 'none'";
 
-/// More events than this are too many for a browser, and for a reader.
+/// Maximum number of events on a page. More would overwhelm both the browser and the reader.
 const EVENTS_MAX: usize = 10_000;
 
-/// Events after the first broken promise that stay when a run is cut.
+/// Number of events after the first violation that are kept when a trace is truncated.
 const EVENTS_AFTER: usize = 500;
 
-/// The page that shows `trace`. The same trace gives the same page. Of a run of more than 10,000 events it shows 10,000,
-/// with the first broken promise among them, and says so.
+/// Returns the HTML page for `trace`; the output is deterministic. A longer trace is truncated to 10,000
+/// events that include the first violation, and the page says so.
 pub fn render(trace: &Trace) -> String {
     let data = json(trace);
     let scripts = SCRIPTS.concat();
@@ -48,7 +48,7 @@ pub fn render(trace: &Trace) -> String {
     )
 }
 
-/// The trace as JSON that can stand inside a `<script>` element: no `<`, `>` or `&` is left in it.
+/// Returns the trace as JSON that is safe inside a `<script>` element: `<`, `>` and `&` are escaped.
 fn json(trace: &Trace) -> String {
     let kept = window(trace);
     let value = serde_json::json!({
@@ -63,7 +63,8 @@ fn json(trace: &Trace) -> String {
     value.to_string().replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026")
 }
 
-/// The last event of each node in each region before the first that is shown, by node and time: they hold the states in which nodes come in.
+/// Returns, for each node and region, the last event before index `first`, sorted by node and time. These
+/// events give the nodes' initial states in a truncated trace.
 fn before(trace: &Trace, first: usize) -> Vec<&Event> {
     let mut seen = BTreeSet::new();
     let earlier = trace.events[..first].iter().rev();
@@ -74,7 +75,8 @@ fn before(trace: &Trace, first: usize) -> Vec<&Event> {
     last
 }
 
-/// Which events are shown: all, or the last ones, or those that end soon after the first broken promise.
+/// Returns the range of events to show: all if they fit, otherwise a window that ends soon after the first
+/// violation or at the end of the trace.
 fn window(trace: &Trace) -> std::ops::Range<usize> {
     let all = trace.events.len();
     let broken = trace.events.iter().position(|event| matches!(event.kind, EventKind::Violation(_)));

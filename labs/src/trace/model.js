@@ -1,11 +1,13 @@
-// What a trace says, apart from how it is drawn: who follows whom, which message is which, what belongs to the failure.
+// Analyses a trace independently of its drawing: the order of events, the fate of each message, and the
+// causal past of a failure.
 "use strict";
 
 const ROLE_NAMES = { F: "follower", P: "pre-candidate", C: "candidate", L: "leader", "-": "down" };
 
 /**
- * Of a run with several regions, what concerns one: the `wanted` one, or the one that a broken promise names, or the last one at work. What
- * concerns a whole store stays, with the state that its peer of this region had then.
+ * Filters a multi-region trace to one region: `wanted`, or else the region that a violation names, or else
+ * the last active one. Store-wide events are kept, with the state that the store's peer of this region had
+ * at the time.
  */
 function ofRegion(raw, wanted) {
   const named = raw.events.map((event) => event.region).filter((region) => region > 0);
@@ -41,7 +43,7 @@ function readTrace(raw) {
     const prev = latest.get(event.node);
     event.prev = prev === undefined ? null : prev;
     const old = prev === undefined ? before.get(event.node) || null : events[prev];
-    // The last thing that a node did before a promise was found broken there.
+    // Whether this is the node's last action before a violation was detected on it.
     event.fatal = false;
     if (old && event.kind === "Violation") old.fatal = true;
     event.newRole = event.node !== 0 && (!old || old.role !== event.role || old.term !== event.term);
@@ -60,7 +62,10 @@ function sameLog(a, b) {
     a.log.length === b.log.length && a.log.every((cell, k) => cell[0] === b.log[k][0] && cell[1] === b.log[k][1]);
 }
 
-/** Sending, arrivals and losses of each message: the network may deliver one twice, or lose one copy of two. */
+/**
+ * Matches the send, deliveries and losses of each message. The network may duplicate a message, and may lose
+ * one of the copies.
+ */
 function readMessages(events) {
   const messages = new Map();
   const entry = (id) => {
@@ -84,8 +89,9 @@ function readMessages(events) {
 }
 
 /**
- * Stretches of time under a fault. A cut begins with a fault in words of its own and ends with "over: " and the same
- * words; a pause names its node, and ends when that node "goes on"; "… begins" and "… ends" do for anything else.
+ * Finds the periods during which a fault is active. A partition starts with its description, and ends with
+ * "over: " plus the same description. A pause names its node, and ends when that node "goes on". Other
+ * faults use "… begins" and "… ends".
  */
 function readBands(events) {
   const open = new Map();
@@ -113,7 +119,9 @@ function readBands(events) {
   return bands;
 }
 
-/** Whether nothing came of the event: a tick, a write, or a heartbeat and its answer, that changed nothing. */
+/**
+ * Returns whether the event is a tick, a write, a heartbeat or a heartbeat response that changed nothing.
+ */
 function isIdle(trace, event) {
   if (event.kind === "Tick") return !event.changed && !event.fatal;
   if (event.kind === "Sync") return !event.changed && (event.text === "writes nothing" || trace.regions.length > 0);
@@ -123,8 +131,9 @@ function isIdle(trace, event) {
 }
 
 /**
- * Everything that can have led to event `target`: what came before at the same node, the sending of what arrived, and
- * so on backwards. Faults of the surroundings and the loss of a message sent in the past are kept, to explain it.
+ * Returns the causal past of event `target`: transitively, the earlier events on the same node and the sends
+ * of the delivered messages. Injected faults and the losses of messages sent in that past are included as
+ * context.
  */
 function causalPast(trace, target) {
   const { events } = trace;
@@ -150,7 +159,7 @@ function causalPast(trace, target) {
   return past;
 }
 
-/** The last event at `node` up to event `i`, or null. */
+/** Returns the last event on `node` up to event `i`, or null. */
 function lastAt(trace, node, i) {
   for (let k = i; k >= 0; k -= 1) {
     if (trace.events[k].node === node) return k;
@@ -158,13 +167,13 @@ function lastAt(trace, node, i) {
   return null;
 }
 
-/** What `node` was like after event `i`: an event carries the state that it left. Null if it never ran. */
+/** Returns the state of `node` after event `i`, or null if the node has not run yet. */
 function stateAt(trace, node, i) {
   const k = lastAt(trace, node, i);
   return k === null ? trace.before.get(node) || null : trace.events[k];
 }
 
-/** Which events are shown. */
+/** Selects the events to show. */
 function visibleEvents(trace, options) {
   const past = options.causal && trace.violations.length > 0 ? causalPast(trace, options.target) : null;
   return trace.events.filter((event) => {
@@ -185,24 +194,24 @@ function inFlight(trace, i) {
   return open.sort((a, b) => a.send - b.send);
 }
 
-/** `12 µs`, `3.25 ms`, `1.204 s`. */
+/** Formats a time, as in `12 µs`, `3.25 ms` or `1.204 s`. */
 function duration(us) {
   if (us < 1000) return `${us} µs`;
   if (us < 1000000) return `${Number((us / 1000).toFixed(2))} ms`;
   return `${Number((us / 1000000).toFixed(3))} s`;
 }
 
-/** `MsgRequestVoteResponse` → `RequestVote reply`. */
+/** Returns a readable name for a message type: `MsgRequestVoteResponse` becomes `RequestVote reply`. */
 function shortName(name) {
   return name.replace(/^Msg/, "").replace(/Response$/, " reply");
 }
 
-/** The same, for the little room beside an arrow. */
+/** Returns an abbreviated name for a message type, which fits beside an arrow. */
 function briefName(name) {
   return shortName(name).replace("RequestVote", "Vote").replace("RequestPreVote", "PreVote").replace("Heartbeat reply", "Beat reply");
 }
 
-/** Family of a message kind: decides its colour. */
+/** Returns the family of a message type, which determines its colour. */
 function family(name) {
   if (/Vote|Hup|TimeoutNow|Transfer/.test(name)) return "vote";
   if (/Append|Propose/.test(name)) return "append";

@@ -1,10 +1,14 @@
-// The page around the lanes: findings, list of events, state at the cursor, keys.
+// The page around the diagram: the violations, the event list, the state at the cursor, and keyboard
+// shortcuts.
 "use strict";
 
 const wantedRegion = Number(new URLSearchParams(location.search).get("region"));
 const trace = readTrace(ofRegion(JSON.parse(document.getElementById("trace").textContent), wantedRegion));
 const options = { idle: false, causal: trace.violations.length > 0, target: trace.violations[0] };
-/** Least width of the list of events; width of the state beside it, which docks below where it would take the lanes' room. */
+/**
+ * Minimum width of the event list, and width of the state panel. The panel docks at the bottom if the lanes
+ * need its space.
+ */
 const LIST_WIDTH = 300;
 const ASIDE_WIDTH = 330;
 /** Height of a line of text in the list. */
@@ -13,10 +17,10 @@ const LINE = 18;
 let shown = [];
 let place = null;
 let cursor = 0;
-/** Rows that are in the document. */
+/** The rows that are currently rendered. */
 let drawn = [0, 0];
 
-/** An HTML element. Children that are strings become text, never markup. */
+/** Creates an HTML element. String children are inserted as text, never as markup. */
 function el(name, attributes, ...children) {
   const node = document.createElement(name);
   for (const [key, value] of Object.entries(attributes)) {
@@ -35,7 +39,7 @@ function badge(event) {
   return el("span", { class: `badge ${roleClass(role)}`, title: ROLE_NAMES[role] || role }, words);
 }
 
-/** The log of one node as cells, with the index above each, and words for those who cannot see it. */
+/** Renders a node's log as cells with their indexes above, and a text alternative for screen readers. */
 function logCells(event) {
   const words = event.log.map(([index, term]) => `${index} of term ${term}`).join(", ");
   const strip = el("span", { class: "strip", role: "img", "aria-label": words === "" ? "log is empty" : `log ends with ${words}` });
@@ -79,7 +83,7 @@ function findingCard(finding, k) {
 
 const ICONS = { Start: "▲", Crash: "✗", Tick: "◆", Send: "○", Receive: "●", Lose: "✗", Client: "▶", Sync: "■", Apply: "✓", Fault: "ϟ", Violation: "✗" };
 
-/** What happened, in words; a loss also says of what. */
+/** Describes an event. For a lost message, the description names the message. */
 function wordsOf(event) {
   if (event.kind !== "Lose" || event.message.name === "") return event.text;
   return `${event.text}: ${shortName(event.message.name)} ${event.message.from}→${event.message.to}`;
@@ -98,19 +102,20 @@ function listRow(event, k) {
   return row;
 }
 
-/** Heights of the rows of the list when their texts have so many columns of pixels. */
+/** Computes the height of each row of the event list for the given text width in pixels. */
 function textHeights(events, width, withTime) {
   const pen = document.createElement("canvas").getContext("2d");
   pen.font = getComputedStyle(document.body).font;
   return events.map((event) => {
     const words = (withTime ? `${clock(event.at_us)} ` : "") + wordsOf(event);
-    // Lines end before the word that does not fit: on average half a word early.
+    // A line wraps before the first word that does not fit, so on average it is half a word shorter than the
+    // column.
     const lines = words.split("\n").reduce((sum, line) => sum + Math.ceil(pen.measureText(line).width / (width - 36) + 0.05), 0);
     return 4 + LINE * Math.max(1, lines);
   });
 }
 
-/** The lanes that fit into the window, and whether the state is docked below them. */
+/** Chooses the lane layout that fits the window, and whether the state panel docks below the lanes. */
 function fit() {
   const all = document.documentElement.clientWidth - 16;
   const list = Math.min(LIST_WIDTH, all * 0.72);
@@ -120,7 +125,7 @@ function fit() {
   return { size, docked, rest: all - (docked ? 0 : ASIDE_WIDTH) };
 }
 
-/** Draws everything anew, and keeps the cursor on the event it was on, or the nearest one that is still shown. */
+/** Redraws the page. The cursor stays on its event, or moves to the nearest event that is still shown. */
 function render(keep) {
   shown = visibleEvents(trace, options);
   const { size, docked, rest } = fit();
@@ -142,7 +147,7 @@ function render(keep) {
   select(cursor);
 }
 
-/** Puts the rows near the view into the document, unless they are there. */
+/** Renders the rows near the viewport, unless they are already rendered. */
 function drawView() {
   const top = -byId("plane").getBoundingClientRect().top;
   const wanted = rowsNear(place, top, top + window.innerHeight);
@@ -159,7 +164,7 @@ function noticeText() {
   return `${shown.length} of ${trace.events.length} events shown${hidden > 0 ? "" : ": all"}.${cut}`;
 }
 
-/** Moves the cursor to row `k`, and with `scroll` brings it into view: "near" the edge or in the "centre". */
+/** Moves the cursor to row `k`. `scroll` brings the row into view, "near" the edge or in the "centre". */
 function select(k, scroll) {
   if (shown.length === 0) return;
   cursor = Math.max(0, Math.min(shown.length - 1, k));
@@ -176,7 +181,7 @@ function select(k, scroll) {
     for (const arrow of document.querySelectorAll(`.msg[data-message="${event.message.send}"]`)) arrow.classList.add("selected");
   }
   showHeads(event);
-  // A broken promise is found after the call that broke it: what that call changed is what is to be seen.
+  // A violation is detected after the call that caused it, so show what that call changed.
   const back = event.kind === "Violation" && cursor > 1 && shown[cursor - 1].fatal ? 2 : 1;
   showSide(event, cursor >= back ? shown[cursor - back].i : -1);
 }
@@ -192,7 +197,7 @@ function scrollTo(k, centre) {
   drawView();
 }
 
-/** Moves to event `i`, and shows more if it is hidden. */
+/** Moves the cursor to event `i`, and shows more events if that one is hidden. */
 function goTo(i) {
   if (!shown.some((event) => event.i === i)) {
     Object.assign(options, { causal: false, idle: true });
@@ -202,7 +207,7 @@ function goTo(i) {
   byId("rows").focus({ preventScroll: true });
 }
 
-/** The heads of the columns tell role and term at the cursor, and stay in sight. */
+/** Updates the sticky column headers with each node's role and term at the cursor. */
 function showHeads(event) {
   const heads = trace.nodes.map((node) => {
     const state = stateAt(trace, node, event.i);
@@ -240,7 +245,7 @@ function messageLine(event) {
   return line;
 }
 
-/** What a node tells of itself, by column. */
+/** The columns of the state table, which shows the state that each node reports. */
 const COLUMNS = {
   role: (state) => (state.role === "-" ? "down" : state.role),
   term: (state) => state.term,
@@ -250,7 +255,10 @@ const COLUMNS = {
   commit: (state) => state.commit,
 };
 
-/** All nodes after `event`. What was different after the event shown before it, number `before`, is marked and says what it was. */
+/**
+ * Renders the state of all nodes after `event`. Values that changed since the previously shown event, number
+ * `before`, are highlighted with their old values.
+ */
 function stateTable(event, before) {
   const head = el("tr", {}, ...["", ...Object.keys(COLUMNS)].map((name) => el("th", { scope: "col" }, name)));
   const body = el("tbody", {});
@@ -298,7 +306,7 @@ function toggle(name) {
   drawView();
 }
 
-/** Next (or previous) broken promise; the causal past shown is then that of this one. */
+/** Moves to the next or previous violation, and shows the causal past of that violation. */
 function stepViolation(direction) {
   const here = shown.length > 0 ? shown[cursor].i : -1;
   const later = trace.violations.filter((i) => (direction > 0 ? i > here : i < here));
@@ -310,7 +318,7 @@ function stepViolation(direction) {
   goTo(target);
 }
 
-/** Previous or next shown event of the same node. */
+/** Moves to the previous or next shown event on the same node. */
 function stepSameNode(direction) {
   const node = shown[cursor].node;
   for (let k = cursor + direction; k >= 0 && k < shown.length; k += direction) {

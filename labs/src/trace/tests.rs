@@ -1,11 +1,11 @@
-//! The page holds the whole run, and nothing of it can act as markup.
+//! Tests that the page contains the whole run, and that no text of the run is interpreted as markup.
 
 use verdict::{Event, EventKind, Trace};
 
 use super::fixture::{Teller, figure_8, long};
 use super::{CSS, EVENTS_MAX, SCRIPTS, render};
 
-/// The trace as it stands in the page.
+/// Extracts the trace's JSON from the page.
 fn embedded(page: &str) -> serde_json::Value {
     let (_, rest) = page.split_once("id=\"trace\">").expect("the page holds a trace");
     let (data, _) = rest.split_once("</script>").expect("the trace ends");
@@ -14,7 +14,7 @@ fn embedded(page: &str) -> serde_json::Value {
 
 #[test]
 fn loads_nothing() {
-    // The one address in it names the SVG vocabulary; browsers do not fetch it.
+    // The only URL in the page is the SVG namespace, which browsers do not fetch.
     let page = render(&figure_8()).replace("http://www.w3.org/2000/svg", "");
     for way_out in [
         "http:",
@@ -116,7 +116,7 @@ fn an_empty_trace_is_a_page_too() {
     assert!(render(&Trace::default()).ends_with("</html>\n"));
 }
 
-/// Also leaves two pages in `target/trace`, to be looked at in a browser.
+/// This test also writes two pages to `target/trace`, for inspection in a browser.
 #[test]
 fn pages_of_any_length_are_whole() {
     let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/trace");

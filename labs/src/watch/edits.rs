@@ -1,4 +1,4 @@
-//! What was edited, and which sections of the handout that concerns.
+//! Detects which functions were edited, and maps them to sections of the handout.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,19 +15,19 @@ use crate::syntax::Crates;
 /// The source files of the crates in which students write, as they were when last read.
 pub struct Sources {
     root: PathBuf,
-    /// Crate and its folder.
+    /// The name and source folder of each crate.
     crates: Vec<(String, PathBuf)>,
     files: BTreeMap<PathBuf, (Option<SystemTime>, String)>,
 }
 
-/// What was edited in one file.
+/// The changes to one file.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Edit {
     /// The file, relative to the root.
     pub file: PathBuf,
-    /// Its module, as in `raft::election`.
+    /// The file's module path, as in `raft::election`.
     module: String,
-    /// Names of the functions in which it differs.
+    /// The names of the changed functions.
     functions: Vec<String>,
 }
 
@@ -43,14 +43,14 @@ impl Sources {
         Ok(sources)
     }
 
-    /// Whether nothing was saved since they were read.
+    /// Returns whether no file has been saved since the files were last read.
     pub fn are_current(&self) -> bool {
         let now = self.times();
         now.len() == self.files.len()
             && now.iter().all(|(file, time)| self.files.get(file).is_some_and(|old| old.0 == *time))
     }
 
-    /// Reads anew what was saved, and tells what is different.
+    /// Reads the saved files again, and returns their changes.
     pub fn update(&mut self) -> Vec<Edit> {
         let mut edits = Vec::new();
         let now = self.times();
@@ -60,7 +60,7 @@ impl Sources {
             if old.is_some_and(|old| old.0 == time) {
                 continue;
             }
-            // An editor may be in the middle of saving it: then it changes once more.
+            // If an editor is still writing the file, it will change again and be read again.
             let text = std::fs::read_to_string(self.root.join(&file)).unwrap_or_default();
             let old = old.map_or("", |old| &old.1);
             edits.push(Edit {
@@ -78,7 +78,7 @@ impl Sources {
         let mut folders: Vec<PathBuf> = self.crates.iter().map(|(_, folder)| folder.clone()).collect();
         while let Some(folder) = folders.pop() {
             for entry in std::fs::read_dir(self.root.join(&folder)).into_iter().flatten().flatten() {
-                // Editors put notes of their own beside a file, with its extension.
+                // Editors create lock and backup files with the same extension beside the source file.
                 let name = entry.file_name();
                 if [".", "flycheck_"].iter().any(|own| name.to_string_lossy().starts_with(own)) {
                     continue;
@@ -106,7 +106,8 @@ impl Sources {
     }
 }
 
-/// The sections that explain the edited holes; if the edits are elsewhere, those of all holes in the edited files.
+/// Returns the sections of the handout that explain the edited holes. If no hole was edited, returns the
+/// sections of all holes in the edited files.
 pub fn topics(edits: &[Edit], parts: &[&Part]) -> Vec<String> {
     let mut topics = Vec::new();
     for edit in edits {
@@ -124,7 +125,7 @@ pub fn topics(edits: &[Edit], parts: &[&Part]) -> Vec<String> {
     topics
 }
 
-/// The bytes of `new` that are not in `old`, from the first to the last.
+/// Returns the byte range of `new` from the first to the last byte that differs from `old`.
 fn difference(old: &str, new: &str) -> Range<usize> {
     let (old, new) = (old.as_bytes(), new.as_bytes());
     let start = old.iter().zip(new).take_while(|(a, b)| a == b).count();
@@ -133,7 +134,7 @@ fn difference(old: &str, new: &str) -> Range<usize> {
     start..new.len() - end
 }
 
-/// Names of the functions that a range of the text touches; none if it is not Rust just now.
+/// Returns the names of the functions that overlap `range`, or nothing if `text` does not currently parse.
 fn functions(text: &str, range: &Range<usize>) -> Vec<String> {
     struct Finder<'a>(&'a Range<usize>, Vec<String>);
     impl Finder<'_> {

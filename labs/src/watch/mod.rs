@@ -1,5 +1,6 @@
-//! `make watch`: whenever a file of the student's crates is saved, builds, and runs the exact tests of what was edited, then
-//! the other exact tests, then simulations and searches. Another save in the middle of that begins anew.
+//! `make watch`: rebuilds and tests whenever a file in the student's crates is saved. The unit tests of the
+//! edited code run first, then the other unit tests, then simulations and exhaustive searches. Saving a file
+//! during a run restarts it.
 
 mod edits;
 
@@ -21,13 +22,14 @@ use crate::report::text::{FAINT, paint, say};
 use crate::report::{explain, notes};
 use edits::Sources;
 
-/// How often the files are looked at.
+/// The interval at which the files are polled for changes.
 const GLANCE: Duration = Duration::from_millis(100);
 
 /// Watches the parts of a target until the process is stopped.
 ///
 /// # Errors
-/// There is no such target, or the tree cannot be read. Whatever goes wrong later is told, and the next save tries again.
+/// The target does not exist, or the tree cannot be read. Later errors are printed, and the next save
+/// retries.
 pub fn watch(root: &Path, course: &Course, target: &str, options: &Options) -> Result<()> {
     let (name, parts) = options.config.target(course, target)?;
     let mut sources = Sources::read(root, course)?;
@@ -51,7 +53,7 @@ pub fn watch(root: &Path, course: &Course, target: &str, options: &Options) -> R
     }
 }
 
-/// Runs everything once. Returns whether it came to its end: it is cut off when a file is saved.
+/// Builds and tests once. Returns `false` if the run was cancelled because a file was saved.
 fn round(
     root: &Path,
     course: &Course,
@@ -72,12 +74,12 @@ fn round(
         });
         let told = run(root, course, name, parts, options);
         over.store(true, Ordering::Relaxed);
-        // Whatever went wrong when a file was saved in its middle is not worth a word.
+        // Ignore the errors of a run that was cancelled by a save.
         if options.cancelled.load(Ordering::Relaxed) { Ok(false) } else { told.map(|()| true) }
     })
 }
 
-/// Exact tests first, built in the quickest way. What takes longer runs when they pass.
+/// Runs the unit tests with an unoptimised build, and the slower tests only if the unit tests pass.
 fn run(root: &Path, course: &Course, name: &str, parts: &[&Part], options: &Options) -> Result<()> {
     let scorecard = Scorecard::new();
     let mut all = Graded::new(name);
@@ -85,7 +87,7 @@ fn run(root: &Path, course: &Course, name: &str, parts: &[&Part], options: &Opti
         let quick = effort == Effort::Quick;
         let kinds = if quick { vec![TestKind::Unit] } else { vec![TestKind::Simulation, TestKind::Search] };
         let mut options = Options { kinds, ..options.clone() };
-        // A compiler that optimises and is killed on its way may leave notes for the next build that do not fit together.
+        // Cancel only unoptimised builds. Killing an optimising compiler can corrupt its incremental cache.
         let cancelled = || quick && options.cancelled.load(Ordering::Relaxed);
         let mut programs = Vec::new();
         for part in parts {

@@ -1,4 +1,4 @@
-//! Points for the share of seeds that pass, in parts whose manifest says so.
+//! Partial credit in proportion to the seeds that pass, for parts whose manifest sets `share = true`.
 
 use anyhow::Result;
 use verdict::TestInfo;
@@ -7,8 +7,9 @@ use super::{Runner, Verdict};
 use crate::grade::TestResult;
 
 impl Runner<'_> {
-    /// Runs the seeds that a failing one has left out, and gives the share of the points that the passing ones are of all. If fewer than half
-    /// pass, or a process dies, there are none: that is no rare mistake, and might go on for long.
+    /// Runs the seeds that were skipped after the first failure, and awards points in proportion to the seeds
+    /// that pass. Awards nothing if fewer than half pass or a process dies: such a bug is not rare, and
+    /// running all remaining seeds could take long.
     pub(super) fn share(&self, info: &TestInfo, result: &mut TestResult) -> Result<()> {
         let is_asked_for = info
             .name
@@ -17,7 +18,7 @@ impl Runner<'_> {
         if !is_asked_for || info.seeds == 0 {
             return Ok(());
         }
-        // A run that an earlier grading has saved says nothing about the seeds, of which none has run then.
+        // If the failure came from a saved run, no seed has run yet, so start with seed 0.
         let (count, mut next, mut failed) = match result.seed {
             Some(seed) if !result.saved => (result.seeds, seed + 1, vec![seed]),
             _ => (info.seeds, 0, Vec::new()),

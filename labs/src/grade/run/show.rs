@@ -1,7 +1,7 @@
-//! After the verdicts: failing runs are saved, made smaller, and drawn.
+//! Saves, shrinks and draws the failing runs after the tests of a part have finished.
 //!
-//! How long a smaller run is looked for depends on how many tests before it have failed, and on no clock: so the same code gets the same
-//! report, to the byte.
+//! The shrinking budget of a run depends on how many earlier tests failed, and not on the clock. The same
+//! code therefore always gets a byte-identical report.
 
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -13,7 +13,8 @@ use super::{Runner, Verdict, file_stem};
 use crate::grade::{Size, Status, TestResult, Watch};
 
 impl Runner<'_> {
-    /// Makes the results of a part ready to be shown. Changes no verdict.
+    /// Prepares the results of a part for the report: saves, shrinks and draws failing runs. Does not change
+    /// whether a test passed.
     pub fn show(&self, results: &mut [TestResult], watch: &dyn Watch) -> Result<()> {
         for result in results.iter_mut().filter(|result| !result.saved && !self.options.is_one_run()) {
             let Some(plan) = plan_of(result).cloned() else { continue };
@@ -21,7 +22,7 @@ impl Runner<'_> {
             self.save(result, &plan)?;
         }
         if self.options.shrink_events > 0 {
-            // A search ends with as few steps as will do.
+            // An exhaustive search already reports a run with the fewest possible steps.
             let is_large =
                 |result: &&mut TestResult| result.found.is_some() && result.info.kind != TestKind::Search;
             self.shrink_all(results.iter_mut().filter(is_large).collect(), watch)?;
@@ -32,7 +33,8 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// The n-th failure gets an n-th of the events of the first: many mostly have one cause, and nobody reads them all.
+    /// Shrinks the failing runs. The n-th gets 1/n of the event budget, because many failures usually share
+    /// one cause, and students read only the first few.
     fn shrink_all(&self, failed: Vec<&mut TestResult>, watch: &dyn Watch) -> Result<()> {
         let (all, done) = (failed.len(), Mutex::new(0));
         watch.shrinking(0, all);
@@ -51,7 +53,8 @@ impl Runner<'_> {
         })
     }
 
-    /// Puts a smaller run that breaks the same rule in the place of the one that was found.
+    /// Replaces the failing run in `result` with a smaller one that violates the same rule, simulating at
+    /// most `events_max` events to find it.
     fn shrink(&self, result: &mut TestResult, events_max: u64) -> Result<()> {
         let Some(Failure { plan: Some(plan), findings, passed_before, .. }) = result.failure.clone() else {
             return Ok(());
@@ -82,7 +85,8 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// Whether a picture is wanted: of what has failed, and of the one run that was asked for.
+    /// Returns whether to draw a diagram for `result`. Diagrams are drawn on request, for failed tests and
+    /// for a run that was selected by its seed or plan.
     fn is_drawn(&self, result: &TestResult) -> bool {
         let is_worth_it =
             result.failure.is_some() || self.options.is_one_run() && result.status == Status::Passed;

@@ -10,7 +10,7 @@ use super::Program;
 /// The time between two measurements of a worker's resident memory.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What a worker may use.
+/// The resource limits of a worker.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// CPU time.
@@ -19,14 +19,14 @@ pub struct Limits {
     pub wall: Duration,
     /// Memory in bytes: address space on Linux, resident memory elsewhere.
     pub memory: u64,
-    /// Bytes printed.
+    /// Maximum number of bytes that the worker may print.
     pub output: u64,
-    /// Length of the longest file, in bytes. A database on disk gives its journal 64 MiB at once.
+    /// Maximum size of a file, in bytes. An on-disk database preallocates 64 MiB for its journal.
     pub file: u64,
 }
 
 impl Limits {
-    /// The limits of a process that should be done after `time` on a machine of its own.
+    /// Returns the limits for a process that should finish within `time` on an otherwise idle machine.
     pub fn lasting(time: Duration) -> Limits {
         let wall = time * 3 + Duration::from_secs(5);
         Limits { cpu: time, wall, memory: 4 << 30, output: 16 << 20, file: 128 << 20 }

@@ -7,14 +7,14 @@ use std::path::PathBuf;
 pub struct Program {
     /// Path of the executable.
     pub path: PathBuf,
-    /// Its arguments.
+    /// The command-line arguments.
     pub args: Vec<String>,
-    /// Its environment, the whole of it.
+    /// The complete environment of the process. No other variables are inherited.
     pub env: Vec<(String, String)>,
 }
 
 impl Program {
-    /// Returns this program behind the command prefix `starter`, which is expected to execute it.
+    /// Returns this program with the command prefix `starter` in front, which is expected to execute it.
     pub fn by(self, starter: &[String]) -> Program {
         let [first, rest @ ..] = starter else { return self };
         let path = self.path.display().to_string();

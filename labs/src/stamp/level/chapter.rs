@@ -1,9 +1,10 @@
-//! Pages of the book as the open level has them.
+//! Adapts the pages of the book to the open level.
 
-/// The section that says which functions a part asks for.
+/// The heading of the section that lists the functions that students write in a part.
 const WRITE: &str = "## What you write";
 
-/// A chapter without its hints; `write` takes the place of what it says under *What you write*.
+/// Returns the chapter `page` without its hints, and with `write` as the text of the section *What you
+/// write*.
 pub fn open(page: &str, write: &str) -> String {
     let mut lines = page.split_inclusive('\n').peekable();
     let mut result = String::with_capacity(page.len());
@@ -25,7 +26,8 @@ pub fn open(page: &str, write: &str) -> String {
     result
 }
 
-/// A text without the paragraph that begins so; if it is a heading, without the whole section. `None` if there is none.
+/// Removes the paragraph that begins with `start` from `page`, or the whole section if that paragraph is a
+/// heading. Returns `None` if no paragraph matches.
 pub fn without(page: &str, start: &str) -> Option<String> {
     let at = if page.starts_with(start) { 0 } else { page.find(&format!("\n{start}"))? + 1 };
     let level = start.find(' ').filter(|&level| level > 0 && start[..level].chars().all(|c| c == '#'));

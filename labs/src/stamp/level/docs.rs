@@ -1,12 +1,12 @@
-//! Doc comments without what they say about items and files that went.
+//! Removes references to deleted items and files from doc comments.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::stamp::links::{links, means};
 
-/// The source of `file`, in whose doc comments links to the items `gone` are plain words, and tables of files have no rows
-/// for the modules `modules` (files without their extension).
+/// Returns the source `text` of `file` with its doc comments updated. Links to the items in `gone` become
+/// plain text, and tables of files lose the rows of `modules`, which are paths without an extension.
 pub fn forget(file: &Path, text: &str, gone: &[&str], modules: &BTreeSet<PathBuf>) -> String {
     let folder = file.parent().unwrap_or(file);
     let is_gone = |name: &str| modules.contains(&folder.join(name.trim_end_matches(".rs")));
@@ -24,7 +24,8 @@ pub fn forget(file: &Path, text: &str, gone: &[&str], modules: &BTreeSet<PathBuf
     result
 }
 
-/// A line of a table whose first cell lists files, without those that are gone; empty if all are. `None` for other lines.
+/// Removes deleted files from the first cell of a table row. Returns an empty string if no file remains, and
+/// `None` if the line is not a row that lists files.
 fn row(line: &str, is_gone: &dyn Fn(&str) -> bool) -> Option<String> {
     let (head, rest) = line.split_once("| ")?;
     let (cell, rest) = rest.split_once(" |")?;

@@ -14,7 +14,7 @@ use crate::manifest::Part;
 use crate::stamp::tree::Files;
 use crate::syntax::Crates;
 
-/// Files that are the student's from their first line on.
+/// A set of files that the student designs from scratch (`[[whole]]` in `labs/levels/open.toml`).
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Whole {
@@ -36,12 +36,12 @@ pub struct Passage {
     pub start: String,
 }
 
-/// Code that reads source text, and calls none of it.
+/// Top-level folders whose code only reads the students' crates as text, and never calls them.
 const READERS: [&str; 2] = ["labs", "docs"];
 
-/// The crates in which students write, and how much of each file is theirs.
+/// The crates in which students write code, and how much of each file they write.
 pub struct Domain<'a> {
-    /// Folder of sources and name of each crate.
+    /// The name of each crate, by its source folder.
     crates: BTreeMap<PathBuf, &'a str>,
     /// Files with holes.
     holes: BTreeSet<PathBuf>,
@@ -49,7 +49,7 @@ pub struct Domain<'a> {
 }
 
 impl<'a> Domain<'a> {
-    /// The domain of these open parts and whole designs.
+    /// Creates the domain for the given open parts and the files that students design from scratch.
     pub fn new(
         names: &BTreeSet<&'a str>,
         crates: &Crates,
@@ -66,7 +66,7 @@ impl<'a> Domain<'a> {
         })
     }
 
-    /// How much of a file is the student's; `None` if nothing of it changes.
+    /// Returns how much of `file` the student writes, or `None` if the open level does not change the file.
     pub fn share(&self, file: &Path) -> Option<Share> {
         let has_holes = self.holes.contains(file);
         let is_given = |whole: &Whole| whole.given.iter().any(|given| Path::new(given) == file);
@@ -77,7 +77,8 @@ impl<'a> Domain<'a> {
         }
     }
 
-    /// The items of these files, and what all other code names, by crate.
+    /// Returns the items in the files that the open level changes, and the names that all other code uses, by
+    /// crate.
     pub fn read(&self, files: &Files) -> Result<(Vec<Item>, BTreeMap<String, Names>)> {
         let (mut mine, mut others) = (Vec::new(), BTreeMap::new());
         for (file, content) in files.iter().filter(|(file, _)| is_rust(file)) {
@@ -89,7 +90,7 @@ impl<'a> Domain<'a> {
             match (self.module(file), self.share(file)) {
                 (Some(module), Some(share)) => mine.extend(items::read(file, &module, text, share)?),
                 (module, _) => {
-                    // No crate is called like a folder with its slash.
+                    // The trailing slash keeps a folder's name from colliding with a crate's name.
                     let module = module.unwrap_or_else(|| format!("{top}/"));
                     let own = module.split("::").next().unwrap_or_default();
                     let names: &mut Names = others.entry(own.to_owned()).or_default();
@@ -100,7 +101,7 @@ impl<'a> Domain<'a> {
         Ok((mine, others))
     }
 
-    /// Path of the module that a file holds, if it belongs to one of the crates.
+    /// Returns the module path of `file`, if it belongs to one of the students' crates.
     fn module(&self, file: &Path) -> Option<String> {
         let (folder, name) = self.crates.iter().find(|(folder, _)| file.starts_with(folder))?;
         let below = file.strip_prefix(folder).ok()?.with_extension("");
@@ -109,7 +110,8 @@ impl<'a> Domain<'a> {
         Some([*name].into_iter().chain(inside).collect::<Vec<_>>().join("::"))
     }
 
-    /// Takes out of the files what does not remain. `body` is what stands in a function of a whole file.
+    /// Removes from `files` the items that `remains` does not keep. `body` returns the replacement body for a
+    /// function in a file that the student designs from scratch.
     pub fn trim(&self, files: &mut Files, remains: &Remains, body: &dyn Fn(&str) -> String) -> Result<()> {
         let mut of_file: BTreeMap<&Path, Vec<(&Item, bool)>> = BTreeMap::new();
         for (item, stays) in remains.all() {
@@ -137,7 +139,8 @@ impl<'a> Domain<'a> {
         Ok(())
     }
 
-    /// The file without imports of what is gone; in a whole file, without any that nothing there needs.
+    /// Returns the file without imports of removed items. A file that the student designs from scratch also
+    /// loses its unused imports.
     fn imports(
         &self,
         file: &Path,
@@ -169,7 +172,7 @@ fn is_rust(file: &Path) -> bool {
     file.extension().is_some_and(|extension| extension == "rs")
 }
 
-/// Names of the modules in `gone` that the file declares.
+/// Returns the names of the submodules of `file` whose files are in `gone`.
 fn modules_of(file: &Path, gone: &BTreeSet<PathBuf>) -> Vec<String> {
     let is_root = ["lib.rs", "mod.rs"].iter().any(|root| file.ends_with(root));
     let folder = if is_root { file.parent().unwrap_or(file).to_path_buf() } else { file.with_extension("") };

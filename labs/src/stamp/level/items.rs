@@ -1,4 +1,4 @@
-//! The items of a source file, small enough to stay or to go one by one.
+//! Splits a source file into items that the open level can keep or remove individually.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -11,55 +11,56 @@ use super::names::Names;
 /// How much of a file belongs to the student.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Share {
-    /// All of it: no function keeps its body, and only what is listed stays.
+    /// The student designs the whole file. All function bodies are removed, and only listed items are kept.
     Whole,
-    /// The holes: what nothing else names goes with them.
+    /// The student writes the file's holes. Items that only their solutions use are removed.
     Holes,
-    /// Nothing: only what is private, and only the student's code needed, goes.
+    /// The file is given code. Only private items that no remaining code uses are removed.
     Given,
 }
 
-/// What an item is.
+/// The kind of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Stands alone: a function, a type, a constant.
+    /// A module-level function, type or constant.
     Free,
-    /// A function or constant of a type.
+    /// An associated function or constant of a type.
     Member,
     /// A field of a struct.
     Field,
-    /// A trait for a type, with all that belongs to it.
+    /// A trait implementation, with all of its members.
     Implementation,
 }
 
-/// One item.
+/// An item of a source file that can be kept or removed on its own.
 #[derive(Clone, Debug)]
 pub struct Item {
-    /// Its file.
+    /// The file that contains the item.
     pub file: PathBuf,
-    /// As in the manifest: `raft::log::RaftLog::term`.
+    /// The item's path in the manifest's notation, as in `raft::log::RaftLog::term`.
     pub path: String,
-    /// Its own name.
+    /// The item's unqualified name.
     pub name: String,
-    /// The type that it belongs to; empty if it stands alone.
+    /// The type that the item belongs to; empty for a module-level item.
     pub owner: String,
-    /// What it is.
+    /// The kind of the item.
     pub kind: Kind,
-    /// Whether other crates may name it.
+    /// Whether the item is visible to other crates.
     pub public: bool,
-    /// How much of its file belongs to the student.
+    /// How much of the item's file the student writes.
     pub share: Share,
-    /// Where it stands, with its doc comment.
+    /// The item's byte range in its file, including its doc comment.
     pub range: Range<usize>,
-    /// What it names, but for the bodies that the student writes.
+    /// The names that the item uses, except in the function bodies that the student writes.
     pub names: Names,
-    /// Lifetimes and types that its definition leaves open.
+    /// The item's generic lifetime and type parameters.
     pub parameters: Vec<String>,
-    /// Functions in it, by path, with their bodies.
+    /// The path and the body's byte range of each function in the item.
     pub functions: Vec<(String, Range<usize>)>,
 }
 
-/// Reads the items of the file at `file`, which is the module `module`. Imports and declared modules are none.
+/// Parses the items in `text`, the source of `file`, which holds the module `module`. Imports and module
+/// declarations do not count as items.
 pub fn read(file: &Path, module: &str, text: &str, share: Share) -> Result<Vec<Item>> {
     let parsed = syn::parse_file(text).with_context(|| format!("cannot parse {}", file.display()))?;
     let mut reader = Reader { file, module, text, share, items: Vec::new() };
@@ -95,7 +96,7 @@ impl Reader<'_> {
             Type(i) => (&i.ident, &i.vis),
             Const(i) => (&i.ident, &i.vis),
             Static(i) => (&i.ident, &i.vis),
-            // Macros and the like: too rare to be looked into.
+            // Macros and other rare items are not analysed; they are treated like trait implementations.
             _ => return self.push(Kind::Implementation, ("", ""), true, range.clone(), self.names(range)),
         };
         self.push(Kind::Free, ("", &name.to_string()), is_public(vis), range.clone(), self.names(range));

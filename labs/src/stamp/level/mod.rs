@@ -1,11 +1,11 @@
-//! The open level: of an open part, only what others use remains.
+//! The open level, in which students get only the interface of each part and design the rest.
 //!
-//! In the guided level, an open part has holes, and around them all that our own solution needs: helpers, private fields,
-//! whole files. Here these are gone too, and so are the hints. What remains is what the solved parts, the tests and other
-//! crates name, so that the same tests grade both levels. The student designs the rest.
+//! In the guided level, an open part has holes, surrounded by everything that the reference solution needs:
+//! helpers, private fields and whole files. The open level removes those too, as well as the hints. It keeps
+//! the items that the solved parts, the tests and other crates use, so the same tests grade both levels.
 //!
-//! Nearly all of this is derived: *an item stays if something that stays names it* (`remains`). A part with which a whole
-//! design begins is listed in `labs/levels/open.toml`:
+//! Nearly all of this is computed: *an item is kept if kept code refers to it* (see `remains`).
+//! `labs/levels/open.toml` lists the exceptions, and the parts in which students design files from scratch:
 //!
 //! ```toml
 //! write = "…"                       # what chapters say under *What you write*; {{part}} is the part
@@ -49,12 +49,12 @@ use items::Share;
 use names::Names;
 use remains::Remains;
 
-/// Where the level is described.
+/// Path of the file that configures the open level.
 const FILE: &str = "labs/levels/open.toml";
-/// Files that only trees of this level have.
+/// Folder with the files that are added only to trees of the open level.
 pub const OVERLAY: &str = "labs/levels/open";
 
-/// What `labs/levels/open.toml` says.
+/// The contents of `labs/levels/open.toml`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OpenLevel {
@@ -75,7 +75,7 @@ pub struct OpenLevel {
     stubs: Vec<Stub>,
 }
 
-/// An inert body.
+/// A placeholder body that replaces `todo!` in a function that no part asks students to write.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Stub {
@@ -83,7 +83,7 @@ struct Stub {
     body: String,
 }
 
-/// Functions that are the student's, in the order of the sources, with the part that each belongs to.
+/// The functions that the student writes, in source order, each with the id of its part.
 type Written = Vec<(String, Hole)>;
 
 impl OpenLevel {
@@ -93,8 +93,8 @@ impl OpenLevel {
         toml::from_str(&text).with_context(|| format!("in {FILE}"))
     }
 
-    /// Takes out of a stamped tree what only our own solution of the `open` parts needs, and makes manifest and chapters
-    /// fit. Returns the parts with the functions that remain to be written.
+    /// Removes from a stamped tree the code that only the reference solution of the `open` parts needs, and
+    /// updates the manifests and chapters to match. Returns the parts with their remaining holes.
     pub fn apply(
         &self,
         course: &Course,
@@ -142,8 +142,8 @@ impl OpenLevel {
         Ok(parts)
     }
 
-    /// Adds what our own solutions of `guided` parts name, which stay as in the guided level; and sees to it that all listed
-    /// items exist.
+    /// Adds to `said` the names that the reference solutions of the `guided` parts use, because those parts
+    /// stay as in the guided level. Also checks that all items in the level's lists exist.
     fn keep_for(&self, guided: &[&Part], crates: &Crates, said: &mut BTreeMap<String, Names>) -> Result<()> {
         for hole in guided.iter().flat_map(|part| &part.holes) {
             let own = hole.path.split("::").next().unwrap_or_default();
@@ -157,7 +157,7 @@ impl OpenLevel {
         Ok(())
     }
 
-    /// The functions that remain for the student to write.
+    /// Returns the functions that remain for the student to write.
     fn written(
         &self,
         course: &Course,
@@ -207,7 +207,8 @@ impl OpenLevel {
     }
 }
 
-/// The part as the tree has it: with the holes that remain, and without restoring files that are the student's.
+/// Returns the manifest of `part` for the student tree. It lists the remaining holes, and does not restore
+/// the files that the student designs.
 fn manifest(part: &Part, domain: &Domain<'_>, written: &[(String, Hole)], files: &Files) -> Part {
     let holes = written.iter().filter(|(id, _)| *id == part.id).map(|(_, hole)| hole.clone());
     let is_ours = |file: &&String| {

@@ -1,45 +1,47 @@
-//! What a piece of source names: words, methods, fields. No types are known, so a name stands for all that are called so.
+//! Collects the identifiers, methods and fields that a piece of source code uses. There is no type
+//! information, so a name matches every item with that name.
 
 use std::collections::BTreeSet;
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
-/// Names that stand in a piece of source.
+/// The names that a piece of source code uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Names {
-    /// Functions, types, constants, and everything else that stands alone.
+    /// Names of functions, types, constants and other items that are not members.
     words: BTreeSet<String>,
-    /// `.name()`, `.name` and `Owner::name`.
+    /// Names of members, as used in `.name()`, `.name` and `Owner::name`.
     members: BTreeSet<String>,
 }
 
 impl Names {
-    /// What a piece of Rust names. Comments and definitions name nothing, and neither do imports: what matters is named again.
+    /// Collects the names that the Rust code `source` uses. Comments and definitions do not count. Neither do
+    /// imports, because an import that is needed is also used elsewhere.
     pub fn of(source: &str) -> Names {
         let mut names = Names::default();
         names.read(source.parse().unwrap_or_default());
         names
     }
 
-    /// Adds what `other` names.
+    /// Adds all names in `other`.
     pub fn add(&mut self, other: &Names) {
         self.words.extend(other.words.iter().cloned());
         self.members.extend(other.members.iter().cloned());
     }
 
-    /// Is something called `name` that stands alone?
+    /// Returns whether the code uses `name` as a standalone identifier.
     pub fn word(&self, name: &str) -> bool {
         self.words.contains(name)
     }
 
-    /// Is a method `name` called that may be one of `owner`?
+    /// Returns whether the code calls a method `name` that may belong to the type `owner`.
     pub fn method(&self, owner: &str, name: &str) -> bool {
         let owners = [owner, "Self", ""];
         self.members.contains(&format!(".{name}()"))
             || owners.iter().any(|owner| self.members.contains(&format!("{owner}::{name}")))
     }
 
-    /// Is a field `name` read, written or set?
+    /// Returns whether the code reads, writes or initialises a field `name`.
     pub fn field(&self, name: &str) -> bool {
         self.members.contains(&format!(".{name}"))
     }
@@ -48,7 +50,7 @@ impl Names {
         let tokens: Vec<TokenTree> = tokens.into_iter().collect();
         let mut imports = false;
         for (at, token) in tokens.iter().enumerate() {
-            // `impl Trait + use<'a>` is no import.
+            // The `use` in `impl Trait + use<'a>` is not an import.
             let begins = is_word(token, "use") && !tokens.get(at + 1).is_some_and(|next| is_punct(next, '<'));
             imports = (imports || begins) && !is_punct(token, ';');
             match token {
@@ -81,7 +83,7 @@ impl Names {
         if is_member {
             let is_called = match tokens.get(at + 1) {
                 Some(TokenTree::Group(group)) => group.delimiter() == Delimiter::Parenthesis,
-                // `.collect::<Vec<_>>()`
+                // A method call with a turbofish, as in `.collect::<Vec<_>>()`.
                 Some(next) => is_punct(next, ':'),
                 None => false,
             };
@@ -101,7 +103,7 @@ impl Names {
         self.words.insert(name.to_owned());
     }
 
-    /// `Type { name: value, name }`.
+    /// Collects the field names of a struct expression or pattern, as in `Type { name: value, name }`.
     fn read_fields(&mut self, tokens: TokenStream) {
         let tokens: Vec<TokenTree> = tokens.into_iter().collect();
         for (at, token) in tokens.iter().enumerate() {
@@ -112,7 +114,8 @@ impl Names {
         }
     }
 
-    /// `Variant, Variant(Type)`: the variants are defined here, their types are named.
+    /// Collects the types in an enum's body, as in `Variant, Variant(Type)`. The variants' names are
+    /// definitions and do not count.
     fn read_variants(&mut self, tokens: TokenStream) {
         for token in tokens {
             if let TokenTree::Group(group) = token {
@@ -121,7 +124,7 @@ impl Names {
         }
     }
 
-    /// `"{name} is here"`.
+    /// Collects the variables that a format string captures, as in `"{name} is here"`.
     fn read_captured(&mut self, literal: &str) {
         for part in literal.split('{').skip(1) {
             let end = part.find(|c: char| !(c.is_alphanumeric() || c == '_')).unwrap_or(part.len());

@@ -1,23 +1,26 @@
-//! What remains of the student's files: an item stays if something that stays names it.
+//! Decides which items the open level keeps in the student's files: an item is kept if kept code refers to
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::items::{Item, Kind, Share};
 use super::names::Names;
 
-/// The items that stay, and those that go.
+/// The items of the student's files, each marked as kept or removed.
 #[derive(Debug, Default)]
 pub struct Remains {
     items: Vec<Item>,
     stays: Vec<bool>,
-    /// Paths of items that are to stay. Of a type in a whole file, the public functions stay that others name.
+    /// Paths of the items that must be kept. A listed type in a file that the student designs also keeps the
+    /// public functions that kept code calls.
     keep: BTreeSet<String>,
-    /// What the code that stays names, by crate.
+    /// The names that the kept code uses, by crate.
     said: BTreeMap<String, Names>,
 }
 
 impl Remains {
-    /// Decides about `items`, given what all other code names, by crate, and paths of items that are to stay.
+    /// Decides which `items` to keep. `others` holds the names that all other code uses, by crate, and `keep`
+    /// the paths of items that must be kept.
     pub fn decide(items: Vec<Item>, others: BTreeMap<String, Names>, keep: BTreeSet<String>) -> Remains {
         let stays = vec![false; items.len()];
         let mut remains = Remains { items, stays, keep, said: others };
@@ -25,13 +28,13 @@ impl Remains {
         remains
     }
 
-    /// Items with whether they stay.
+    /// Returns each item and whether it is kept.
     pub fn all(&self) -> impl Iterator<Item = (&Item, bool)> {
         self.items.iter().zip(self.stays.iter().copied())
     }
 
-    /// Has everything gone that stood alone in a crate, below the module `from`, and was called `name`? Modules that are only
-    /// relative (`crate`, `super`) may be any.
+    /// Returns whether the crate `of` has module-level items called `name` below the module `from`, and all
+    /// of them are removed. A relative `from` (`crate`, `self` or `super`) matches every module.
     pub fn is_gone(&self, of: &str, from: &str, name: &str) -> bool {
         let is_meant = |item: &Item| {
             let is_below = ["crate", "self", "super"].contains(&from)
@@ -42,12 +45,12 @@ impl Remains {
         called_so.next().is_some_and(|(_, stays)| !stays) && called_so.all(|(_, stays)| !stays)
     }
 
-    /// Paths of all that goes.
+    /// Returns the paths of all removed items.
     pub fn gone_paths(&self) -> Vec<&str> {
         self.all().filter(|(_, stays)| !stays).map(|(item, _)| item.path.as_str()).collect()
     }
 
-    /// Adds the items that those which stay need. Returns whether there were any.
+    /// Keeps the items that the already kept code needs. Returns whether it found any new ones.
     fn spread(&mut self) -> bool {
         let mut found = false;
         for at in 0..self.items.len() {
@@ -65,7 +68,8 @@ impl Remains {
         self.said.entry(crate_of(item).to_owned()).or_default().add(&item.names);
     }
 
-    /// A struct with a type parameter needs a field that uses it: the first that does stays.
+    /// Keeps, for each generic parameter of a kept struct, at least one field that uses it, because Rust
+    /// rejects unused parameters. Returns whether it added any field.
     fn hold_parameters(&mut self) -> bool {
         let mut needed = Vec::new();
         for (owner, _) in self.all().filter(|(_, stays)| *stays) {
@@ -114,13 +118,14 @@ impl Remains {
         }
     }
 
-    /// Does the type stay that the item belongs to? One that is defined elsewhere does.
+    /// Returns whether the type that `item` belongs to is kept. A type that is defined elsewhere counts as
+    /// kept.
     fn has_owner(&self, item: &Item) -> bool {
         !self.is_gone(crate_of(item), "crate", &item.owner)
     }
 }
 
-/// Name of the crate that an item belongs to.
+/// Returns the name of the crate that `item` belongs to.
 fn crate_of(item: &Item) -> &str {
     item.path.split("::").next().unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! Files without the items that go.
+//! Removes items, imports and module declarations from source files for the open level.
 
 use std::ops::Range;
 
@@ -9,7 +9,8 @@ use super::items::{Item, Kind, Share};
 use super::names::Names;
 use crate::stamp::edit::{self, Edit};
 
-/// `text` without the items of it that go. `body` tells what stands in a function that the student writes whole.
+/// Returns `text` without its removed items. `body` returns the replacement body for a function in a file
+/// that the student designs from scratch.
 pub fn items(text: &str, of_file: &[(&Item, bool)], body: &dyn Fn(&str) -> String) -> Result<String> {
     let mut changes: Vec<(Range<usize>, Change)> = Vec::new();
     let parsed = syn::parse_file(text)?;
@@ -38,7 +39,7 @@ pub fn items(text: &str, of_file: &[(&Item, bool)], body: &dyn Fn(&str) -> Strin
     for (path, range) in written.flat_map(|(item, _)| &item.functions) {
         changes.push((range.clone(), Change::Replace(edit::block(text, range, &body(path)))));
     }
-    // From the end, so that what is still to be changed stays where it was found.
+    // Apply the changes from the end, so that the remaining byte ranges stay valid.
     changes.sort_by_key(|(range, _)| std::cmp::Reverse(range.start));
     let mut text = text.to_owned();
     for (range, change) in changes {
@@ -56,8 +57,8 @@ enum Change {
     Replace(String),
 }
 
-/// The changes of a struct that stays, if some of its fields go. Of its doc comment, the first paragraph is left then: the
-/// others tell how it was made.
+/// Returns the changes for a kept struct that loses some of its fields. Only the first paragraph of its doc
+/// comment is kept in that case, because the others describe the reference implementation.
 fn fields(text: &str, item: &syn::ItemStruct, of_file: &[(&Item, bool)]) -> Vec<(Range<usize>, Change)> {
     let syn::Fields::Named(named) = &item.fields else { return Vec::new() };
     let owner = item.ident.to_string();
@@ -83,7 +84,7 @@ fn fields(text: &str, item: &syn::ItemStruct, of_file: &[(&Item, bool)]) -> Vec<
     changes
 }
 
-/// The range with the lines of ordinary comment right above it.
+/// Extends `range` to include the `//` comment lines directly above it.
 fn with_comment(text: &str, range: Range<usize>) -> Range<usize> {
     let mut start = range.start;
     loop {
@@ -103,19 +104,20 @@ fn with_comment(text: &str, range: Range<usize>) -> Range<usize> {
 
 /// A name that a file imports.
 pub struct Import<'a> {
-    /// As it is called in the file; `_` if it is not.
+    /// The local name in the importing file; `_` for an anonymous import.
     pub alias: &'a str,
-    /// As it is called where it stands.
+    /// The item's name in the module that it is imported from.
     pub name: &'a str,
-    /// The module before it; empty if it has none.
+    /// The path segment before the name; empty if there is none.
     pub from: &'a str,
-    /// Whether it comes from the same crate.
+    /// Whether the item is imported from the same crate.
     pub own: bool,
-    /// Whether others import it from here.
+    /// Whether the import is a re-export.
     pub public: bool,
 }
 
-/// `text` without the imports that `keep` refuses. It is told what the rest of the file names.
+/// Returns `text` without the imports for which `keep` returns false. `keep` also receives the names that the
+/// rest of the file uses.
 pub fn imports(text: &str, keep: &dyn Fn(&Import<'_>, &Names) -> bool) -> Result<String> {
     let parsed = syn::parse_file(text)?;
     let names = Names::of(text);
@@ -149,7 +151,8 @@ pub fn imports(text: &str, keep: &dyn Fn(&Import<'_>, &Names) -> bool) -> Result
     Ok(text)
 }
 
-/// What is left of an import; `above` is the name before it.
+/// Returns the part of a `use` tree that `keep` accepts, or `None` if nothing is left. `above` is the
+/// preceding path segment.
 fn left(tree: &syn::UseTree, above: &str, keep: &dyn Fn(&str, &str, &str) -> bool) -> Option<String> {
     match tree {
         syn::UseTree::Path(path) => {
@@ -179,11 +182,11 @@ fn left(tree: &syn::UseTree, above: &str, keep: &dyn Fn(&str, &str, &str) -> boo
 }
 
 fn without_blanks(text: &str) -> String {
-    // A trailing comma says as little as a blank.
+    // Ignore whitespace and trailing commas.
     text.split_whitespace().collect::<String>().replace(",}", "}")
 }
 
-/// An import as rustfmt lays it out, if it has one list at its end.
+/// Formats an import that ends in one braced list as rustfmt would.
 fn wrapped(import: &str) -> String {
     const WIDTH: usize = 110;
     let Some((head, list)) = import.split_once('{').filter(|_| import.len() > WIDTH) else {
@@ -201,7 +204,7 @@ fn wrapped(import: &str) -> String {
     format!("{head}{{\n{}\n}};", lines.join("\n"))
 }
 
-/// `text` without the declarations of these modules.
+/// Returns `text` without the declarations of the modules in `gone`.
 pub fn modules(text: &str, gone: &[String]) -> Result<String> {
     let parsed = syn::parse_file(text)?;
     let mut text = text.to_owned();
