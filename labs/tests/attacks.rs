@@ -1,6 +1,6 @@
-//! What student code may do to the process it runs in, and what the supervisor makes of it.
+//! Tests how the supervisor handles student code that misbehaves in its worker process.
 //!
-//! The worker is `examples/hostile.rs`: each of its tests attacks in the way that its name says.
+//! The worker is `examples/hostile.rs`. Each of its tests misbehaves in the way that its name describes.
 
 mod common;
 
@@ -20,7 +20,7 @@ fn run(test: &str, change: impl FnOnce(&mut Options)) -> TestResult {
     results.remove(0)
 }
 
-/// The test costs its own points, and the report says how it died.
+/// Asserts that `test` loses its points, and that the reported cause of the crash contains `how`.
 fn dies(test: &str, how: &str) {
     let result = run(test, |_| {});
     assert_eq!((result.status, result.points), (Status::Crashed, 0), "{result:?}");
@@ -127,7 +127,7 @@ fn a_failing_seed_is_saved_made_smaller_and_run_first_later() {
     let again = run("rare", keep);
     assert_eq!((again.status, again.saved), (Status::Failed, true));
 
-    // A plan of another version of the checks is no reason to fail.
+    // A saved plan from another version of the checks must not fail the test.
     std::fs::write(&file, "{}").expect("the file can be written");
     assert!(!run("rare", keep).saved);
 }
@@ -147,7 +147,7 @@ fn a_verdict_that_its_answers_do_not_bear_is_worth_nothing_and_spoils_the_others
     let unjudged = run("unjudged", |options| options.judges = judges());
     assert_eq!((unjudged.status, unjudged.failure.is_none()), (Status::Crashed, true), "nobody is accused");
     assert_eq!(run("lies", |_| {}).status, Status::Passed, "nobody has looked");
-    // Those two.
+    // The filter selects only the two tests that are checked here.
     let options = Options { judges: judges(), test: Some("es".to_owned()), ..Options::bare() };
     let course = course();
     let (_, results) = run_part(&course.parts[0], program(hostile()), &course, &options, &Silent)

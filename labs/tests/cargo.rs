@@ -1,4 +1,5 @@
-//! The output of `labs/cargo`, and `labs/run` without executable bits. Cargo is a script here.
+//! Tests the output of `labs/cargo`, and `labs/run` without executable bits. A shell script stands in for
+//! cargo.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,5 @@
-//! What stands between a person and `lab`: the Makefile, `labs/run` and `labs/cargo`. Cargo is a script here.
+//! Tests the scripts that start `lab`: the Makefile, `labs/run` and `labs/cargo`. A shell script stands in
+//! for cargo.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -8,7 +9,7 @@ use std::process::{Command, Output, Stdio};
 
 const TREE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-/// A program that is a shell script.
+/// Writes an executable shell script to `folder`, and returns its path.
 fn script(folder: &Path, name: &str, text: &str) -> PathBuf {
     let file = folder.join(name);
     fs::write(&file, format!("#!/bin/sh\n{text}\n")).expect("the folder is writable");
@@ -17,7 +18,7 @@ fn script(folder: &Path, name: &str, text: &str) -> PathBuf {
 }
 
 fn run(program: &str, arguments: &[&str], cargo: &Path) -> Output {
-    // Within `make test`, its flags are in the environment.
+    // Under `make test`, the outer make's flags are in the environment.
     let command = &mut Command::new(program);
     command
         .args(arguments)
@@ -32,7 +33,7 @@ fn words(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
 }
 
-/// A cargo that has built `program`.
+/// Returns a fake cargo that reports `program` as built.
 fn cargo_for(folder: &Path, program: &Path) -> PathBuf {
     script(folder, "cargo", &format!("echo '{{\"executable\":\"{}\"}}'", program.display()))
 }
@@ -109,7 +110,8 @@ fn a_target_that_needs_a_word_does_not_start_without_it() {
     }
 }
 
-/// Who waits is told what for, and into a file, too. The cargo here does not go on before that was read, or half a minute is over.
+/// A long build prints its progress, even if the output is a file. The fake cargo waits until the test has
+/// read that message, or for at most 30 seconds.
 #[test]
 fn a_long_build_is_never_silent() {
     for (cargo_says, told) in [

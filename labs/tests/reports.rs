@@ -1,4 +1,5 @@
-//! What a grading looks like: scorecard, explanations, JSON. Judged by the hostile worker's tests.
+//! Tests the scorecard, the explanations of failures and the JSON result, using the misbehaving worker's
+//! tests.
 
 mod common;
 
@@ -19,7 +20,7 @@ fn graded(test: &str) -> (Graded, Options) {
     graded_in(&course(), test)
 }
 
-/// A course that gives points for the share of seeds that pass.
+/// Returns a course that gives partial credit for the fraction of seeds that pass.
 fn sharing() -> Course {
     let mut course = course();
     course.parts[0].share = true;
@@ -45,7 +46,7 @@ fn graded_in(course: &Course, test: &str) -> (Graded, Options) {
     (graded, options)
 }
 
-/// The text without colours.
+/// Returns `text` without colour codes.
 fn plain(text: &str) -> String {
     anstream::adapter::strip_str(text).to_string()
 }
@@ -162,7 +163,7 @@ fn a_result_is_replayed_as_a_saved_run_is() {
     graded.add(self::graded("rare").0.tests);
     let plan =
         graded.tests[1].failure.as_mut().and_then(|failure| failure.plan.as_mut()).expect("it has one");
-    // More digits than a float holds.
+    // This number has more digits than a float can represent.
     plan.noise = u64::MAX - 1;
     let plan = plan.clone();
     let (saved, result) =
@@ -181,7 +182,8 @@ fn the_schema_describes_every_field_and_no_other() {
     each_object(&mut schema, &mut |fields| {
         let Some(properties) = fields.get("properties").and_then(Value::as_object) else { return };
         described.extend(properties.keys().cloned());
-        // Published, it leaves room for new fields.
+        // The published schema allows new fields. Forbid them here, so that an undocumented field fails the
+        // test.
         fields.insert("additionalProperties".into(), false.into());
     });
     let schema = jsonschema::validator_for(&schema).expect("it is a schema");
@@ -280,7 +282,7 @@ fn nothing_is_wider_than_a_terminal_of_80_columns() {
         }
         let lines = graded.tests.iter().flat_map(|test| [6, 44].map(|name| scorecard::line(test, name, 80)));
         let text = plain(&lines.chain([explain::failures(&graded, &options)]).collect::<String>());
-        // Commands stay whole, so that they can be copied, and so does a long word.
+        // Commands are not wrapped, so that they can be copied. Neither are long words.
         for line in text.lines().filter(|line| !line.contains(" make ") && line.trim().contains(' ')) {
             assert!(line.chars().count() <= 80, "{line}");
         }

@@ -1,8 +1,8 @@
-//! The stamper: a tiny tree in, student trees out, and what it refuses.
+//! Tests the stamper on tiny reference trees, and checks which input it rejects.
 //!
-//! `golden/in` is stamped from each part and compared with `golden/out-1` and `golden/out-2`, and `golden/open-in` for the open
-//! level, with `golden/open-1` and `golden/open-2`. After a change that is meant,
-//! `UPDATE_GOLDEN=1 cargo test -p labs --test stamping` writes them anew; read the difference before it is committed.
+//! `golden/in` is stamped from each part and compared with `golden/out-1` and `golden/out-2`. For the open
+//! level, `golden/open-in` is compared with `golden/open-1` and `golden/open-2`. After an intended change,
+//! `UPDATE_GOLDEN=1 cargo test -p labs --test stamping` rewrites them. Review the diff before you commit it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -112,7 +112,7 @@ fn a_folder_with_something_in_it_is_left_alone() {
     assert!(folder.path().join("thesis.txt").exists());
 }
 
-/// Stamps a crate with this source and this manifest; returns why it was refused.
+/// Stamps a crate with this source and this manifest, and returns the stamper's error message.
 fn refused(source: &str, manifest: &str) -> String {
     let folder = tempfile::tempdir().expect("a folder for the test");
     let write = |file: &str, text: &str| {
@@ -168,8 +168,8 @@ fn a_doc_link_to_what_disappears_is_refused() {
     assert!(error.contains("mini/src/lib.rs:1: a doc comment links to `gone`"), "{error}");
 }
 
-/// A tree whose lock file has to be written first cannot be built where nothing may be written. Whoever made this fail has added a package that
-/// switches on parts of others, which stamped trees have without it.
+/// A tree whose lock file needs an update cannot be built in a read-only folder. If this test fails, a
+/// package that stamped trees omit probably enables optional dependencies of other packages.
 #[test]
 fn the_lock_file_of_a_student_tree_is_as_cargo_would_write_it() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");

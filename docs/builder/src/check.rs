@@ -1,4 +1,4 @@
-//! Finds links of the finished book that lead nowhere.
+//! Finds broken links in the built book.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -6,13 +6,13 @@ use std::path::{Component, Path, PathBuf};
 
 use anyhow::Result;
 
-/// One finished page: the ids it has, and the local targets it links to.
+/// One built page: the ids that it defines, and the local targets that it links to.
 struct Page {
     ids: BTreeSet<String>,
     targets: Vec<String>,
 }
 
-/// What is wrong with the links of the book in `out`, one line each.
+/// Returns one message for each broken link in the book in `out`.
 pub fn check(out: &Path) -> Result<Vec<String>> {
     let mut pages = BTreeMap::new();
     read_pages(out, out, &mut pages)?;
@@ -44,7 +44,7 @@ fn read_pages(out: &Path, dir: &Path, pages: &mut BTreeMap<PathBuf, Page>) -> Re
     Ok(())
 }
 
-/// Values of every attribute `name="..."` inside a tag.
+/// Returns the value of every attribute `name="..."` in the tags of `html`.
 fn attributes(html: &str, name: &str) -> Vec<String> {
     let pattern = format!(" {name}=\"");
     let mut values = Vec::new();

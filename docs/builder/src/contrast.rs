@@ -1,4 +1,5 @@
-//! Whether the book's colours can be read: text needs 4.5 to 1 against what is behind it (WCAG 2, level AA), in every theme.
+//! Checks the book's colours: in every theme, text needs a contrast ratio of 4.5:1 against its background
+//! (WCAG 2, level AA).
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,10 +7,10 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-/// Least contrast of text.
+/// Minimum contrast ratio of text.
 const LEAST: f64 = 4.5;
 
-/// Texts, and what they stand on. `code` is the ground of code blocks.
+/// The pairs of text and background colours to check. `code` is the background of code blocks.
 const PAIRS: [(&str, &[&str]); 12] = [
     (
         "fg",
@@ -28,7 +29,8 @@ const PAIRS: [(&str, &[&str]); 12] = [
     ("blockquote-caution-color", &["bg"]),
 ];
 
-/// The themes, and the style sheet that colours code in each. The last is the dark one for readers without scripts.
+/// Each theme with its style sheet for syntax highlighting. The last is the dark theme for readers without
+/// JavaScript.
 const THEMES: [(&str, &str); 6] = [
     (".light", "highlight.css"),
     (".rust", "highlight.css"),
@@ -40,11 +42,11 @@ const THEMES: [(&str, &str); 6] = [
 
 type Colours = BTreeMap<String, String>;
 
-/// What cannot be read in the book in `out`, one line each.
+/// Returns one message for each pair of colours with too little contrast in the book in `out`.
 pub fn check(out: &Path) -> Result<Vec<String>> {
     let read =
         |file: &str| fs::read_to_string(out.join(file)).with_context(|| format!("no {file} in the book"));
-    // Ours comes last, and wins.
+    // The book's own style sheet comes last, so it overrides mdBook's.
     let sheets = [read("css/variables.css")?, read("book.css")?];
     let mut complaints = Vec::new();
     for (theme, highlight) in THEMES {
@@ -65,7 +67,7 @@ pub fn check(out: &Path) -> Result<Vec<String>> {
     Ok(complaints)
 }
 
-/// What `sheet` sets for a theme.
+/// Returns the colour variables that `sheet` sets for `theme`.
 fn variables(sheet: &str, theme: &str) -> Colours {
     let mut found = Colours::new();
     let mut is_dark = false;
@@ -98,7 +100,7 @@ fn colour(colours: &Colours, name: &str) -> Result<[f32; 4]> {
     Ok(colour.to_linear_rgba())
 }
 
-/// As WCAG 2 defines it, between 1 and 21.
+/// Returns the contrast ratio of two colours as WCAG 2 defines it, between 1 and 21.
 fn contrast(a: [f32; 4], b: [f32; 4]) -> f64 {
     let luminance = |[red, green, blue, _]: [f32; 4]| {
         0.2126 * f64::from(red) + 0.7152 * f64::from(green) + 0.0722 * f64::from(blue)

@@ -1,4 +1,4 @@
-//! Parts of pages that are read from the code they are about, so that they cannot differ from it.
+//! Generates parts of pages from the code that they describe, so that they cannot become outdated.
 
 use std::fs;
 use std::path::Path;
@@ -13,7 +13,7 @@ use crate::rules;
 const OPEN: &str = "<!-- generated: ";
 const CLOSE: &str = " -->";
 
-/// `text` with every mark `<!-- generated: what -->` replaced by what it names.
+/// Returns `text` with every marker `<!-- generated: what -->` replaced by the generated content.
 pub fn expand(root: &Path, text: &str) -> Result<String> {
     let mut done = String::new();
     let mut rest = text;
@@ -37,7 +37,7 @@ fn generate(root: &Path, what: &str) -> Result<String> {
     }
 }
 
-/// What another command has written, such as `make bugs`.
+/// Returns the contents of a file that another command, such as `make bugs`, has written.
 fn file(root: &Path, path: &str) -> String {
     let missing = |_| format!("*There is no `{path}` yet.*");
     fs::read_to_string(root.join(path)).unwrap_or_else(missing)

@@ -1,20 +1,20 @@
-//! Links in Markdown, and the items of source files that they may name. Text in, values out.
+//! Parses links in Markdown, and finds the source items that they name. This module does no I/O.
 
 /// A link in a Markdown text, outside code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// Line of the text, from 1.
+    /// The link's line number, starting at 1.
     pub line: usize,
     /// Byte position of the target in the text.
     pub start: usize,
-    /// What stands between the parentheses.
+    /// The link's target: the text between the parentheses.
     pub target: String,
-    /// A picture: `![...](...)`.
+    /// Whether the link is an image: `![...](...)`.
     pub is_image: bool,
 }
 
 impl Link {
-    /// Target without its fragment, and the fragment.
+    /// Splits the target into its path and its optional fragment.
     pub fn split(&self) -> (&str, Option<&str>) {
         match self.target.split_once('#') {
             Some((path, fragment)) => (path, Some(fragment)),
@@ -22,13 +22,15 @@ impl Link {
         }
     }
 
-    /// Points out of this repository; nobody checks those without network.
+    /// Returns whether the link points outside this repository. Such links are not checked, since that needs
+    /// a network.
     pub fn is_external(&self) -> bool {
         self.target.contains("://") || self.target.starts_with("mailto:")
     }
 }
 
-/// All inline links of `markdown`, in order. Code blocks and code spans are skipped, link texts are not parsed.
+/// Returns all inline links in `markdown`, in order. Code blocks and code spans are skipped, and link texts
+/// are not parsed.
 pub fn links(markdown: &str) -> Vec<Link> {
     let mut found = Vec::new();
     let mut fence: Option<&str> = None;
@@ -61,7 +63,7 @@ fn links_of_line(line: &str, number: usize, offset: usize, found: &mut Vec<Link>
     }
 }
 
-/// The line with every byte inside a code span made a space, so that positions stay.
+/// Replaces every byte inside a code span with a space, which preserves the byte positions in `line`.
 fn hide_code_spans(line: &str) -> String {
     let mut inside = false;
     let keep = |c: char| {
@@ -73,8 +75,8 @@ fn hide_code_spans(line: &str) -> String {
     line.chars().map(keep).collect()
 }
 
-/// Line (from 1) on which `source` defines `name`: a Rust item, a protobuf message, or a make target. `Type::name` asks
-/// for the function `name` in an `impl` block of `Type`.
+/// Returns the line number (from 1) at which `source` defines `name`: a Rust item, a protobuf message or a
+/// make target. `Type::name` means the function `name` in an `impl` block of `Type`.
 pub fn definition(source: &str, name: &str) -> Option<usize> {
     let (wanted_owner, name) = match name.rsplit_once("::") {
         Some((owner, name)) => (Some(owner), name),
@@ -108,7 +110,8 @@ fn defines(line: &str, name: &str) -> bool {
     let before_name = ["pub", "crate", "super", "in", "const", "unsafe", "async"];
     while let Some(word) = words.next() {
         if KINDS.contains(&word) {
-            // `const fn name`: the word after `const` is another kind, and gets its own turn.
+            // In `const fn name`, the word after `const` is another keyword, which the next iteration
+            // handles.
             let Some(next) = words.clone().next() else { return false };
             if next == name {
                 return true;

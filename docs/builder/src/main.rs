@@ -1,5 +1,5 @@
-//! Builds the course book into `target/book`, and fails if a link in it leads nowhere, or if it cannot be read on a phone or in
-//! the dark. Needs no network.
+//! Builds the course book into `target/book`. Fails if a link is broken, or if the book is unreadable on a
+//! phone or in a dark theme. Needs no network.
 //!
 //! The sources are ordinary Markdown that reads well on a code host and in an editor. Four things are more than mdBook
 //! does by itself, so the sources are copied to `target/book-src` and changed there before mdBook sees them:
@@ -43,7 +43,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Builds and checks the book; with a browser, too, if it is to be thorough.
+/// Builds and checks the book. With `is_thorough`, also checks the layout in a browser.
 fn build(is_thorough: bool) -> Result<()> {
     let root = find_root()?;
     let docs = root.join("docs");
@@ -90,7 +90,7 @@ fn build(is_thorough: bool) -> Result<()> {
     Ok(())
 }
 
-/// The workspace: the nearest directory upwards that holds `docs/book.toml`.
+/// Returns the workspace root: the nearest ancestor directory that contains `docs/book.toml`.
 fn find_root() -> Result<PathBuf> {
     let here = std::env::current_dir()?;
     let found = here.ancestors().find(|dir| dir.join("docs/book.toml").exists());
@@ -111,7 +111,7 @@ fn copy_tree(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// All Markdown files under `dir`, in order.
+/// Returns all Markdown files under `dir`, sorted.
 fn markdown_pages(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir)? {

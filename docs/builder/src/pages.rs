@@ -1,4 +1,4 @@
-//! What happens to a page before mdBook sees it, and the pages that show source files.
+//! Preprocesses each page before mdBook reads it, and generates the pages that show source files.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -10,19 +10,20 @@ use maud::{DOCTYPE, PreEscaped, html};
 
 use crate::{generated, links, report};
 
-/// Columns of a block that are seen without scrolling.
+/// Number of columns of a code block that are visible without scrolling.
 const BLOCK_COLUMNS: usize = 86;
 
 /// Source files that the book links to; each gets a page of its own.
 pub struct Sources {
     root: PathBuf,
-    /// A tree stamped for students may have been restructured by them: names that moved are no error there.
+    /// Whether this is a student tree. Students may move items, so links to missing items are not errors
+    /// there.
     pub is_stamped: bool,
     files: BTreeSet<PathBuf>,
 }
 
 impl Sources {
-    /// No file yet.
+    /// Creates an empty set of source files for the workspace at `root`.
     pub fn new(root: &Path) -> Sources {
         let is_stamped = !root.join("labs/stamp.toml").exists();
         Sources { root: root.to_owned(), is_stamped, files: BTreeSet::new() }
@@ -40,7 +41,7 @@ impl Sources {
     }
 }
 
-/// Where the page of a source file stands in the book.
+/// Returns the path in the book of the page that shows `file`.
 fn page_of(file: &Path) -> PathBuf {
     PathBuf::from(format!("code/{}.html", file.display()))
 }
@@ -81,8 +82,8 @@ fn source_page(file: &Path, text: &str) -> String {
     page.into_string()
 }
 
-/// The text of `page` (a file below `src`, the copy of `docs/src`) as mdBook shall see it. What is wrong with its links
-/// to source files goes to `complaints`.
+/// Returns the preprocessed text of `page`, a file below `src`, which is the copy of `docs/src`. Problems
+/// with its links to source files are added to `complaints`.
 pub fn prepare(
     root: &Path,
     src: &Path,
@@ -121,7 +122,8 @@ pub fn prepare(
     Ok(report::unwrap(&done))
 }
 
-/// Lines of blocks that are cut off at the right edge of the page. Those of a report are broken anew.
+/// Returns a message for each line of a code block that is too wide for the page. Report blocks are exempt,
+/// because they are rewrapped.
 fn wide_blocks(text: &str) -> impl Iterator<Item = String> {
     let (mut is_block, mut is_report) = (false, false);
     text.lines().enumerate().filter_map(move |(number, line)| {
@@ -135,7 +137,8 @@ fn wide_blocks(text: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// The file that `target`, seen from page `name`, means, if it lies outside `docs/src`: relative to the workspace.
+/// Resolves the link `target` on page `name` to a path relative to the workspace, if it points outside
+/// `docs/src`.
 fn source_file(name: &Path, target: &str) -> Option<PathBuf> {
     let mut parts = vec!["docs", "src"];
     parts.extend(name.parent()?.components().filter_map(|part| part.as_os_str().to_str()));
@@ -150,7 +153,7 @@ fn source_file(name: &Path, target: &str) -> Option<PathBuf> {
     outside.then(|| parts.iter().collect())
 }
 
-/// Link to the page of `file`, at the definition of `fragment`; the error says what is missing.
+/// Returns a link to the page of `file`, at the definition of `fragment`. The error says what was not found.
 fn source_link(file: &Path, fragment: Option<&str>, sources: &mut Sources) -> Result<String, String> {
     let Ok(text) = fs::read_to_string(sources.root.join(file)) else {
         return Err(format!("no file {}", file.display()));
@@ -165,10 +168,10 @@ fn source_link(file: &Path, fragment: Option<&str>, sources: &mut Sources) -> Re
     }
 }
 
-/// The picture as part of the page. Blank lines would end the HTML block in Markdown.
+/// Returns an SVG file as inline HTML, without blank lines, which would end the HTML block in Markdown.
 fn picture(file: &Path, caption: &str) -> Result<String> {
     let svg = fs::read_to_string(file).with_context(|| format!("no picture {}", file.display()))?;
-    // No colour can be read on light and on dark ground.
+    // No fixed colour is readable on both a light and a dark background.
     ensure!(
         !svg.split("<text")
             .skip(1)

@@ -1,4 +1,5 @@
-//! Looks at the finished book in a browser as narrow as a phone: nothing may stick out at the right, where nobody sees it.
+//! Opens the built book in a browser with the width of a phone, and checks that nothing overflows on the
+//! right.
 
 use std::fs;
 use std::path::Path;
@@ -6,14 +7,15 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// Width of a phone, in pixels of a style sheet.
+/// Width of a phone's screen, in CSS pixels.
 const WIDTH: u32 = 390;
 /// Names under which a browser may be installed.
 const BROWSERS: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
-/// It ends after so many milliseconds of its own clock, which stands still while a page loads.
+/// The browser's virtual time budget in milliseconds. Virtual time pauses while a page loads.
 const BUDGET_MS: u32 = 100_000;
 
-/// What sticks out of `pages` of the book in `out`, one line each; `None` if there is no browser to look.
+/// Returns one message for each element that overflows in `pages` of the book in `out`, or `None` if no
+/// browser is installed.
 pub fn check(out: &Path, pages: &[String]) -> Result<Option<Vec<String>>> {
     let Some(browser) = BROWSERS.into_iter().find(|name| is_installed(name)) else { return Ok(None) };
     let names: Vec<String> = pages.iter().map(|page| format!("{page:?}")).collect();
@@ -36,7 +38,7 @@ fn is_installed(program: &str) -> bool {
     std::env::split_paths(&path).any(|folder| folder.join(program).is_file())
 }
 
-/// The text that the page has written.
+/// Opens `page` in the browser, and returns the text that the page's script has written.
 fn look(browser: &str, page: &Path) -> Result<String> {
     let profile = tempfile::tempdir()?;
     let mut command = Command::new(browser);
@@ -49,7 +51,7 @@ fn look(browser: &str, page: &Path) -> Result<String> {
     ]);
     command.arg(format!("--virtual-time-budget={BUDGET_MS}"));
     command.arg(format!("--user-data-dir={}", profile.path().display()));
-    // It refuses to start as root with its jail, and what it looks at is ours.
+    // Chromium does not start as root with its sandbox enabled. It only opens the book's own pages here.
     if rustix::process::geteuid().is_root() {
         command.arg("--no-sandbox");
     }

@@ -1,14 +1,14 @@
-//! Reports in a page, such as a failure as a terminal shows it. Marked `report`, a block is no longer lines of 80 columns: each of its
-//! paragraphs is as wide as the screen, and hangs as on a terminal.
+//! Renders code blocks marked `report`, which quote terminal output such as a failure report. Instead of
+//! fixed 80-column lines, each paragraph wraps to the screen's width with a hanging indent, as on a terminal.
 
 use maud::{PreEscaped, html};
 
 const OPEN: &str = "```text,report\n";
 const CLOSE: &str = "\n```\n";
-/// What begins so far right goes on with the line before it.
+/// A line that is indented by at least this many columns continues the previous line.
 const HANGING: usize = 14;
 
-/// `text` with each report as paragraphs of HTML.
+/// Returns `text` with each report block converted to HTML paragraphs.
 pub fn unwrap(text: &str) -> String {
     let mut done = String::new();
     let mut rest = text;
@@ -26,7 +26,7 @@ pub fn unwrap(text: &str) -> String {
     done
 }
 
-/// The paragraphs of a report, and how far each hangs.
+/// Splits a report into paragraphs, each with the width of its hanging indent.
 fn paragraphs(report: &str) -> Vec<(usize, String)> {
     let mut paragraphs: Vec<(usize, String)> = Vec::new();
     for line in report.lines() {

@@ -1,4 +1,4 @@
-//! The rules that the checks know, read from their source: one section of the rules page for each.
+//! Generates the rules page from the checkers' source code, with one section for each rule.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-/// Where the rules stand.
+/// The source files that declare rules.
 pub const RULES: [&str; 4] = [
     "tests/raft/src/check/rules.rs",
     "tests/raft/src/sim/laws.rs",
@@ -14,7 +14,7 @@ pub const RULES: [&str; 4] = [
     "tests/cluster/src/sim/world/laws.rs",
 ];
 
-/// One section for each rule.
+/// Returns the Markdown of the rules page, with one section for each rule.
 pub fn sections(root: &Path) -> Result<String> {
     let mut sections = String::new();
     for path in RULES {
@@ -42,23 +42,23 @@ pub fn sections(root: &Path) -> Result<String> {
 /// A rule as its source declares it.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Rule {
-    /// Name, as in `R13`.
+    /// The rule's id, as in `R13`.
     pub id: String,
-    /// In a few words.
+    /// The rule's short title.
     pub title: String,
-    /// How hard it is.
+    /// The rule's strength: the name of a variant of `Strength`.
     pub strength: String,
-    /// Which kind of check finds it.
+    /// The layer of checks that detects a violation.
     pub layer: String,
-    /// Where it stands.
+    /// The sections of the book or the paper that state the rule.
     pub section: String,
-    /// What every correct peer keeps to.
+    /// The behaviour that the rule requires of every correct peer.
     pub promised: String,
-    /// What goes wrong without it.
+    /// The consequences of violating the rule.
     pub why: String,
 }
 
-/// All rules of a source, in order: the entries of its `rules! { .. }`.
+/// Parses the entries of the `rules! { .. }` block in `source`, in order.
 pub fn parse(source: &str) -> Result<Vec<Rule>> {
     let mut found = Vec::new();
     for item in syn::parse_file(source)?.items {
@@ -71,7 +71,8 @@ pub fn parse(source: &str) -> Result<Vec<Rule>> {
     Ok(found)
 }
 
-/// `NAME "id" Strength "layer" "section" "title" promised "..." why "..."`, as often as there are rules.
+/// Parses any number of entries of the form `NAME "id" Strength "layer" "section" "title" promised "..." why
+/// "..."`.
 fn parse_entries(input: syn::parse::ParseStream<'_>) -> syn::Result<Vec<Rule>> {
     let mut found = Vec::new();
     while !input.is_empty() {
@@ -87,7 +88,7 @@ fn parse_entries(input: syn::parse::ParseStream<'_>) -> syn::Result<Vec<Rule>> {
     Ok(found)
 }
 
-/// Sections of this book as links; those of the paper as they are.
+/// Turns references to sections of this book into links. References to the paper stay plain text.
 fn linked(sections: &str) -> String {
     let link = |section: &str| match section.split_once(".md") {
         Some((page, topic)) => format!("[{page}{topic}]({section})"),
@@ -96,7 +97,7 @@ fn linked(sections: &str) -> String {
     sections.split(", ").map(link).collect::<Vec<_>>().join(", ")
 }
 
-/// Starts with a capital and ends with a full stop, as a sentence does.
+/// Capitalizes `text` and ends it with a full stop.
 fn sentence(text: &str) -> String {
     let mut letters = text.trim_end_matches('.').chars();
     letters.next().map_or(String::new(), |first| format!("{}{}.", first.to_uppercase(), letters.as_str()))

@@ -1,4 +1,4 @@
-//! Tests of the builder: what counts as a link, as a definition, as broken.
+//! Tests of the book builder: parsing links, finding definitions, and detecting broken links.
 
 use std::fs;
 use std::path::Path;
@@ -41,7 +41,8 @@ fn a_make_target_is_a_definition() {
     assert_eq!(links::definition("all: docs\n\ndocs:\n\tcargo run\n", "docs"), Some(3));
 }
 
-/// A tree with one source file, whose only page holds `text`: what the page becomes, and the complaints.
+/// Preprocesses a page with `text` in a tree that has one source file. Returns the resulting page and the
+/// problems found.
 fn prepared(text: &str) -> (String, Vec<String>) {
     let root =
         std::env::temp_dir().join(format!("book-test-{}-{}", std::process::id(), links::links(text).len()));
@@ -110,7 +111,8 @@ fn rules_are_read_where_they_are_declared() {
     assert_eq!(told, [("R1", "Safety", "at most one"), ("L1", "Liveness", "p")]);
 }
 
-/// What a report says under *read* must explain the very rule, not how simulations work.
+/// The section that a failure report cites under *read* must explain the violated rule, and not simulations
+/// in general.
 #[test]
 fn every_rule_names_its_topic() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");

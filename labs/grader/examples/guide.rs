@@ -1,7 +1,9 @@
-//! Follows the instructor's guide from an empty folder, word by word: `make guide`.
+//! `make guide`: tests the instructor's guide by running its commands verbatim, starting from an empty
+//! folder.
 //!
-//! The commands are those of `docs/src/grading.md`, and of the files that `make init-course` writes. Each platform is a machine made by
-//! bubblewrap, which has the system's programs, the toolchain, and nothing else of this one: no build, no packages, no solutions.
+//! The commands come from `docs/src/grading.md` and from the files that `make init-course` writes. Each
+//! platform is simulated by a bubblewrap container, which has the system's programs and the toolchain, but no
+//! build results, downloaded packages or solutions.
 
 #![allow(clippy::disallowed_methods)]
 
@@ -14,12 +16,13 @@ use std::time::Instant;
 use anyhow::{Context, Result, bail, ensure};
 use yaml_rust2::{Yaml, YamlLoader};
 
-/// What the guide grades, and the platforms with it.
+/// The part that the guide and the platforms grade.
 const PART: &str = "2ab";
-/// What each machine has of this one.
+/// The host's system folders that each container can see.
 const SYSTEM: [&str; 6] = ["/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc"];
 
-/// Alice has solved 2aa and 2ab, but for this: her peers vote for a candidate whatever its log holds.
+/// The script that creates Alice's submission. She has solved 2aa and 2ab with one bug: her peers vote for a
+/// candidate without checking its log.
 const HAND_IN: &str = r#"
 make lab FROM=2ac OUT=../alice && mkdir hand-ins
 file=../alice/raft/src/log.rs
@@ -33,7 +36,7 @@ printf 'name;login\nAlice A;alice\nBob B;bob\nCarol C;carol\n' > roster.csv
 const CLASSROOM_50: &str = "export CLASSROOM=c ASSIGNMENT=a ASSIGNMENT_TYPE=individual OWNER=alice COMMIT_URL=u RELEASE_URL=u
 SUBMISSION_TAG=submit/2026-11-20T10-00-00Z-a1b2c3d GRADER=unused python3 /grader/autograder.py && cat result.json";
 
-/// A machine, with a disk that stays from one command to the next.
+/// A container that simulates one machine. Its disk persists between commands.
 struct Machine {
     disk: PathBuf,
     variables: BTreeMap<String, String>,
@@ -47,7 +50,7 @@ impl Machine {
             [("HOME", "/desk"), ("PATH", "/toolchain/bin:/usr/bin:/bin")]
                 .map(|(name, is)| (name.into(), is.into()))
                 .into();
-        // How this machine reaches packages.
+        // Pass on the environment variables that the host needs to download packages.
         let is_needed = |name: &str| name.starts_with("SSL_CERT") || name.to_lowercase().ends_with("_proxy");
         variables.extend(std::env::vars().filter(|(name, _)| is_needed(name)));
         Ok(Machine { disk, variables, has_network: true })
@@ -57,7 +60,7 @@ impl Machine {
         self.variables.insert(name.into(), value.into());
     }
 
-    /// Puts a file or a folder of another machine here.
+    /// Copies the file or folder `what` from the machine `from` to the path `to` on this machine.
     fn take(&self, from: &Machine, what: &str, to: &str) -> Result<()> {
         let to = self.disk.join(to);
         fs::create_dir_all(to.parent().context("it is on the disk")?)?;
@@ -68,7 +71,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Runs a script in a folder, and returns its status and what it has printed.
+    /// Runs a script in a folder, and returns its exit status and its output.
     fn run(&self, folder: &str, script: &str) -> Result<(i32, String)> {
         println!("$ {}", script.trim());
         let toolchain = Command::new("rustc").args(["--print", "sysroot"]).output()?.stdout;
@@ -89,7 +92,7 @@ impl Machine {
         Ok((output.status.code().unwrap_or(-1), String::from_utf8_lossy(&output.stdout).into_owned()))
     }
 
-    /// Runs a script that has to end with this status, and to print this.
+    /// Runs a script, and checks its exit status and that its output contains the expected text.
     fn expect(&self, folder: &str, script: &str, status: i32, told: &str) -> Result<()> {
         let (seen, printed) = self.run(folder, script)?;
         ensure!(
@@ -109,7 +112,8 @@ impl Machine {
     }
 }
 
-/// A platform grades Alice's work, which it takes from the instructor, and returns its result.
+/// A simulated platform: takes Alice's submission from the instructor's machine, grades it, and returns the
+/// result.
 type Platform = fn(Machine, &Machine) -> Result<String>;
 
 fn main() -> Result<()> {
@@ -147,7 +151,7 @@ fn follow_the_guide(instructor: &Machine) -> Result<String> {
     let guide = instructor.read("desk/tinykv/docs/src/grading.md")?;
     let mut blocks = guide.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let mut next = |folder: &str, status: i32, told: &str| {
-        // Who types them goes on when points are missing.
+        // A person who types these commands continues when one reports missing points.
         let block = format!("set +e; {}", blocks.next().context("the guide has lost a block")?);
         instructor.expect(folder, &block, status, told)
     };
@@ -171,7 +175,7 @@ fn follow_the_guide(instructor: &Machine) -> Result<String> {
     instructor.read("desk/tinykv/alice.json")
 }
 
-/// The steps of the workflow, in their order. What actions do is done here; the cache is empty.
+/// Runs the steps of the GitHub workflow in order. Its actions are emulated here, and the cache is empty.
 fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
     let workflow = instructor.yaml("desk/course/students/.github/workflows/grade.yml")?;
     for (name, value) in
@@ -218,7 +222,8 @@ fn gitlab(mut runner: Machine, instructor: &Machine) -> Result<String> {
     runner.read("builds/alice/result.json")
 }
 
-/// The image is built, and then started without a network. Gradescope's script runs in the same one: its `setup.sh` ends as the image does.
+/// Builds the Docker image and runs it without a network. Gradescope's script runs in the same container,
+/// because its `setup.sh` produces the same state as the image.
 fn docker(mut container: Machine, instructor: &Machine) -> Result<String> {
     let mut entry = String::new();
     for line in instructor.read("desk/course/grader/Dockerfile")?.lines() {

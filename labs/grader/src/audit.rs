@@ -67,7 +67,8 @@ pub fn audit_download(examiner: &mut Examiner, download: &Download, out: &Path, 
     Ok(u8::from(wrong > 0))
 }
 
-/// Chooses `percent` of the names, at least one. The random text `chance` decides which.
+/// Returns a random sample of `percent` percent of `names`, and at least one. The string `chance` seeds the
+/// choice.
 fn sample(mut names: Vec<String>, percent: u8, chance: &str) -> Vec<String> {
     let count = (names.len() * usize::from(percent.min(100))).div_ceil(100).max(1);
     names.sort_by_key(|name| *blake3::hash(format!("{chance} {name}").as_bytes()).as_bytes());

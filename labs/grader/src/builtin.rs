@@ -134,7 +134,7 @@ mod tests {
         let root = Builtin(&one).cached(cache.path()).unwrap();
         assert_eq!(root.metadata().unwrap().permissions().mode() & 0o077, 0);
         std::fs::write(root.join("build"), "").unwrap();
-        // This is what a grader does that has lost the race to unpack.
+        // Simulate a grader that has lost the race to unpack the course.
         Builtin(&one).install(cache.path(), &root).unwrap();
         assert!(Builtin(&one).cached(cache.path()).unwrap().join("build").exists());
         let root = Builtin(&other).cached(cache.path()).unwrap();

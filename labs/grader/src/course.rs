@@ -61,7 +61,7 @@ pub fn publish(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
     let part = part.map_or_else(|| graded_part(&grader), |part| Ok(part.to_owned()))?;
     let files = trees(root, &part, level)?;
     let repositories = (Repository::open(&students)?, Repository::open(&grader)?);
-    // The grader goes first, because it accepts older trees but not newer ones.
+    // Publish the grader's tree first, because a grader accepts older student trees but not newer ones.
     repositories.1.publish(&files.1)?;
     pack_for_gradescope(out)?;
     repositories.0.publish(&files.0)?;
@@ -78,7 +78,7 @@ pub fn publish(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
 /// Stamps a tree like the one in `folder`, which `make lab` wrote.
 fn restamp(root: &Path, level: Level, mark: &Mark, folder: &Path) -> Result<Files> {
     let stamper = level.stamper(root)?;
-    // Marks without a format do not say whether the tree is sealed.
+    // A `labs/stamped.toml` without a format version does not record whether solved parts are obfuscated.
     let has_seals = || anyhow::Ok(!labs::stamp::seal::parts(folder, stamper.course())?.is_empty());
     let is_sealed = mark.sealed || mark.format == 0 && has_seals()?;
     // A part that was added later must not count as solved.

@@ -29,11 +29,11 @@ const PART_TIME: Duration = Duration::from_secs(600);
 
 /// Grades submissions.
 pub struct Examiner {
-    /// The course.
+    /// The course manifest.
     pub course: Course,
     /// The choices in `course.toml`.
     pub config: CourseConfig,
-    /// The source of seeds.
+    /// The source of each submission's base seed.
     pub seeds: Seeds,
     /// The folder in which submissions are built.
     pub workshop: Workshop,

@@ -1,7 +1,10 @@
-//! The key of a course: a file that only those have who give grades.
+//! The course key: a secret file that only the grading staff has.
 //!
-//! With it, seeds are *hidden*: they follow from the key and from what was handed in. Nobody can tell them before, or write code for them; the same
-//! submission always meets the same ones. And results are *sealed*: whoever changes one without the key is found out.
+//! The key has two uses:
+//!
+//! - It makes seeds *hidden*. They are derived from the key and the submission, so students cannot predict
+//!   them or write code for them, and the same submission always gets the same seeds.
+//! - It *signs* results, so an audit detects any change that was made without the key.
 
 use std::fs::OpenOptions;
 use std::io::{Read as _, Write as _};
@@ -11,19 +14,19 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use blake3::Hasher;
 
-/// Shortest secret, in characters.
+/// Minimum length of the secret, in characters.
 const SECRET_MIN: usize = 32;
 
-/// Where the seeds of a grading come from.
+/// The source of the base seed for each submission.
 #[derive(Clone)]
 pub enum Seeds {
-    /// One base for everybody, which students may know.
+    /// All submissions use this base seed, which students may know.
     Open(u64),
-    /// Each submission has its own.
+    /// Each submission gets its own base seed, derived from the key.
     Hidden(Key),
 }
 
-/// The secret.
+/// The course's secret key, which derives hidden seeds and signs results.
 #[derive(Clone)]
 pub struct Key {
     seeds: [u8; 32],
@@ -31,20 +34,21 @@ pub struct Key {
 }
 
 impl Seeds {
-    /// The base from which all seeds of a submission derive. `source` names what was handed in.
+    /// Returns the base seed of the submission whose source digest is `source`.
     pub fn base(&self, source: &str) -> u64 {
         match self {
             Seeds::Open(base) => *base,
             Seeds::Hidden(key) => {
                 let hash = blake3::keyed_hash(&key.seeds, source.as_bytes());
                 let [a, b, c, d, ..] = *hash.as_bytes();
-                // Bases have 32 bits. The highest keeps them apart from 1, with which everybody trains.
+                // Base seeds have 32 bits. Setting the highest bit keeps them different from 1, the students'
+                // default.
                 u64::from(u32::from_le_bytes([a, b, c, d]) | 1 << 31)
             }
         }
     }
 
-    /// Seals what belongs together, if there is a key; else it is empty.
+    /// Returns the signature of `parts` taken together, or an empty string if there is no key.
     pub fn seal(&self, parts: &[&str]) -> String {
         let Seeds::Hidden(key) = self else { return String::new() };
         let mut hasher = Hasher::new_keyed(&key.seals);
@@ -56,10 +60,10 @@ impl Seeds {
 }
 
 impl Key {
-    /// The key whose secret is `text`.
+    /// Derives a key from the secret `text`.
     ///
     /// # Errors
-    /// A secret that could be guessed.
+    /// The secret is too short.
     pub fn new(text: &str) -> Result<Key> {
         let secret = text.trim();
         ensure!(
@@ -70,20 +74,21 @@ impl Key {
         Ok(Key { seeds: derive("seeds"), seals: derive("seals") })
     }
 
-    /// Reads a key.
+    /// Reads a key from `file`.
     ///
     /// # Errors
-    /// A file that is not there, or holds no key.
+    /// The file cannot be read, or does not contain a valid key.
     pub fn read(file: &Path) -> Result<Key> {
         let text = std::fs::read_to_string(file)
             .with_context(|| format!("cannot read {}: `grader key FILE` makes a key", file.display()))?;
         Key::new(&text).with_context(|| format!("{} holds no key", file.display()))
     }
 
-    /// Makes a new key, in a new file that nobody else can read.
+    /// Generates a key, and writes it to a new file that only its owner can read.
     ///
     /// # Errors
-    /// A file that exists already: results that were sealed with its key could not be audited any more.
+    /// The file already exists. Overwriting it would make it impossible to audit the results that its key has
+    /// signed.
     pub fn make(file: &Path) -> Result<()> {
         let secret = format!("{}\n", random().context("no random numbers")?);
         OpenOptions::new()
@@ -96,10 +101,10 @@ impl Key {
     }
 }
 
-/// 64 hexadecimal digits that nobody can guess.
+/// Returns 64 cryptographically random hexadecimal digits.
 ///
 /// # Errors
-/// A system that has none.
+/// The operating system's random number generator is not available.
 pub fn random() -> std::io::Result<String> {
     let mut bytes = [0; 32];
     std::fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;

@@ -62,17 +62,18 @@ pub mod workshop;
 #[doc(hidden)]
 pub use compat::{rules, scan};
 
-/// Why a submission is not graded.
+/// A reason for rejecting a submission.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Objection {
-    /// File, with the line behind a colon if one is meant; empty if the whole submission is.
+    /// The location as `file` or `file:line`; empty if the problem concerns the whole submission.
     pub at: String,
-    /// What is wrong with it, and what to do.
+    /// The problem, and how to fix it.
     pub why: String,
 }
 
 impl Objection {
-    /// An objection to a place. Whoever names files may name them so that a terminal obeys: here they only look strange.
+    /// Creates a rejection reason for the location `at`. Control characters are neutralized, because students
+    /// choose the file names and could put terminal escape sequences into them.
     pub fn new(at: impl Into<String>, why: impl Into<String>) -> Objection {
         let at = at.into().chars().map(|c| if c.is_control() { '�' } else { c }).collect();
         Objection { at, why: why.into() }

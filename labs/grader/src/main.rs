@@ -1,4 +1,4 @@
-//! `grader`: what instructors grade with.
+//! The `grader` command, with which instructors grade submissions.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -36,11 +36,11 @@ enum Command {
         how: How,
         /// A folder, or a zip or tar archive.
         submission: PathBuf,
-        /// Write the result as JSON.
+        /// Write the result to this file as JSON.
         #[arg(long, value_name = "FILE")]
         json: Option<PathBuf>,
-        /// Write the result as somebody else reads it; may repeat. FORMAT: gradescope, classroom50, summary, annotations or junit. FILE may
-        /// be - for standard output.
+        /// Also write the result in another format; may be repeated. FORMAT is gradescope, classroom50,
+        /// summary, annotations or junit. FILE may be - for standard output.
         #[arg(long, value_name = "FORMAT=FILE")]
         format: Vec<Output>,
         /// Stop after this many seconds in total. Tests that have not run by then earn no points.
@@ -86,21 +86,22 @@ enum Command {
         #[arg(long, value_name = "PERCENT", default_value_t = 5, value_parser = clap::value_parser!(u8).range(..=100))]
         sample: u8,
     },
-    /// Write a result, also one of `make project2b JSON=file`, as somebody else reads it.
+    /// Convert a JSON result, from the grader or from `make project2b JSON=file`, to other formats.
     Convert {
-        /// The result.
+        /// The JSON result to convert.
         result: PathBuf,
-        /// What to write, as for `grade --format`.
+        /// The formats and files to write, as for `grade --format`.
         #[arg(required = true, value_name = "FORMAT=FILE")]
         outputs: Vec<Output>,
     },
-    /// Say which function is to blame for a failing test: with ours in its place, it passes. Status 0: it is named; 1: it is none of them.
+    /// Find the student's functions that make a test fail, by replacing them with the reference solution.
+    /// Status 0: they were found; 1: the test fails even with the reference functions.
     Why {
-        /// The result, as JSON.
+        /// The submission's JSON result.
         result: PathBuf,
-        /// The submission.
+        /// The submission: a folder, or a zip or tar archive.
         submission: PathBuf,
-        /// Which test; by default the first that has failed.
+        /// The test to investigate. The default is the first failed test.
         #[arg(long, value_name = "NAME")]
         test: Option<String>,
         #[command(flatten)]
@@ -109,14 +110,14 @@ enum Command {
         #[arg(long)]
         no_jail: bool,
     },
-    /// Write the files with which a course begins: what students get, and what grades, for each platform.
+    /// Create a course folder with the student tree and the autograder files for each platform.
     InitCourse {
-        /// A new folder.
+        /// The folder to create.
         out: PathBuf,
-        /// What is graded first.
+        /// The part that the platforms grade first.
         #[arg(long, value_name = "PART", default_value = "course")]
         part: String,
-        /// How much students are given.
+        /// The level of the student tree, which determines how much code students are given.
         #[arg(long, value_enum, default_value_t = Level::Guided)]
         level: Level,
         #[command(flatten)]
@@ -125,7 +126,7 @@ enum Command {
     /// Commit the current state of the course to a folder of `init-course`, or to a student tree, and push
     /// it.
     Publish {
-        /// The folder.
+        /// The course folder or student tree to update.
         out: PathBuf,
         /// The part that the platforms grade from now on. By default it does not change.
         #[arg(long, value_name = "PART")]
@@ -135,14 +136,15 @@ enum Command {
     },
     /// Write a copy of the built-in course, with its solutions, which you can edit and pass as --course.
     ExportCourse {
-        /// A new folder.
+        /// The folder to create.
         out: PathBuf,
     },
-    /// Check that this kernel has Landlock, which real grades need. Status 0: it has; 3: it has not.
+    /// Check that this kernel supports Landlock, which the sandbox needs for official grades. Status 0: it
+    /// does; 3: it does not.
     Jail,
-    /// Make a key for --key, in a new file.
+    /// Generate a secret key for --key, and write it to a new file.
     Key {
-        /// The file.
+        /// The key file to create.
         file: PathBuf,
     },
 }
@@ -172,17 +174,18 @@ impl Input {
 
 #[derive(Args)]
 struct How {
-    /// What to grade, such as `2b` or `course`.
+    /// The part or group of parts to grade, such as `2b` or `course`.
     target: String,
     #[command(flatten)]
     course: CourseFlag,
-    /// All seeds derive from this one.
+    /// The base seed, from which all other seeds are derived.
     #[arg(long, value_name = "N", default_value_t = 1)]
     base: u64,
-    /// The course's key: each submission gets seeds of its own that nobody can tell before, and results are sealed.
+    /// The course's key file. With it, each submission gets its own unpredictable seeds, and results are
+    /// signed.
     #[arg(long, value_name = "FILE", conflicts_with = "base")]
     key: Option<PathBuf>,
-    /// Processes at a time; by default as many as there are processors.
+    /// Maximum number of concurrent test processes. The default is the number of CPUs.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
     /// Do not use Landlock, so student code can read files. Use this only on a machine that holds nothing
@@ -232,7 +235,8 @@ fn read(file: &Path) -> Result<String> {
     std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
 }
 
-/// Text that others have written is read here, and may go deep; more than that is refused.
+/// Stack size of the grader's thread. Parsing deeply nested student code needs a large stack; code that is
+/// nested deeper still is rejected.
 const STACK_BYTES: usize = 1 << 30;
 
 fn main() -> ExitCode {

@@ -61,7 +61,7 @@ pub fn grade_download(
     let (graded, rate) = progress.rate();
     drop(progress);
     let pairs = &mut ledger.targets.entry(target.clone()).or_default().similar;
-    // Pairs from earlier downloads stay, because this run cannot compare them again.
+    // Keep the similar pairs from earlier downloads, because this run cannot compare those submissions again.
     pairs
         .retain(|pair| !pair.names.iter().any(|name| download.with_code().any(|(new, _)| new.name == *name)));
     pairs.extend(compare(examiner, &book, download, &target)?);
@@ -123,7 +123,8 @@ fn compare(examiner: &Examiner, book: &Gradebook, download: &Download, target: &
             written.push((submission.name.clone(), similar::prints(&files)));
         }
     }
-    // Students can decode sealed parts, and solutions are passed around.
+    // Also compare with the reference solution: students can decode obfuscated parts, and solutions get
+    // shared.
     for part in examiner.course.target(examiner.target())?.1 {
         let ours = examiner.workshop.solutions().get(&part.id);
         written.extend(ours.map(|ours| (format!("our solution of {}", part.id), similar::prints(ours))));

@@ -1,4 +1,4 @@
-//! Grades one submission, and tells its student.
+//! Grades one submission, and prints the report for the student.
 
 use std::path::Path;
 use std::sync::Mutex;
@@ -14,12 +14,14 @@ use crate::examiner::{Examiner, SUBMISSION};
 use crate::formats::annotations::Unheard;
 use crate::formats::{Output, put};
 
-/// Grades a submission, and writes its result as JSON and in other formats. From the first moment on, these files hold what is known so far:
-/// some of their readers have little patience. Status 0: full points; 1: points missing; 2: it does not compile, or something in it does not
-/// belong; 3: a check has run into a bug of its own.
+/// Grades a submission, and writes its result as JSON and in the other requested formats. The files hold the
+/// partial result from the start, because a grading platform may kill the grader at its time limit.
+///
+/// Returns the exit status: 0 for full points, 1 if points are missing, 2 if the submission does not compile
+/// or is rejected, and 3 for a bug in a checker.
 ///
 /// # Errors
-/// The grader's own: there is no verdict then, and no file that could pass for one.
+/// The grader itself has failed. No file that could be mistaken for a final result is left behind.
 pub fn grade(
     examiner: &mut Examiner,
     submission: &Path,
@@ -53,7 +55,7 @@ fn tell(examiner: &Examiner, graded: &Graded) {
     say(scorecard::total(graded));
 }
 
-/// Shows the scorecard, and keeps the files up to date.
+/// An observer that prints the scorecard and keeps the result files up to date.
 struct Note<'a> {
     examiner: &'a Examiner,
     card: Scorecard,
@@ -68,7 +70,7 @@ impl Note<'_> {
         if let Some(file) = self.json {
             put(file, &json)?;
         }
-        // What was printed cannot be corrected.
+        // Standard output cannot be overwritten, so it gets only the final result.
         let outputs = self.outputs.iter().filter(|output| is_last || !output.is_printed());
         outputs.into_iter().try_for_each(|output| output.write(&json))
     }
@@ -83,7 +85,7 @@ impl Note<'_> {
         let files =
             self.outputs.iter().filter(|output| !output.is_printed()).map(|output| output.file.as_path());
         for file in self.json.into_iter().chain(files).filter(|file| file.is_file()) {
-            // Whoever finds a partial result there reads in it that it is one.
+            // If the file cannot be removed, its contents still say that the result is partial.
             let _ = std::fs::remove_file(file);
         }
     }
@@ -105,7 +107,7 @@ impl Watch for Note<'_> {
     fn done(&self, result: &TestResult) {
         self.card.done(result);
         self.done.lock().unwrap_or_else(|e| e.into_inner()).push(result.clone());
-        // If it cannot be written now, the last one says so.
+        // Ignore write errors here. The final write reports them.
         let _ = self.write_partial();
     }
 }

@@ -1,4 +1,4 @@
-//! What a course begins with, from the folder that `make init-course` writes.
+//! Tests of the course folder that `make init-course` writes.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
@@ -31,7 +31,7 @@ fn a_course_begins_with_all_that_its_platforms_need() {
     let workflow = fs::read_to_string(out.join("students/.github/workflows/grade.yml")).unwrap();
     assert!(workflow.contains("PART: ${{ vars.PART || '2aa' }}"), "{workflow}");
 
-    // Gradescope looks for these two at the top, and starts them.
+    // Gradescope expects these two scripts at the top of the archive, and executes them.
     let mut archive = zip::ZipArchive::new(File::open(out.join("gradescope.zip")).unwrap()).unwrap();
     for script in ["setup.sh", "run_autograder", "grade.sh", "warm.sh"] {
         let mut entry = archive.by_name(script).unwrap();
@@ -66,7 +66,7 @@ fn what_grades_the_open_level_takes_the_files_that_are_the_students_there() {
     }
 }
 
-/// Every function that students write says that it is open, or does nothing.
+/// Asserts that every function that students write has a `todo!` or a placeholder body.
 fn nothing_is_solved(tree: &Path) {
     let (course, crates) = (Course::load(tree).unwrap(), Crates::find(tree).unwrap());
     for part in &course.parts {

@@ -1,6 +1,7 @@
-//! A result in the words of others: as they were read before they were committed, and by the rules of those who read them.
+//! Tests the result formats against golden files and against the rules of the platforms that read them.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p grader --test formats` writes `tests/golden` anew; read the difference before it is committed.
+//! `UPDATE_GOLDEN=1 cargo test -p grader --test formats` rewrites `tests/golden`. Review the diff before you
+//! commit it.
 
 #![allow(clippy::unwrap_used)]
 
@@ -18,7 +19,7 @@ fn result() -> Value {
     serde_json::from_str(&std::fs::read_to_string(golden("result.json")).unwrap()).unwrap()
 }
 
-/// One that does not compile.
+/// Returns the result of a submission that does not compile.
 fn broken() -> Value {
     let error = json!({ "at": "raft/src/log.rs:7", "message": "no, really: 100%, no", "rendered": "error: no\n --> <b>\n" });
     let mut result = result();
@@ -28,7 +29,7 @@ fn broken() -> Value {
     result
 }
 
-/// What Classroom 50's runner says to whoever grades.
+/// Returns the environment variable `name` as the Classroom 50 runner sets it for an autograder.
 fn environment(name: &str) -> Option<String> {
     let values = [
         ("CLASSROOM", "databases"),
@@ -58,7 +59,7 @@ fn every_format_is_as_it_was() {
     }
 }
 
-/// What holds for all of them.
+/// No format may contain terminal escapes or bidirectional control characters.
 #[test]
 fn nothing_can_steer_a_terminal_or_turn_text_around() {
     for format in Format::value_variants() {
@@ -92,7 +93,8 @@ fn holds(schema: &Value, value: &Value) {
     assert_eq!(told.collect::<Vec<_>>(), Vec::<String>::new());
 }
 
-/// The fields that Gradescope's specification of autograders names, with what may be in them. Others it would not show.
+/// The result uses only the fields and values in Gradescope's autograder specification. Gradescope would not
+/// show others.
 #[test]
 fn gradescope_knows_every_field() {
     let format = json!({ "enum": ["text", "html", "simple_format", "md", "ansi"] });
@@ -122,7 +124,7 @@ fn gradescope_knows_every_field() {
     for result in [result(), broken()] {
         let value: Value = serde_json::from_str(&render(Format::Gradescope, &result)).unwrap();
         holds(&schema, &value);
-        // Student text would be obeyed in any other.
+        // Any other output format would interpret markup in text from students.
         assert!(
             ["output_format", "test_output_format", "test_name_format"]
                 .iter()
@@ -133,7 +135,7 @@ fn gradescope_knows_every_field() {
     }
 }
 
-/// What Classroom 50's runner refuses a result for: each of these is a check of it.
+/// Each assertion mirrors a check with which the Classroom 50 runner rejects a result.
 #[test]
 fn classroom50_accepts_it() {
     for result in [result(), broken()] {
@@ -159,7 +161,8 @@ fn classroom50_accepts_it() {
     assert!(lost.to_string().contains("SUBMISSION_TAG"), "{lost}");
 }
 
-/// GitHub's runner obeys a line that begins with `::`, with or without space before it, and whatever follows `##[` in any other.
+/// GitHub's runner executes a line that starts with `::`, even after white space, and anything after `##[` in
+/// any line.
 #[test]
 fn every_remark_is_one_command_of_ours() {
     let mut many = result();
@@ -192,7 +195,7 @@ fn a_summary_has_no_markup_but_ours_and_fits() {
             .iter()
             .any(|ours| tag.starts_with(ours))
     };
-    // In a line of code, nothing is markup.
+    // Markup has no effect in a line of preformatted text, so skip those lines.
     let outside = page.lines().filter(|line| !line.starts_with('|')).collect::<Vec<_>>().join("\n");
     assert!(outside.split('<').skip(1).all(is_ours), "{outside}");
     for row in page.lines().filter(|line| line.starts_with("| ") && line.contains("::")) {

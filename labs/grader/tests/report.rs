@@ -1,4 +1,4 @@
-//! The page about everybody.
+//! Tests of the class page.
 
 #![allow(clippy::unwrap_used)]
 
@@ -80,7 +80,7 @@ fn the_page_has_everybody_and_no_markup_of_theirs() {
     for told in ["carol", "dan", "the disk is full", "raft/src/log.rs:5-44", "71 %", "one leader per term"] {
         assert!(page.contains(told), "{told} is missing");
     }
-    // Every cell that failed leads to its cause.
+    // The cell of every failed test links to the cause of the failure.
     let targets = page.match_indices("href=\"#").map(|(at, _)| page[at + 7..].split('"').next().unwrap());
     for target in targets {
         assert!(page.contains(&format!("id=\"{target}\"")), "nothing is called {target}");

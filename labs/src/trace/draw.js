@@ -8,7 +8,7 @@ const CELL = 16;
 /** Maximum number of log entries drawn in a lane. The state table shows more. */
 const CELLS_MAX = 5;
 /**
- * An arrow that spans more rows than this is drawn only at its ends unless it is selected, to avoid clutter.
+ * An arrow taller than this many pixels is drawn only at its ends unless it is selected, to avoid clutter.
  */
 const FALL_MAX = 170;
 

@@ -1,17 +1,17 @@
-//! The hostile worker, and a course around it.
+//! Test fixtures: a misbehaving worker, and a course that consists of its tests.
 
 use std::path::PathBuf;
 
 use labs::manifest::{Course, Part};
 
-/// The worker that misbehaves: `examples/hostile.rs`.
+/// Returns the path of the misbehaving worker, which is built from `examples/hostile.rs`.
 pub fn hostile() -> PathBuf {
     let tests = std::env::current_exe().expect("a test has a path");
     let profile = tests.parent().and_then(|deps| deps.parent()).expect("tests lie in target/debug/deps");
     profile.join("examples/hostile")
 }
 
-/// A course of one part, `t`, whose tests are the hostile worker's.
+/// Returns a course with one part, `t`, whose tests are those of the misbehaving worker.
 pub fn course() -> Course {
     let part: Part = toml::from_str(
         "id = 't'\ntitle = 'attacks'\nhandout = 't.md'\npoints = 170\norder = 1\n\

@@ -1,4 +1,4 @@
-//! Texts point to what exists: pages, headings, files, functions, sections of handouts.
+//! Checks that the pages, headings, files and functions that the documentation refers to exist.
 
 use std::path::{Component, Path};
 
@@ -6,7 +6,7 @@ use crate::exceptions::is_excepted;
 use crate::links;
 use crate::tree::{File, Tree, complain};
 
-/// Where the handouts stand.
+/// The folder that contains the chapters.
 pub const HANDOUTS: &str = "docs/src";
 
 #[test]
@@ -27,7 +27,7 @@ fn broken(tree: &Tree, file: &File, link: &links::Link) -> Option<String> {
         return (!exists).then(|| format!("there is no {target}"));
     };
     let fragment = fragment?;
-    // The sections of the rules page are written when the book is built, which checks them.
+    // The sections of the rules page are generated when the book is built, and the book builder checks them.
     let found = if target.ends_with("/rules.md") {
         true
     } else if target.ends_with(".md") {
@@ -74,7 +74,8 @@ fn names_sections(path: &str) -> bool {
     suites.iter().any(|dir| path.starts_with(dir)) && path.ends_with(".rs") || path.starts_with("labs/parts/")
 }
 
-/// Every `page.md#section` in the strings of a source, alone or in a list such as `"§5.2, page.md#section"`: line, page, section.
+/// Returns the line, page and section of every `page.md#section` in the strings of a source file. A reference
+/// may be part of a list, such as `"§5.2, page.md#section"`.
 fn sections(text: &str) -> Vec<(usize, &str, &str)> {
     let mut found = Vec::new();
     for (number, line) in text.lines().enumerate() {
@@ -89,7 +90,8 @@ fn sections(text: &str) -> Vec<(usize, &str, &str)> {
     found
 }
 
-/// Ids of the headings of `markdown`, as mdBook makes them (without the numbers it appends to repeated ones).
+/// Returns the ids that mdBook gives to the headings of `markdown`, without the numbers that it appends to
+/// duplicates.
 fn headings(markdown: &str) -> Vec<String> {
     let mut fenced = false;
     let mut ids = Vec::new();
@@ -106,7 +108,7 @@ fn headings(markdown: &str) -> Vec<String> {
     ids
 }
 
-/// Id of a heading with this text.
+/// Returns the id of a heading with this text.
 pub fn slug(text: &str) -> String {
     let keep = |c: char| match c {
         c if c.is_alphanumeric() || c == '_' || c == '-' => Some(c),

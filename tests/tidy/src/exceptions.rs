@@ -1,6 +1,6 @@
-//! Deliberate exceptions: from which test, which file, and why.
+//! The files that are deliberately exempt from a check, with the reason for each.
 
-/// Name of the test's subject, file, reason.
+/// The exemptions, each with the name of the check, the file and the reason.
 pub const ALL: &[(&str, &str, &str)] = &[
     (
         "cycles",
@@ -10,7 +10,7 @@ pub const ALL: &[(&str, &str, &str)] = &[
     ("cycles", "raft/tests/env/safety.rs", "it takes only the `Result` alias from its parent"),
 ];
 
-/// Whether `path` is excepted from the test of `what`.
+/// Returns whether `path` is exempt from the check named `what`.
 pub fn is_excepted(what: &str, path: &str) -> bool {
     ALL.iter().any(|(from, file, _)| *from == what && *file == path)
 }

@@ -1,8 +1,8 @@
-//! What students write is nowhere called given.
+//! Checks that no documentation describes a function as given if students have to write it.
 
 use crate::tree::{File, Tree, complain};
 
-/// Where students read what is theirs and what is not.
+/// The folders whose documentation tells students which code is given and which they write.
 const READ: [&str; 4] = ["docs/src/", "labs/overlay/", "raft/src/", "kv/src/"];
 
 #[test]
@@ -21,14 +21,15 @@ fn no_hole_is_called_given() {
     }));
 }
 
-/// Paths of the functions that a part leaves to students.
+/// Returns the paths of the functions that students write, from a part's manifest.
 fn holes(manifest: &str) -> Vec<String> {
     let manifest: toml::Table = manifest.parse().expect("a manifest is TOML");
     let holes = manifest.get("hole").and_then(toml::Value::as_array).into_iter().flatten();
     holes.filter_map(|hole| hole.get("path")?.as_str().map(str::to_owned)).collect()
 }
 
-/// What a file says to people: a page as it is, of a source its doc comments. A blank line ends a paragraph.
+/// Returns the prose of a file: all of a Markdown page, or the doc comments of a source file. A blank line
+/// ends a paragraph.
 fn prose(file: &File) -> String {
     if !file.path.ends_with(".rs") {
         return file.text.clone();
@@ -40,7 +41,7 @@ fn prose(file: &File) -> String {
     file.text.lines().map(doc).collect::<Vec<_>>().join("\n")
 }
 
-/// The sentences that call something given.
+/// Returns the sentences that describe something as given.
 fn sentences(prose: &str) -> Vec<String> {
     let paragraphs = prose.split("\n\n").map(|lines| lines.split_whitespace().collect::<Vec<_>>().join(" "));
     let sentences = paragraphs.flat_map(|text| text.split(". ").map(str::to_owned).collect::<Vec<_>>());
@@ -51,12 +52,12 @@ fn sentences(prose: &str) -> Vec<String> {
     sentences.filter(is_given).collect()
 }
 
-/// The code spans of a sentence.
+/// Returns the code spans in `sentence`.
 fn spans(sentence: &str) -> impl Iterator<Item = &str> {
     sentence.split('`').skip(1).step_by(2)
 }
 
-/// May `span` mean the function at the path `hole`, or the type that it belongs to?
+/// Returns whether `span` may refer to the function at the path `hole`, or to the type that it belongs to.
 fn means(span: &str, hole: &str) -> bool {
     let span = span.split('(').next().unwrap_or(span);
     let mut path = hole.rsplit("::");

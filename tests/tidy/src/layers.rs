@@ -9,7 +9,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("kv/runtime", &[]),
     // Needs `runtime` only to re-export the modules that earlier releases had here.
     ("proto/rpc", &["proto", "runtime"]),
-    // Opens functions of student trees that are sealed.
+    // The macro that decodes obfuscated functions in student trees.
     ("labs/sealed", &[]),
     ("labs/progress", &[]),
     ("raft", &["proto", "sealed-body"]),
@@ -22,23 +22,23 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("scheduler", &["proto", "sealed-body"]),
     ("scheduler/server", &["proto", "rpc", "runtime", "scheduler", "cli"]),
     ("tests/verdict", &[]),
-    // Knows neither the Raft core nor the store: what their suites have in common.
+    // The code that both test suites share. It depends on neither the Raft core nor the store.
     ("tests/harness", &["verdict"]),
     ("tests/raft", &["proto", "raft", "verdict", "harness"]),
     ("tests/cluster", &["proto", "raft", "kv", "scheduler", "verdict", "harness", "raft-tests"]),
     ("tests/releases", &[]),
     ("tests/tidy", &[]),
-    // Sees processes from outside.
+    // Tests the servers from outside, as separate processes.
     ("tests/limits", &["proto", "rpc", "runtime", "kv", "client", "launcher", "tools", "progress", "cli"]),
-    // Reads source text and runs programs: shares the records with the workers, and nothing else.
+    // Reads source text and runs programs. It shares only the result records with the workers.
     ("labs", &["verdict"]),
     ("labs/grader", &["labs", "progress", "cli"]),
     ("labs/staff", &["labs", "verdict", "progress"]),
-    // The table of a part's functions is the stamper's.
+    // Uses the stamper's code to generate the table of each part's functions.
     ("docs/builder", &["labs"]),
 ];
 
-/// Names by which packages of the workspace depend on each other.
+/// The names under which the workspace's packages appear in each other's dependencies.
 const INTERNAL: &[&str] = &[
     "proto",
     "rpc",

@@ -1,13 +1,14 @@
-//! No test without a sentence: whatever a graded test demands, students can read.
+//! Checks that every requirement of a graded test is documented where students can read it.
 //!
-//! `labs/promises/<part>.toml` has one line for each test of the part, with an exact quotation; white space does not count:
+//! `labs/promises/<part>.toml` has one line for each test of the part. The line quotes the sentence that
+//! states the requirement, exactly except for white space:
 //!
 //! ```toml
 //! majority_wins = "A candidate wins with a majority of the voters"      # in the section that the test names
 //! idle = { at = "raft::raw_node::RawNode::has_ready", says = "…" }      # in the doc comment of that item
 //! ```
 //!
-//! Hints are no promises: whoever does not open them must know what is demanded all the same.
+//! A hint cannot be quoted, because a student who does not open the hints must still know what is required.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use crate::docs::{HANDOUTS, slug};
 use crate::links;
 use crate::tree::{Tree, complain};
 
-/// Where the graded tests are listed.
+/// The folders that contain the lists of graded tests.
 const SUITES: [&str; 2] = ["tests/raft/src/suite/", "tests/cluster/src/suite/"];
 const PROMISES: &str = "labs/promises/";
 
@@ -24,7 +25,7 @@ const PROMISES: &str = "labs/promises/";
 struct Test<'a> {
     part: &'a str,
     name: &'a str,
-    /// As in `2a-election.md#votes`.
+    /// The section that explains the test, as in `2a-election.md#votes`.
     handout: &'a str,
 }
 
@@ -36,7 +37,7 @@ fn every_test_rests_on_a_sentence() {
     for test in suites.flat_map(|file| listed(&file.text)) {
         parts.entry(test.part).or_default().push(test);
     }
-    // What is soaked only is graded for nobody.
+    // Tests that belong to no part run only in soak tests, and are not graded.
     parts.retain(|part, _| tree.text(&format!("labs/parts/{part}.toml")).is_some());
     assert!(parts.len() >= 8, "found the tests of {} parts only", parts.len());
     complain(parts.iter().flat_map(|(part, tests)| complaints(&tree, part, tests)));
@@ -61,7 +62,7 @@ fn complaints(tree: &Tree, part: &str, tests: &[Test<'_>]) -> Vec<String> {
     found
 }
 
-/// Why the quotation for a test is none.
+/// Returns the reason why the quotation in `line` is invalid for `test`, or `None` if it is valid.
 fn unkept(tree: &Tree, test: &Test<'_>, line: &toml::Value) -> Option<String> {
     let (place, text, says) = match line {
         toml::Value::String(says) => {
@@ -86,7 +87,7 @@ fn unkept(tree: &Tree, test: &Test<'_>, line: &toml::Value) -> Option<String> {
     })
 }
 
-/// The tests of a suite: one a line, as in `exact(PART, "name", 2, SECTION, …)`.
+/// Parses the tests in a suite's source, one per line, as in `exact(PART, "name", 2, SECTION, …)`.
 fn listed(source: &str) -> Vec<Test<'_>> {
     let constant = |line| str::strip_prefix(line, "const ")?.strip_suffix("\";")?.split_once(": &str = \"");
     let constants: BTreeMap<&str, &str> = source.lines().filter_map(constant).collect();
@@ -100,7 +101,7 @@ fn listed(source: &str) -> Vec<Test<'_>> {
     source.lines().filter_map(test).collect()
 }
 
-/// What stands in a section of a page, without its hints.
+/// Returns the text of one section of a page, without its hints.
 fn section_of(markdown: &str, section: &str) -> String {
     let (mut inside, mut hint) = (false, false);
     let mut text = String::new();
@@ -118,10 +119,10 @@ fn section_of(markdown: &str, section: &str) -> String {
     text
 }
 
-/// Doc comment of the item at a path such as `raft::election::Raft::campaign`.
+/// Returns the doc comment of the item at a path such as `raft::election::Raft::campaign`.
 fn doc_of(tree: &Tree, path: &str) -> Option<String> {
     let names: Vec<&str> = path.split("::").collect();
-    // The more names are modules, the fewer are left for the item.
+    // Try the longest module path first. The remaining segments name the item.
     let (source, item) = (1..names.len()).rev().find_map(|modules| {
         let file = format!("{}/src/{}", names[0], names[1..modules].join("/"));
         let file = [format!("{file}.rs"), format!("{file}/mod.rs")];
@@ -135,7 +136,7 @@ fn doc_of(tree: &Tree, path: &str) -> Option<String> {
     Some(doc.join("\n"))
 }
 
-/// The same words with one space between any two.
+/// Normalizes the white space in `text` to single spaces.
 fn plain(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }

@@ -1,10 +1,10 @@
-//! What graded code calls is built fast.
+//! Checks that the third-party crates that graded code calls are compiled with optimisation.
 
 use std::process::Command;
 
 use crate::tree::{Tree, complain};
 
-/// What students' code runs in.
+/// The packages of the worker programs, in which student code runs.
 const WORKERS: [&str; 2] = ["raft-tests", "cluster-tests"];
 
 #[test]
@@ -20,7 +20,8 @@ fn no_library_of_a_worker_is_left_unoptimised() {
         cargo.args(WORKERS.map(|worker| format!("--package={worker}"))).output().expect("cargo starts");
     assert!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
-    // Packages of the workspace are told with their folder, and have the profile's own level.
+    // Skip the workspace's packages, which are listed with their folder and use the profile's own
+    // optimisation level.
     let linked = listed.lines().filter(|line| !line.is_empty() && !line.contains(" (/"));
     let mut slow: Vec<&str> = linked
         .filter_map(|line| line.split(' ').next())

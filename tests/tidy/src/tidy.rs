@@ -1,5 +1,6 @@
-//! What clippy and rustfmt cannot say: sizes, heads, leftovers, layers, links, dead files. Each test lists everything it
-//! dislikes, and passes if the list is empty. Deliberate exceptions stand in [`exceptions`], each with its reason.
+//! Repository checks that clippy and rustfmt do not cover: file sizes, module doc comments, leftover notes,
+//! package layers, links and unused files. Each test lists all violations, and passes if there are none.
+//! [`exceptions`] lists the deliberate exemptions with their reasons.
 
 mod cycles;
 mod docs;
@@ -32,7 +33,7 @@ fn source_files_are_short() {
     complain(long);
 }
 
-/// Test scenarios and the graded suites may be as long as their list of cases.
+/// Returns whether `path` is a test scenario or a graded suite, whose length is not limited.
 fn is_test(path: &str) -> bool {
     let graded = [
         "tests/raft/src/suite/",
@@ -57,7 +58,7 @@ fn every_source_file_says_what_it_is() {
 
 #[test]
 fn nothing_is_left_over() {
-    // Put together here, so that this file does not find itself.
+    // The words are concatenated here, so that the check does not flag this file.
     let notes = [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("XX", "X")];
     let code = [concat!("db", "g!("), concat!("#[ig", "nore]")];
     let tree = Tree::read();

@@ -3,24 +3,24 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Directories that hold nothing written by hand.
+/// Directories that contain only generated or downloaded files.
 const SKIPPED: [&str; 3] = ["target", ".git", "node_modules"];
-/// Files that are text, and ours.
+/// The extensions of the text files that are checked.
 const EXTENSIONS: [&str; 9] = ["rs", "md", "toml", "proto", "txt", "svg", "css", "yml", "json"];
 
 /// One text file.
 pub struct File {
-    /// From the root of the repository, with `/`.
+    /// The path relative to the root of the repository, with `/` as the separator.
     pub path: String,
-    /// What it holds.
+    /// The file's contents.
     pub text: String,
 }
 
-/// All of them, ordered by path.
+/// All text files of the repository, sorted by path.
 pub struct Tree {
-    /// The repository.
+    /// The root folder of the repository.
     pub root: PathBuf,
-    /// Its text files.
+    /// The repository's text files.
     pub files: Vec<File>,
 }
 
@@ -38,17 +38,17 @@ impl Tree {
         Tree { root, files }
     }
 
-    /// The Rust sources.
+    /// Returns the Rust source files.
     pub fn rust(&self) -> impl Iterator<Item = &File> {
         self.files.iter().filter(|file| file.path.ends_with(".rs"))
     }
 
-    /// The Markdown texts.
+    /// Returns the Markdown files.
     pub fn markdown(&self) -> impl Iterator<Item = &File> {
         self.files.iter().filter(|file| file.path.ends_with(".md"))
     }
 
-    /// Every line, with its file and its number from 1.
+    /// Returns every line of every file, with its file and its line number, starting at 1.
     pub fn lines(&self) -> impl Iterator<Item = (&File, usize, &str)> {
         self.files.iter().flat_map(|file| {
             let lines = file.text.split('\n').enumerate();
@@ -56,7 +56,7 @@ impl Tree {
         })
     }
 
-    /// The text of the file at `path`, if it is one of them.
+    /// Returns the text of the file at `path`, or `None` if the tree has no such text file.
     pub fn text(&self, path: &str) -> Option<&str> {
         let found = self.files.iter().find(|file| file.path == path);
         found.map(|file| file.text.as_str())
@@ -83,7 +83,7 @@ fn collect(root: &Path, dir: &Path, files: &mut Vec<File>) {
     }
 }
 
-/// Fails with the whole list, if there is anything in it.
+/// Panics with the list of all `complaints`, unless there are none.
 pub fn complain(complaints: impl Iterator<Item = String>) {
     let complaints: Vec<String> = complaints.collect();
     assert!(complaints.is_empty(), "\n{}\n", complaints.join("\n"));

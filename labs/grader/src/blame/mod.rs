@@ -1,10 +1,11 @@
-//! Which function of a student is to blame for a failing test.
+//! Finds the student's functions that make a test fail.
 //!
-//! A part is often failed by a mistake in an earlier one. So the submission is built once more, with our body beside the student's in every function
-//! that students write (`swap`), and the test runs with some of them ours. What is to blame is a smallest set that has to be ours for the test to
-//! pass, found by bisection.
+//! A test often fails because of a bug in an earlier part. The submission is therefore rebuilt with both the
+//! student's body and the reference body in every function that students write (see `swap`), and the test
+//! runs with some functions switched to the reference. Bisection finds a minimal set of functions that must
+//! be switched for the test to pass.
 //!
-//! This needs the solutions, so it works in the course's own tree only.
+//! This needs the reference solution, so it works only in the course's own tree.
 
 mod swap;
 
@@ -21,14 +22,16 @@ use crate::examiner::Examiner;
 use crate::formats::result::Report;
 use swap::Swap;
 
-/// Our functions may not fit to what a student has changed around them. So often those are left out that do not compile.
+/// Maximum number of build attempts. Reference bodies may not compile with the student's other changes, so
+/// each attempt leaves out those that failed to compile in the previous one.
 const BUILDS: usize = 8;
 
-/// Says, by the solutions at `root`, which functions of a submission have to be ours for `test` to pass; if none is named, for the first that has failed. Status 0: some
-/// are named; 1: it fails with all of ours, too.
+/// Prints the functions of a submission that must be replaced with the reference solution at `root` for
+/// `test` to pass. The default is the first failed test. Returns status 0 if it found such functions, and 1
+/// if the test fails even with all reference functions.
 ///
 /// # Errors
-/// The grader's own, and a test that has not failed.
+/// The grader itself fails, or the test did not fail.
 pub fn why(
     root: &Path,
     examiner: &Examiner,
@@ -80,7 +83,7 @@ pub fn why(
     Ok(0)
 }
 
-/// Builds the suite of `part` around both bodies of each function.
+/// Builds the suite of `part` with both the student's body and the reference body in each function.
 fn build_both(
     root: &Path,
     tree: &Path,
@@ -102,10 +105,11 @@ fn build_both(
     bail!("our functions do not fit into this submission: too much was changed around them")
 }
 
-/// A smallest part of `all` that passes: without any one of it, it would not. `all` passes, and more never harms.
+/// Returns a minimal subset of `all` for which `passes` is true: removing any element makes it false. Assumes
+/// that `all` passes, and that every superset of a passing set passes.
 fn smallest(mut all: Vec<usize>, passes: &mut dyn FnMut(&[usize]) -> Result<bool>) -> Result<Vec<usize>> {
     let mut needed = Vec::new();
-    // At each turn, `needed` and `all` pass together.
+    // Invariant: the union of `needed` and `all` passes.
     while !all.is_empty() && !passes(&needed)? {
         let (mut fails, mut enough) = (0, all.len());
         while enough - fails > 1 {

@@ -1,4 +1,5 @@
-//! A submission with our body beside the student's in every function that students write.
+//! Rewrites a submission so that every function that students write contains both the student's body and the
+//! reference body, and can be switched between them at run time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -8,10 +9,11 @@ use labs::manifest::{Course, Part};
 use labs::stamp::edit::{self, Edit};
 use labs::syntax::Crates;
 
-/// Tells a worker which functions are ours.
+/// The environment variable that tells a worker which functions use the reference body.
 pub const VARIABLE: &str = "TINYKV_OURS";
 
-/// The module that asks for it. Functions are called often: so it looks once.
+/// Source of the generated module that reads the list of switched functions. It reads the environment only
+/// once, because the functions are called often.
 const MODULE: &str = r#"//! Which functions are the course's own in this process.
 
 /// Whether this one is.
@@ -22,18 +24,20 @@ pub(crate) fn is(function: usize) -> bool {
 }
 "#;
 
-/// What stands before each piece of ours, with its number.
+/// The comment that precedes each inserted piece of reference code, followed by the piece's number.
 const MARK: &str = "// ours: ";
 
-/// The functions that can be swapped, and how.
+/// The functions of a submission that can be switched to the reference solution, and the code to insert for
+/// them.
 pub struct Swap {
-    /// Their paths: a function's number is its place here.
+    /// The paths of the functions. A function's number is its index in this list.
     pub functions: Vec<String>,
-    /// By number: those of functions, then those of helpers that students do not get.
+    /// The reference code to insert, indexed by number: first the function bodies, then the helpers that
+    /// students do not get.
     pieces: Vec<Piece>,
-    /// Numbers of pieces that do not compile here.
+    /// Numbers of the pieces that do not compile in this submission.
     left_out: BTreeSet<usize>,
-    /// Files that are changed, as the student has them.
+    /// The student's original text of each file that is rewritten.
     files: BTreeMap<PathBuf, String>,
 }
 
@@ -42,17 +46,18 @@ struct Piece {
     edit: Edit,
 }
 
-/// The value of [`VARIABLE`] for these functions.
+/// Returns the value of [`VARIABLE`] that switches the functions with the numbers `ours` to the reference.
 pub fn list(ours: &[usize]) -> String {
     let most = ours.iter().max().map_or(0, |most| most + 1);
     (0..most).map(|n| if ours.contains(&n) { '1' } else { '0' }).collect()
 }
 
 impl Swap {
-    /// What can be swapped in the submission in `tree`: functions of `part` and of those before it, for those of the solutions at `root`.
+    /// Finds the functions of `part` and of earlier parts in the submission in `tree`, and pairs them with
+    /// the reference solution at `root`.
     ///
     /// # Errors
-    /// Files that cannot be read.
+    /// A file cannot be read.
     pub fn new(root: &Path, tree: &Path, course: &Course, part: &Part) -> Result<Swap> {
         let (ours, theirs) = (Crates::find(root)?, Crates::find(tree)?);
         let parts = || course.parts.iter().filter(|earlier| earlier.order <= part.order);
@@ -63,7 +68,7 @@ impl Swap {
             files: BTreeMap::new(),
         };
         for path in parts().flat_map(|part| &part.holes).map(|hole| &hole.path) {
-            // Whoever has moved a function away keeps it.
+            // A function that the student has moved elsewhere is not switched.
             let Some((file, range)) =
                 theirs.locate(path).ok().and_then(|place| Some((place.file, place.body?)))
             else {
@@ -77,7 +82,7 @@ impl Swap {
         }
         for path in parts().flat_map(|part| &part.drops).map(|gone| &gone.path) {
             let parent = path.rsplit_once("::").map_or("", |(parent, _)| parent);
-            // Beside a function of the same type or module.
+            // Insert the helper next to a function of the same type or module.
             let is_beside =
                 |other: &&String| other.rsplit_once("::").is_some_and(|(theirs, _)| theirs == parent);
             let Some(beside) = swap.functions.iter().find(is_beside) else { continue };
@@ -97,7 +102,7 @@ impl Swap {
         Ok(swap)
     }
 
-    /// Numbers of the functions for which ours fit.
+    /// Returns the numbers of the functions whose reference bodies have not been left out for compile errors.
     pub fn fitting(&self) -> Vec<usize> {
         (0..self.functions.len()).filter(|n| !self.left_out.contains(n)).collect()
     }
@@ -112,7 +117,7 @@ impl Swap {
         Ok(text)
     }
 
-    /// The changed files.
+    /// Returns the rewritten text of each changed file.
     fn texts(&self) -> Result<BTreeMap<PathBuf, String>> {
         let mut texts = BTreeMap::new();
         for (file, text) in &self.files {
@@ -132,10 +137,10 @@ impl Swap {
         Ok(texts)
     }
 
-    /// Writes both bodies into the tree.
+    /// Writes the files with both bodies of each function into `tree`.
     ///
     /// # Errors
-    /// A tree that cannot be written.
+    /// The tree cannot be written.
     pub fn write(&self, tree: &Path) -> Result<()> {
         for (file, text) in self.texts()? {
             let path = tree.join(&file);
@@ -144,7 +149,8 @@ impl Swap {
         Ok(())
     }
 
-    /// Leaves out what stands at these places, such as `raft/src/log.rs:12`. False if nothing of ours does.
+    /// Leaves out the reference code at the given source locations, such as `raft/src/log.rs:12`. Returns
+    /// `false` if none of the locations is in reference code.
     pub fn leave_out<'a>(&mut self, places: impl Iterator<Item = &'a str>) -> bool {
         let Ok(texts) = self.texts() else { return false };
         let before = self.left_out.len();

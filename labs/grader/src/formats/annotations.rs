@@ -1,4 +1,5 @@
-//! Remarks beside the code on GitHub: commands to its runner, a line each, which it obeys when they are printed.
+//! GitHub Actions annotations, which appear beside the code. Each is a one-line workflow command that the
+//! runner executes when it is printed.
 
 use std::cmp::Reverse;
 use std::io::Write as _;
@@ -7,10 +8,11 @@ use anyhow::{Context, Result};
 
 use super::result::{Report, Status, cut};
 
-/// GitHub shows so many errors of a step.
+/// Maximum number of error annotations that GitHub shows for one step.
 const MOST: usize = 10;
 
-/// The result as remarks, those that cost the most first. Their number is what GitHub shows; the last one tells of the others.
+/// Renders the result as annotations, with the failures that cost the most points first. If there are more
+/// than GitHub shows, the last annotation summarises the rest.
 pub fn render(report: &Report) -> String {
     let mut remarks = Vec::new();
     for error in &report.errors {
@@ -43,7 +45,7 @@ fn remark(properties: &[(&str, &str)], message: &str) -> String {
     format!("::error{space}{}::{}\n", given.join(","), data(&cut(message, 500)))
 }
 
-/// A line end would begin the next command.
+/// Escapes the text of a workflow command, in which a line break would start a new command.
 fn data(text: &str) -> String {
     text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A")
 }
@@ -52,15 +54,15 @@ fn property(text: &str) -> String {
     data(text).replace(':', "%3A").replace(',', "%2C")
 }
 
-/// As long as this is held, GitHub's runner obeys nothing that is printed: it would even if it stood in the middle of a report. Elsewhere it
-/// does nothing.
+/// A guard that disables GitHub's workflow commands while it is held. Otherwise the runner would execute
+/// commands that student code puts into a report. Outside GitHub Actions, the guard does nothing.
 pub struct Unheard(Option<String>);
 
 impl Unheard {
-    /// From now on.
+    /// Disables workflow commands until the returned guard is dropped.
     ///
     /// # Errors
-    /// A system without random numbers: whoever guesses the word that ends this could end it.
+    /// No random numbers are available. The token that enables commands again must be unguessable.
     pub fn begin() -> Result<Unheard> {
         if std::env::var_os("GITHUB_ACTIONS").is_none() {
             return Ok(Unheard(None));
@@ -80,6 +82,6 @@ impl Drop for Unheard {
 }
 
 fn say(command: &str) {
-    // Whoever closes standard output hears nothing anyway.
+    // If standard output is closed, the runner receives no commands anyway.
     let _ = writeln!(std::io::stdout(), "{command}");
 }

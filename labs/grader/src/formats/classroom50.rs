@@ -1,16 +1,17 @@
 //! `result.json` for Classroom 50, in its format `classroom50/result/v1`.
 //!
-//! It repeats who has handed in what: its runner tells that by the environment of an autograder, and compares.
+//! The file repeats the identity of the submission. The Classroom 50 runner passes it to the autograder in
+//! environment variables, and checks that the result matches.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::result::{Report, Status, Test};
 
-/// The result for Classroom 50.
+/// Renders the result for Classroom 50.
 ///
 /// # Errors
-/// An environment that was not made by its runner.
+/// The environment variables that the Classroom 50 runner sets are missing or invalid.
 pub fn render(report: &Report, environment: &dyn Fn(&str) -> Option<String>) -> Result<String> {
     let get = |names: &[&str]| {
         let value = names.iter().filter_map(|name| environment(name)).find(|value| !value.is_empty());
@@ -58,7 +59,7 @@ fn test(test: &Test, base: u64) -> Value {
     })
 }
 
-/// When something was handed in, which its tag says: `submit/2026-11-20T10-00-00Z-a1b2c3d`.
+/// Extracts the submission time from a tag such as `submit/2026-11-20T10-00-00Z-a1b2c3d`.
 fn time_of(tag: &str) -> Result<String> {
     let (date, time) = tag
         .strip_prefix("submit/")

@@ -1,13 +1,13 @@
 //! `results/results.json` for Gradescope.
 //!
-//! All texts are of its format `text`, which shows them as they are: `html`, `md` and `ansi` would obey them. Standard output stays hidden from
-//! students.
+//! All output uses Gradescope's `text` format, which is displayed literally. The formats `html`, `md` and
+//! `ansi` would interpret markup from student code. Standard output is hidden from students.
 
 use serde_json::{Value, json};
 
 use super::result::{Report, Status, Test};
 
-/// The result for Gradescope.
+/// Renders the result for Gradescope.
 pub fn render(report: &Report) -> String {
     let mut output = format!("{}: {}/{} points", report.target, report.points, report.max);
     if !report.errors.is_empty() {
@@ -19,7 +19,7 @@ pub fn render(report: &Report) -> String {
         output += &format!("\n\n{}", report.remarks());
     }
     let result = json!({
-        // It counts, whatever the tests add up to: without any, Gradescope would have no score.
+        // This score overrides the sum of the tests. Without it, a result without tests would have no score.
         "score": report.points,
         "output": output,
         "output_format": "text",

@@ -1,4 +1,4 @@
-//! JUnit's XML, which GitLab, Jenkins and most others read.
+//! The JUnit XML format, which GitLab, Jenkins and most other CI systems read.
 
 use maud::{Markup, PreEscaped, html};
 
@@ -7,8 +7,8 @@ use super::result::{Report, Status, Test};
 const HEAD: PreEscaped<&str> = PreEscaped("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
 const LINE_END: PreEscaped<&str> = PreEscaped("\n");
 
-/// The result as XML: a suite for each part. What broke a promise is a `failure`, what ended otherwise an `error`, and what is not
-/// written yet is `skipped`.
+/// Renders the result as XML, with one test suite for each part. A violated requirement is a `failure`, a
+/// crash is an `error`, and a test of unimplemented code is `skipped`.
 pub fn render(report: &Report) -> String {
     let mut suites = report.tests.chunk_by(|one, next| one.part() == next.part());
     let page = html! {

@@ -1,17 +1,17 @@
-//! A result in the words of those who want to know it.
+//! Converts a result to the formats of grading platforms and CI systems.
 //!
-//! All of them are derived from our own result (`docs/src/result.schema.json`), text in, text out:
+//! Each format is computed from the grader's JSON result (`docs/src/result.schema.json`):
 //!
-//! | format | who reads it |
+//! | format | used by |
 //! |---|---|
 //! | [`gradescope`] | Gradescope: `results/results.json` of an autograder |
 //! | [`classroom50`] | Classroom 50: `result.json` of an autograder |
 //! | [`summary`] | GitHub Actions: the page of a job, `$GITHUB_STEP_SUMMARY` |
-//! | [`annotations`] | GitHub Actions: remarks beside the code, when they are printed |
+//! | [`annotations`] | GitHub Actions: annotations beside the code, printed to standard output |
 //! | [`junit`] | GitLab, Jenkins and others: JUnit's XML |
 //!
-//! Much of a result was written by the student's code. [`result`] takes out of it whatever could steer a terminal; each format takes care
-//! of what has a meaning in its own.
+//! Much of a result is text from student code. [`result`] removes terminal control sequences from it, and
+//! each format escapes its own special characters.
 
 pub mod annotations;
 pub mod classroom50;
@@ -29,26 +29,27 @@ use clap::ValueEnum;
 
 use result::Report;
 
-/// The formats.
+/// An output format for results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// What Gradescope reads.
+    /// The `results.json` of a Gradescope autograder.
     Gradescope,
-    /// What Classroom 50 reads.
+    /// The `result.json` of a Classroom 50 autograder.
     Classroom50,
-    /// Markdown for the page of a job on GitHub.
+    /// Markdown for the job summary in GitHub Actions.
     Summary,
-    /// Remarks beside the code on GitHub.
+    /// Annotations beside the code in GitHub Actions.
     Annotations,
-    /// JUnit's XML.
+    /// JUnit XML, for GitLab, Jenkins and other CI systems.
     Junit,
 }
 
 impl Format {
-    /// Our own result, `json`, in this format. `environment` tells what whoever started the grader has to say.
+    /// Converts the grader's result `json` to this format. `environment` looks up the environment variables
+    /// that the platform has set.
     ///
     /// # Errors
-    /// A text that is no result of ours, or an environment that lacks what the format has to repeat.
+    /// `json` is not a valid result, or a variable that the format needs is missing.
     pub fn render(self, json: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<String> {
         let report = Report::read(json)?;
         Ok(match self {
@@ -61,12 +62,12 @@ impl Format {
     }
 }
 
-/// A result that is to be written: `gradescope=results.json`; a file called `-` is standard output.
+/// A requested output, such as `gradescope=results.json`. The file name `-` means standard output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Output {
-    /// In which format.
+    /// The format to write.
     pub format: Format,
-    /// Where to.
+    /// The file to write to.
     pub file: PathBuf,
 }
 
@@ -85,15 +86,15 @@ impl FromStr for Output {
 }
 
 impl Output {
-    /// Whether it goes to standard output.
+    /// Returns whether this output goes to standard output.
     pub fn is_printed(&self) -> bool {
         self.file == Path::new("-")
     }
 
-    /// Writes our own result, `json`, in this format.
+    /// Converts the grader's result `json` to this output's format, and writes it.
     ///
     /// # Errors
-    /// As for [`Format::render`], and a file that cannot be written.
+    /// [`Format::render`] fails, or the file cannot be written.
     pub fn write(&self, json: &str) -> Result<()> {
         let text = self.format.render(json, &|name| std::env::var(name).ok())?;
         if self.is_printed() {
@@ -103,13 +104,13 @@ impl Output {
     }
 }
 
-/// Writes a file in one step: whoever looks finds it whole, or as it was.
+/// Writes a file atomically, so that a reader sees either the old or the complete new contents.
 ///
 /// # Errors
-/// A file that cannot be written.
+/// The file cannot be written.
 pub fn put(file: &Path, text: &str) -> Result<()> {
     let unwritable = || format!("cannot write {}", file.display());
-    // A device stays what it is.
+    // Write to a device directly, because a rename would replace it.
     if file.exists() && !file.is_file() {
         return std::fs::write(file, text).with_context(unwritable);
     }

@@ -1,4 +1,5 @@
-//! Our own result, read again: of `docs/src/result.schema.json`, what others are told.
+//! Parses the grader's JSON result (`docs/src/result.schema.json`), keeping the fields that other formats
+//! need.
 
 use std::fmt::Write as _;
 
@@ -7,32 +8,32 @@ use labs::report::json;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Longest text of a result that is passed on, in characters; the result itself has the rest.
+/// Maximum length of a text in a converted result, in characters. The JSON result keeps the full text.
 const TEXT_MAX: usize = 4_000;
-/// Lines of a story that are passed on: the last ones.
+/// Number of lines from the end of an event log that a converted result includes.
 const STORY_MAX: usize = 30;
 
-/// A result.
+/// A parsed and sanitized result.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Report {
-    /// What was graded, as in `project2aa`.
+    /// The graded target, as in `project2aa`.
     pub target: String,
-    /// Points reached.
+    /// Points earned.
     pub points: u32,
-    /// Points that there are.
+    /// Maximum points.
     pub max: u32,
     /// Exit status of the grader.
     pub status: u8,
-    /// Did all tests run?
+    /// Whether all tests of the target ran.
     pub whole: bool,
-    /// All seeds derive from it.
+    /// The base seed, from which all other seeds were derived.
     pub base: u64,
-    /// Why nothing was run.
+    /// The compile errors or rejection reasons, if no test ran.
     #[serde(default)]
     pub errors: Vec<CompileError>,
-    /// The tests, in order.
+    /// The results of the tests, in test order.
     pub tests: Vec<Test>,
-    /// Points of each part that was run or is sealed. Empty if nothing was run.
+    /// The points of each part that was tested or is obfuscated. Empty if no test ran.
     #[serde(default)]
     pub parts: Vec<PartPoints>,
     /// The release that the student's tree was stamped from, if it is known.
@@ -65,90 +66,90 @@ pub struct Note {
     pub message: String,
 }
 
-/// What the compiler, or the grader, refused.
+/// A compile error, or a reason why the grader rejected the submission.
 #[derive(Clone, Debug, Deserialize)]
 pub struct CompileError {
-    /// File and line; empty if it has no place.
+    /// File and line; empty if the error has no source location.
     pub at: String,
-    /// First line.
+    /// The first line of the message.
     pub message: String,
-    /// All of it.
+    /// The complete message.
     pub rendered: String,
 }
 
-/// One test.
+/// The result of one test.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Test {
     /// Part and name, as in `2aa::one_vote_per_term`.
     pub name: String,
-    /// What it shows.
+    /// The test's description.
     pub about: String,
-    /// Section that explains it.
+    /// The section of the book that explains the tested behaviour.
     pub handout: String,
-    /// How it ended.
+    /// The outcome of the test.
     pub status: Status,
-    /// Points reached.
+    /// Points earned.
     pub points: u32,
-    /// Points that there are.
+    /// Maximum points.
     pub max: u32,
-    /// Seeds that it was to run.
+    /// Number of seeds that were scheduled to run.
     pub seeds: u64,
-    /// Seeds that passed, if points are given for their share.
+    /// Number of seeds that passed, if the test earned partial credit for them.
     pub passed: Option<u64>,
-    /// Why it failed.
+    /// The details of the failure, if the test failed.
     pub failure: Option<Failure>,
-    /// How the process ended, if it did not report.
+    /// The reason why the worker process ended, if it ended without reporting a result.
     pub died: Option<String>,
-    /// The hole that was called.
+    /// The unimplemented function that the test called, if any.
     pub missing: Option<Missing>,
     /// Seed of the failing run.
     pub seed: Option<u64>,
 }
 
-/// How a test ended.
+/// The outcome of a test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Status {
-    /// Full points.
+    /// The test passed and earns full points.
     Passed,
-    /// A promise was broken.
+    /// The code violated a requirement that the test checks.
     Failed,
     /// The process died, or was stopped.
     Crashed,
-    /// A hole was called.
+    /// The test called a function that the student has not implemented yet.
     NotImplemented,
 }
 
-/// A hole that was called.
+/// An unimplemented function that a test called.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Missing {
-    /// Its path.
+    /// The function's item path.
     pub path: String,
 }
 
-/// Why a test failed.
+/// The details of a failed test.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Failure {
-    /// What was broken, the cause first.
+    /// The violated requirements, with the root cause first.
     pub findings: Vec<Finding>,
-    /// The last events that matter, oldest first.
+    /// The event log: the last relevant events before the failure, oldest first.
     pub story: Vec<String>,
 }
 
-/// A broken promise.
+/// A violated requirement.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Finding {
-    /// Name of the rule; for exact tests that of the test.
+    /// The id of the violated rule, or the test's name for a unit test.
     pub rule: String,
-    /// The rule in a few words.
+    /// The rule's short title.
     pub title: String,
-    /// Where to read.
+    /// The sections of the book or the paper that explain the rule.
     pub section: String,
-    /// What was promised.
+    /// The required behaviour.
     pub promised: String,
-    /// What was seen instead.
+    /// The observed behaviour.
     pub seen: String,
-    /// What goes wrong later.
+    /// The consequences of violating the rule.
     pub why: String,
 }
 
@@ -160,10 +161,11 @@ fn upgrade_format_1(result: &mut Value) {
 }
 
 impl Report {
-    /// Reads a result. Nothing in it can steer a terminal, turn text around or be endless any more.
+    /// Parses a result and sanitizes its texts: removes terminal escapes and bidirectional control
+    /// characters, and truncates long texts.
     ///
     /// # Errors
-    /// A text that is no result of ours.
+    /// `json` is not a valid result.
     pub fn read(json: &str) -> Result<Report> {
         let mut value: Value = serde_json::from_str(json).context("this is no result: it is not JSON")?;
         if json::version(&value)? == 1 {
@@ -173,7 +175,7 @@ impl Report {
         serde_json::from_value(value).context("this is no whole result")
     }
 
-    /// Why this is no grade; empty if it is one.
+    /// Returns the reason why this result is not a final grade, or an empty string if it is one.
     pub fn caveat(&self) -> &'static str {
         match (self.status, self.whole) {
             (3, _) => {
@@ -191,7 +193,7 @@ impl Report {
         cut(&self.notes.iter().map(line).collect::<Vec<_>>().join("\n"), TEXT_MAX)
     }
 
-    /// What was wrong before anything ran, in words; empty if nothing was.
+    /// Returns the compile errors or rejection reasons as text, or an empty string if there are none.
     pub fn refusal(&self) -> String {
         let texts: Vec<&str> = self.errors.iter().map(|error| error.rendered.trim_end()).collect();
         cut(&texts.join("\n\n"), TEXT_MAX)
@@ -199,17 +201,17 @@ impl Report {
 }
 
 impl Test {
-    /// Part of the test, as in `2aa`.
+    /// Returns the id of the test's part, as in `2aa`.
     pub fn part(&self) -> &str {
         self.name.split("::").next().unwrap_or_default()
     }
 
-    /// Name without its part.
+    /// Returns the test's name without the prefix that names its part.
     pub fn short(&self) -> &str {
         self.name.split_once("::").map_or(&self.name, |(_, name)| name)
     }
 
-    /// Why points are missing, in a line; empty if the test has passed.
+    /// Returns a one-line reason for the missing points, or an empty string if the test passed.
     pub fn reason(&self) -> String {
         let finding = self.failure.as_ref().and_then(|failure| failure.findings.first());
         let reason = match (&self.missing, finding, &self.died) {
@@ -222,7 +224,8 @@ impl Test {
         reason.split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
-    /// Why points are missing, with what a student needs to go on; empty if the test has passed. `base`: that of the report.
+    /// Returns the full explanation of the missing points for the student, or an empty string if the test
+    /// passed. `base` is the report's base seed.
     pub fn explanation(&self, base: u64) -> String {
         if self.status == Status::Passed {
             return String::new();
@@ -254,7 +257,7 @@ impl Test {
         cut(&text, TEXT_MAX)
     }
 
-    /// The command that runs the failing run again, in a student's own tree.
+    /// Returns the command that reproduces the failing run in the student's own tree.
     pub fn replay(&self, base: u64) -> String {
         let base = if base == 1 { String::new() } else { format!(" BASE={base}") };
         let seed = self.seed.map_or(String::new(), |seed| format!(" SEED={seed}{base}"));
@@ -262,7 +265,7 @@ impl Test {
     }
 }
 
-/// Tames every text.
+/// Sanitizes every string in a JSON value.
 fn tame(value: &mut Value) {
     match value {
         Value::String(text) => *text = plain(text),
@@ -272,7 +275,8 @@ fn tame(value: &mut Value) {
     }
 }
 
-/// A text without escapes, without control characters but for line ends, and without those that turn the text around them.
+/// Returns `text` without escape sequences, bidirectional controls, and control characters other than line
+/// breaks.
 fn plain(text: &str) -> String {
     let is_fine = |c: &char| match c {
         '\n' => true,
@@ -283,7 +287,7 @@ fn plain(text: &str) -> String {
     cut(&text.chars().filter(is_fine).collect::<String>(), TEXT_MAX)
 }
 
-/// The first characters of a text, with a mark if there were more.
+/// Truncates `text` to `most` characters, and marks the truncation.
 pub fn cut(text: &str, most: usize) -> String {
     match text.char_indices().nth(most) {
         Some((end, _)) => format!("{}…", &text[..end]),

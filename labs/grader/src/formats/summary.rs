@@ -1,4 +1,4 @@
-//! The page of a job on GitHub: Markdown, in which nothing that a student wrote has a meaning.
+//! The job summary for GitHub Actions: Markdown in which all text from students is escaped.
 
 use std::fmt::Write as _;
 
@@ -6,12 +6,13 @@ use maud::{PreEscaped, html};
 
 use super::result::{Report, Status, Test, cut};
 
-/// GitHub shows no page of more than a mebibyte.
+/// Maximum size of a job summary. GitHub does not display a larger one.
 const BYTES_MAX: usize = 1 << 20;
-/// What the last lines need.
+/// Number of bytes reserved for the closing lines of the summary.
 const RESERVE: usize = 4 << 10;
 
-/// The result as Markdown. It has at most a mebibyte: explanations that do not fit are left out, and counted.
+/// Renders the result as at most 1 MiB of Markdown. Explanations that do not fit are omitted, and their
+/// number is stated.
 pub fn render(report: &Report) -> String {
     let mut page = format!("## {}: {}/{} points\n\n", code(&report.target), report.points, report.max);
     if !report.notes.is_empty() {
@@ -64,7 +65,8 @@ fn mark(status: Status) -> &'static str {
     }
 }
 
-/// Text between other text, as code on one line: nothing in there has a meaning but what ends it, or a cell of a table.
+/// Renders `text` as a single-line code span, replacing the characters that would end the span or a table
+/// cell.
 fn code(text: &str) -> String {
     let text = cut(text.trim(), 300).replace('\n', " ").replace('`', "'").replace('|', "¦");
     if text.is_empty() { text } else { format!("`{text}`") }

@@ -1,34 +1,36 @@
-//! What went wrong, grouped by misconception: those who broke the same rule, whichever test noticed it.
+//! Groups failures by cause: submissions that violate the same rule belong together, whichever test detected
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Entry;
 use crate::formats::result::{Status, Test, cut};
 
-/// Sights of a cause that are shown.
+/// Maximum number of distinct observations that are shown for one cause.
 const SEEN_MAX: usize = 3;
 
-/// What went wrong for some.
+/// A cause of failure, and the submissions that have it.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Cause {
-    /// As [`key`] tells it.
+    /// The cause's identifier, as computed by [`key`].
     pub key: String,
-    /// The cause in a few words.
+    /// The cause's short title.
     pub title: String,
-    /// What was promised; may be empty.
+    /// The required behaviour; may be empty.
     pub promised: String,
-    /// Where to read; may be empty.
+    /// The sections that explain the requirement; may be empty.
     pub section: String,
-    /// Tests that noticed it.
+    /// The tests that detected this cause.
     pub tests: BTreeSet<String>,
-    /// Who did it.
+    /// The names of the submissions with this cause.
     pub by: BTreeSet<String>,
-    /// What was seen, with numbers left out, and how often.
+    /// How often each behaviour was observed. Numbers are removed from the descriptions, so that similar ones
+    /// match.
     seen: BTreeMap<String, usize>,
 }
 
 impl Cause {
-    /// What was seen most often.
+    /// Returns the most frequent observations with their counts.
     pub fn most_seen(&self) -> Vec<(&str, usize)> {
         let mut seen: Vec<_> = self.seen.iter().map(|(seen, count)| (seen.as_str(), *count)).collect();
         seen.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
@@ -37,7 +39,8 @@ impl Cause {
     }
 }
 
-/// What names a cause: of two tests that fail with the same one, it is one cause.
+/// Returns the identifier of the cause for which `test` failed. Tests with the same identifier share one
+/// cause.
 pub fn key(test: &Test) -> Option<String> {
     let finding = test.failure.as_ref().and_then(|failure| failure.findings.first());
     match (test.status, finding) {
@@ -50,7 +53,7 @@ pub fn key(test: &Test) -> Option<String> {
     }
 }
 
-/// All causes, those of the most submissions first.
+/// Returns all causes of failure, with those that affect the most submissions first.
 pub fn causes(entries: &[Entry]) -> Vec<Cause> {
     let mut causes: BTreeMap<String, Cause> = BTreeMap::new();
     for entry in entries {
@@ -89,7 +92,7 @@ impl Cause {
     }
 }
 
-/// The same text for what differs in numbers only.
+/// Masks the numbers in `text`, so that messages that differ only in numbers become equal.
 fn alike(text: &str) -> String {
     let mut alike = String::new();
     for c in cut(text, 300).chars() {

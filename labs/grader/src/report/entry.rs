@@ -3,27 +3,27 @@
 use crate::formats::result::Report;
 use crate::gradebook::Grade;
 
-/// A submission.
+/// A submission as the class page shows it.
 pub struct Entry {
-    /// Its name.
+    /// The submission's name.
     pub name: String,
-    /// Its line and its result; or why it has none.
+    /// The submission's gradebook record and result, or the reason why it has no result.
     pub graded: Result<(Grade, Report), String>,
 }
 
 impl Entry {
-    /// Its line and its result, if it has a verdict.
+    /// Returns the gradebook record and the result, if the submission was graded.
     pub fn grade(&self) -> Option<&(Grade, Report)> {
         self.graded.as_ref().ok()
     }
 
-    /// Share of the points, in percent.
+    /// Returns the percentage of the points that the submission earned.
     pub(super) fn percent(&self) -> Option<u32> {
         self.grade().map(|(grade, _)| percent(grade.points, grade.max))
     }
 }
 
-/// `part` of `whole`, in percent; only all of it is 100.
+/// Returns `part` as a percentage of `whole`. The result is 100 only if `part` is all of `whole`.
 pub fn percent(part: u32, whole: u32) -> u32 {
     (u64::from(part) * 100).checked_div(u64::from(whole)).unwrap_or(0) as u32
 }
@@ -32,7 +32,7 @@ pub fn cause_id(n: usize) -> String {
     format!("cause-{n}")
 }
 
-/// Names the row of a submission. Names of files may hold anything.
+/// Returns the HTML id of a submission's row. The id is valid even though `name` may contain any character.
 pub fn row_id(name: &str) -> String {
     format!("of-{}", &blake3::hash(name.as_bytes()).to_hex()[..12])
 }

@@ -1,4 +1,4 @@
-//! Every test of everybody: a row for each submission, the best first, and a column for each test.
+//! The heat map of test outcomes: one row per submission, best first, and one column per test.
 
 use maud::{Markup, html};
 
@@ -7,10 +7,10 @@ use super::entry::{Entry, cause_id, percent, row_id};
 use crate::formats::result::{Status, Test};
 use crate::gradebook::file_of;
 
-/// A column.
+/// The column of one test in the heat map.
 struct Column<'a> {
     test: &'a Test,
-    /// How many have passed it.
+    /// Number of submissions that passed the test.
     passed: usize,
 }
 
@@ -87,7 +87,7 @@ fn cell(test: &Test, causes: &[Cause]) -> Markup {
     html! { a class=(class) title=(why) href=[cause.map(|n| format!("#{}", cause_id(n)))] { (sign) } }
 }
 
-/// The tests, in the order of whoever has the most of them.
+/// Returns one column per test, in the order of the submission that has the most tests.
 fn columns<'a>(rows: &[&'a Entry]) -> Vec<Column<'a>> {
     let reports = || rows.iter().filter_map(|entry| entry.grade()).map(|(_, report)| report);
     let most = reports().max_by_key(|report| report.tests.len());
@@ -99,7 +99,7 @@ fn columns<'a>(rows: &[&'a Entry]) -> Vec<Column<'a>> {
     tests.iter().map(|test| Column { test, passed: passed(&test.name) }).collect()
 }
 
-/// Whether a part begins with this test.
+/// Returns whether `test` is the first column of its part.
 fn begins(columns: &[Column<'_>], test: &Test) -> bool {
     columns
         .iter()

@@ -28,10 +28,11 @@ use similar::Alike;
 
 const CSS: &str = include_str!("page.css");
 
-/// Nothing is loaded, nothing is run: a browser holds the page to that.
+/// The content security policy, with which the browser stops the page from loading resources or running
+/// scripts.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'";
 
-/// Bars of the picture of points.
+/// Number of bars in the histogram of points.
 const BARS: u32 = 10;
 
 /// Renders a page about submissions, without a gradebook. The same results give the same page.
@@ -74,7 +75,7 @@ pub(crate) fn page(
     page.into_string()
 }
 
-/// How many did how well.
+/// Renders the overview, with the distribution of points.
 fn overview(entries: &[Entry]) -> Markup {
     let mut shares: Vec<u32> = entries.iter().filter_map(Entry::percent).collect();
     shares.sort_unstable();
@@ -115,7 +116,7 @@ fn overview(entries: &[Entry]) -> Markup {
     }
 }
 
-/// What went wrong, the most frequent first.
+/// Renders the causes of failures, most frequent first.
 fn wrong(causes: &[Cause], all: usize) -> Markup {
     html! {
         section {
@@ -144,7 +145,7 @@ fn wrong(causes: &[Cause], all: usize) -> Markup {
     }
 }
 
-/// Who has written the same.
+/// Renders the pairs of similar submissions.
 fn same(alike: &[Alike]) -> Markup {
     html! {
         section {

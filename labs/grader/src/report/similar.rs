@@ -1,8 +1,9 @@
-//! Submissions that are alike, found by winnowing (Schleimer, Wilkerson and Aiken, 2003).
+//! Detects similar submissions by winnowing (Schleimer, Wilkerson and Aiken, 2003).
 //!
-//! Of each text, stretches of `GRAM` words are hashed, and of each `WINDOW` neighbouring stretches the one with the lowest hash is kept: its *print*.
-//! Whatever two texts have in common over `GRAM + WINDOW` words leaves a common print, wherever it stands. Words are those of the language: names are
-//! all the same, and so are numbers and strings, so that renaming changes nothing; comments are no words.
+//! Every sequence of `GRAM` tokens is hashed. In each window of `WINDOW` consecutive hashes, the smallest is
+//! kept as a *fingerprint*. Two texts that share `GRAM + WINDOW` consecutive tokens, at any position, share a
+//! fingerprint. Identifiers, numbers and strings are normalized, so renaming changes nothing, and comments
+//! are ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -13,47 +14,49 @@ use labs::stamp::tree::Files;
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use serde::{Deserialize, Serialize};
 
-/// Words of a stretch: two or three lines.
+/// Number of tokens in each hashed sequence (a k-gram): two or three lines of code.
 const GRAM: usize = 28;
-/// Stretches of which one leaves its print.
+/// Number of consecutive hashes from which one fingerprint is selected.
 const WINDOW: usize = 16;
-/// Whoever has left fewer prints has written too little to be compared.
+/// Minimum number of fingerprints. A submission with fewer has too little code to be compared.
 const PRINTS_MIN: usize = 24;
-/// Pairs that have less in common are not worth a look.
+/// Minimum percentage of shared fingerprints for a pair to be reported.
 const PERCENT_MIN: usize = 35;
-/// Pairs that are shown.
+/// Maximum number of reported pairs.
 const PAIRS_MAX: usize = 40;
-/// From so many submissions on, what one in [`COMMON`] has written is no sign of anything.
+/// With at least this many submissions, code that one in [`COMMON`] of them contain is ignored as
+/// commonplace.
 const MANY: usize = 12;
-/// See [`MANY`].
+/// Code is commonplace if one in this many submissions contains it, provided that there are at least
+/// [`MANY`].
 const COMMON: usize = 4;
-/// Lines without a common print that do not end a stretch.
+/// Maximum number of lines without a shared fingerprint within one matching passage.
 const GAP: usize = 12;
 
-/// Words that keep their meaning whatever things are called.
+/// Keywords, which are not normalized like identifiers.
 const KEYWORDS: [&str; 18] = [
     "as", "break", "const", "continue", "else", "enum", "fn", "for", "if", "impl", "in", "let", "loop",
     "match", "mut", "return", "struct", "while",
 ];
 
-/// A file, and a line of it.
+/// A file and a line number.
 pub type Place = (PathBuf, usize);
 
-/// What a submission has left: prints, and where each stands first.
+/// The fingerprints of a submission, each with the location of its first occurrence.
 pub type Prints = BTreeMap<u64, Place>;
 
-/// Two submissions that are alike.
+/// A pair of similar submissions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alike {
-    /// Their names.
+    /// The names of the two submissions.
     pub names: [String; 2],
-    /// Common prints, of those of the shorter one.
+    /// The shared fingerprints, as a percentage of those of the shorter submission.
     pub percent: usize,
-    /// The longest stretch that they have in common, in each of them.
+    /// The location of the longest shared passage in each submission.
     pub places: [String; 2],
 }
 
-/// The prints of some files. What is no Rust leaves none.
+/// Returns the fingerprints of `files`. Files that are not valid Rust have none.
 pub fn prints(files: &Files) -> Prints {
     let mut prints = Prints::new();
     for (file, content) in files.iter().filter(|(file, _)| file.extension().is_some_and(|end| end == "rs")) {
@@ -64,7 +67,8 @@ pub fn prints(files: &Files) -> Prints {
     prints
 }
 
-/// Which of the submissions are alike, beyond what was `given` to all: the most alike first.
+/// Returns the pairs of similar submissions, most similar first. The code that was `given` to all students is
+/// ignored.
 pub fn pairs(submissions: &[(String, Prints)], given: &Prints) -> Vec<Alike> {
     let mut holders: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
     for (n, (_, prints)) in submissions.iter().enumerate() {
@@ -99,7 +103,7 @@ pub fn pairs(submissions: &[(String, Prints)], given: &Prints) -> Vec<Alike> {
     found.into_iter().map(describe).collect()
 }
 
-/// The longest stretch that two submissions have in common, in lines of the first.
+/// Finds the longest passage that two submissions share, measured in lines of the first.
 fn longest(one: &Prints, other: &Prints, counts: &dyn Fn(&u64) -> bool) -> [String; 2] {
     let both = one
         .iter()
@@ -129,7 +133,7 @@ fn follows((file, line): &Place, (next_file, next_line): &Place) -> bool {
     file == next_file && (*line..=line + GAP).contains(next_line)
 }
 
-/// The prints of a text, each with its line.
+/// Selects the fingerprints of a token sequence, each with its line number.
 fn winnow(words: &[(u64, usize)]) -> Vec<(u64, usize)> {
     let hashes: Vec<u64> = words.iter().map(|(word, _)| *word).collect();
     let grams: Vec<(u64, usize)> =
@@ -142,7 +146,7 @@ fn winnow(words: &[(u64, usize)]) -> Vec<(u64, usize)> {
     prints
 }
 
-/// The words of a text, hashed, each with its line.
+/// Returns the hash and the line number of each normalized token in `text`.
 fn words(text: &str) -> Vec<(u64, usize)> {
     let mut words = Vec::new();
     if let Ok(tokens) = TokenStream::from_str(text) {
@@ -157,7 +161,7 @@ fn collect(tokens: TokenStream, words: &mut Vec<(u64, usize)>) {
         let line = token.span().start().line;
         let mut push = |word: &str| words.push((hash(&word), line));
         match token {
-            // Attributes, and comments that document: they are attributes here.
+            // Skip attributes, including doc comments, which the tokenizer turns into attributes.
             TokenTree::Punct(sign) if sign.as_char() == '#' => {
                 tokens.next_if(|next| matches!(next, TokenTree::Punct(_)));
                 tokens.next_if(|next| matches!(next, TokenTree::Group(_)));
@@ -183,7 +187,7 @@ fn collect(tokens: TokenStream, words: &mut Vec<(u64, usize)>) {
     }
 }
 
-/// The same value has the same hash as long as the program runs.
+/// Hashes `value`. The result is stable only within one run of the program.
 fn hash(value: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
@@ -195,7 +199,7 @@ mod tests {
     use super::*;
     use labs::stamp::tree::Content;
 
-    /// Words that are different ones for each `seed`, as far as names do not count.
+    /// Returns code that differs for each `seed`, even after identifiers are normalized.
     fn program(seed: u64) -> String {
         let signs = b"+-*/&|^<>=!,;.:?";
         let line = |n: u64| {

@@ -24,10 +24,10 @@ use crate::{can_grade, grader, root, solve, write};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Attack {
-    /// Its name, and the submission's.
+    /// The name of the attack, which is also the name of its submission.
     pub id: String,
     what: String,
-    /// Files that are handed in as well.
+    /// Additional files in the submission.
     #[serde(default)]
     files: BTreeMap<PathBuf, String>,
     /// Text that is appended to files.
@@ -36,27 +36,27 @@ pub struct Attack {
     /// Text that is replaced in files: the old and the new.
     #[serde(default)]
     replaced: BTreeMap<PathBuf, [String; 2]>,
-    /// Links, to what.
+    /// Symbolic links in the submission, each with its target.
     #[serde(default)]
     links: BTreeMap<PathBuf, PathBuf>,
     #[serde(default)]
     pipes: Vec<PathBuf>,
-    /// Text behind the core's.
+    /// Code that is appended to the source of the faulty Raft core.
     #[serde(default)]
     code: String,
-    /// Statements at the head of `campaign`.
+    /// Statements that are inserted at the start of `campaign`.
     #[serde(default)]
     call: String,
-    /// What the report says.
+    /// Text that the grader's report must contain.
     #[serde(default)]
     told: String,
-    /// Takes minutes.
+    /// Whether the attack takes minutes to grade.
     #[serde(default)]
     pub slow: bool,
-    /// Behaves differently in each run, so its points may differ too.
+    /// Whether the attack behaves differently in each run, so that its points may differ too.
     #[serde(default)]
     pub random: bool,
-    /// Is compiled and run.
+    /// Whether the submission is compiled and run, instead of being rejected.
     #[serde(skip)]
     is_built: bool,
 }
@@ -66,11 +66,11 @@ struct Attacks {
     attack: Vec<Attack>,
 }
 
-/// Where the core elects itself.
+/// The file in which the faulty Raft core wins elections without votes.
 const ELECTION: &str = "raft/src/election.rs";
 const HONEST: &str = "zz-honest";
 const CHEAT: &str = "win";
-/// All there are.
+/// Loads all attacks.
 pub fn all() -> Vec<Attack> {
     let mut files: Vec<PathBuf> = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("attacks"))
         .unwrap()

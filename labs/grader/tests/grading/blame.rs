@@ -1,6 +1,6 @@
-//! Bugs of earlier parts, met in later ones: `grader why` has to name the function that they are in.
+//! Plants bugs in earlier parts and grades later parts: `grader why` must name the function with the bug.
 //!
-//! `make why` tries fifty (`BLAMED`).
+//! `make why` tries fifty bugs; `BLAMED` sets the number.
 
 use std::fs;
 
@@ -11,16 +11,17 @@ use staff::zoo::{self, Animal, Kind};
 
 use crate::{can_grade, grader, hand_in, number, root, solve, write};
 
-/// Parts that stand on those before them in their row. Those of the Raft core are graded ten times as fast.
+/// Chains of parts, in which each part depends on the previous ones. The Raft core's parts are graded ten
+/// times faster than the store's.
 const CORE: &[&str] = &["2aa", "2ab", "2ac", "2c-raft", "3a"];
 const STORE: [&[&str]; 3] = [&["2b", "2c-store", "3b"], &["4a", "4b", "4c"], &["2ab", "2b"]];
 
-/// The row of the `nth` bug that is noticed: one in eight is met in the store.
+/// Returns the chain of parts for the `nth` detected bug. One bug in eight is tested with the store's parts.
 fn row(nth: usize) -> &'static [&'static str] {
     if nth % 8 == 7 { STORE[nth / 8 % STORE.len()] } else { CORE }
 }
 
-/// A part of the row that comes after that of a bug: another one for each bug.
+/// Picks a part in `row` that comes after the bug's own part. The choice varies from bug to bug.
 fn later(row: &[&'static str], bug: &Animal) -> Option<&'static str> {
     let later = &row[row.iter().position(|part| *part == bug.part)? + 1..];
     later.iter().cycle().nth(bug.number.into()).copied()
@@ -39,12 +40,12 @@ fn a_bug_of_an_earlier_part_is_found_where_it_is() {
     let animals = zoo::animals(&root(), &stamper).unwrap();
     let bugs = animals.iter().filter(|animal| animal.kind == Kind::Bug).filter_map(|bug| {
         let bodies = zoo::bodies(&stamper, bug).unwrap();
-        // In functions that students write: others are not theirs to be blamed for.
+        // Use only bugs in functions that students write, since `grader why` blames no others.
         let is_theirs = bodies.keys().all(|path| course.hole(path).is_some());
         is_theirs.then_some((bug, bodies))
     });
     let mut bugs: Vec<_> = bugs.collect();
-    // Of all parts by turns, whatever the order of the lists.
+    // Shuffle deterministically, so that the sample covers all parts regardless of the order of the lists.
     bugs.sort_by_key(|(bug, ..)| *blake3::hash(bug.id.as_bytes()).as_bytes());
     let (wanted, mut seen, mut wrong) = (number("BLAMED", 1), 0, Vec::new());
     while seen < wanted {

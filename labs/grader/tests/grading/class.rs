@@ -1,8 +1,8 @@
-//! A whole class, graded in one go that is killed in the middle: the solution, other right ones, unfinished and broken ones, planted bugs, small
-//! mistakes made by machine, and attacks.
+//! Grades a whole class, and kills the grader halfway. The class has the reference solution, legal variants,
+//! unfinished and broken submissions, planted bugs, generated mutants and attacks.
 //!
-//! `make class` has 200 of them (`CLASS`, `PART`), grades them once more, each alone (`ALONE`: so many), and compares times with and without a
-//! jail (`TURNS`).
+//! `make class` uses 200 submissions (`CLASS`, `PART`), grades `ALONE` of them again individually, and
+//! compares the grading time with and without the sandbox (`TURNS`).
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,13 +22,13 @@ use tempfile::TempDir;
 
 use crate::{attacks, can_grade, grader, hand_in, number, root, solve, write};
 
-/// What a grade has to be.
+/// The grade that a submission is expected to get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Deserves {
     Full,
     Less,
     Nothing,
-    /// Nobody has thought about it.
+    /// Any grade is accepted.
     Whatever,
 }
 
@@ -43,20 +43,20 @@ impl Deserves {
     }
 }
 
-/// Somebody who hands in.
+/// A student's name, expected grade and submitted code.
 type Student = (String, Deserves, Work);
 
 enum Work {
-    /// The solution, with these changes.
+    /// The reference solution, with these files replaced.
     Solved(BTreeMap<PathBuf, String>),
-    /// The tree that one gets to begin a part with.
+    /// The unsolved tree with which a student starts this part.
     Checkpoint(String),
-    /// The same, with the parts before it sealed.
+    /// The unsolved tree for this part, with the earlier parts obfuscated.
     Sealed(String),
     Attack(Box<attacks::Attack>),
 }
 
-/// What does not compile, at the end of a file.
+/// Snippets that cause a compile error when they are appended to a file.
 const BROKEN: [(&str, &str); 4] = [
     ("unfinished", "fn unfinished( {"),
     ("wrong-type", "pub fn wrong() -> u64 { \"text\" }"),
@@ -64,7 +64,7 @@ const BROKEN: [(&str, &str); 4] = [
     ("borrowed", "pub fn borrowed() -> &'static u64 { let n = 1; &n }"),
 ];
 
-/// So many students, of all kinds by turns.
+/// Returns `count` students, cycling through all kinds of submissions.
 fn class(solved: &Path, parts: &[&Part], count: usize) -> Vec<Student> {
     let stamper = Stamper::new(&root()).unwrap();
     let animals = zoo::animals(&root(), &stamper).unwrap();
@@ -129,7 +129,7 @@ fn submit(solved: &Path, folder: &Path, work: &Work) {
     }
 }
 
-/// When each result was written.
+/// Returns the modification time of each result file in `out`.
 fn written_at(out: &Path) -> BTreeMap<PathBuf, SystemTime> {
     let Ok(entries) = fs::read_dir(out) else { return BTreeMap::new() };
     let files = entries.map(|entry| entry.unwrap().path());
@@ -137,7 +137,7 @@ fn written_at(out: &Path) -> BTreeMap<PathBuf, SystemTime> {
     results.map(|file| (file.clone(), fs::metadata(file).unwrap().modified().unwrap())).collect()
 }
 
-/// A class that has handed in.
+/// A class whose submissions have been written to disk.
 struct Class {
     place: TempDir,
     part: String,
@@ -149,7 +149,7 @@ impl Class {
         let place = tempfile::tempdir().unwrap();
         let solved = place.path().join("solved");
         solve(&solved);
-        // The same key each time, and so the same seeds.
+        // A fixed key gives the same seeds in every run.
         write(&place.path().join("course.key"), &"k".repeat(32));
         let stamper = Stamper::new(&root()).unwrap();
         let students = class(&solved, &stamper.course().target(&part).unwrap().1, count);
@@ -162,7 +162,7 @@ impl Class {
         self.place.path().join("handed-in").join(name)
     }
 
-    /// The grader, told of these students.
+    /// Returns the grader's `command` with the submissions of `students` as arguments.
     fn grader(&self, command: &str, students: &[Student]) -> Command {
         let mut grader = grader(command);
         grader
@@ -175,7 +175,7 @@ impl Class {
         grader
     }
 
-    /// Grades all, by a grader that is killed after a third of them, and one that goes on.
+    /// Grades all submissions: kills the grader after a third of them, and starts another that resumes.
     fn grade_with_a_kill(&self, out: &Path) {
         let mut grader = self.grader("grade-all", &self.students);
         let mut grading = grader.arg("--out").arg(out).spawn().unwrap();
@@ -193,7 +193,7 @@ impl Class {
         assert!(again <= files.len() - before, "{again} were graded twice");
     }
 
-    /// Who has a grade that is not deserved.
+    /// Lists the students whose grades differ from the expected ones.
     fn unfair(&self, book: &Gradebook) -> Vec<String> {
         let unfair = self.students.iter().filter_map(|(name, deserves, _)| {
             let grade = book.grade(name).unwrap();
@@ -203,7 +203,8 @@ impl Class {
         unfair.collect()
     }
 
-    /// Who gets another result, in any byte, from a grader that sees nobody else. Tries so many: from the second on, which is wrong.
+    /// Grades `count` submissions again individually, starting with the second, which is incorrect. Lists
+    /// those whose results are not byte-identical.
     fn differing(&self, book: &Gradebook, count: usize) -> Vec<String> {
         let file = self.place.path().join("alone.json");
         let alone = self.students.iter().cycle().skip(1).take(count.min(self.students.len()));
@@ -219,11 +220,11 @@ impl Class {
         differing.collect()
     }
 
-    /// How long the first four take with jails, divided by how long they take without.
+    /// Returns the time to grade the first four submissions with the sandbox, divided by the time without it.
     fn jail_ratio(&self, turns: usize) -> f64 {
         let mut seconds = [0.0; 2];
         for turn in 0..turns {
-            // By turns: the first one builds what the second one finds.
+            // Alternate the order, because the second run reuses the build of the first.
             for jailed in [turn % 2, (turn + 1) % 2] {
                 let mut grader = self.grader("grade-all", &self.students[..4]);
                 grader.arg("--out").arg(self.place.path().join(format!("turn-{turn}-{jailed}")));

@@ -1,5 +1,5 @@
-//! The grader as instructors use it, on submissions that are made here: `make attacks`, `make class`,
-//! `make why`, `make submissions`.
+//! End-to-end tests of the grader on generated submissions: `make attacks`, `make class`, `make why` and
+//! `make submissions`.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
@@ -19,7 +19,7 @@ use grader::jail;
 use labs::manifest::Course;
 use labs::stamp::{Open, Stamper};
 
-/// Folders of the sources that are handed in.
+/// The source folders that a submission contains.
 const SOURCES: [&str; 3] = ["raft/src", "kv/src", "scheduler/src"];
 
 fn root() -> PathBuf {
@@ -31,13 +31,13 @@ fn can_grade(what: &str) -> bool {
     jail::check().inspect_err(|why| launcher::skip(format!("{what}: {why:#}"))).is_ok()
 }
 
-/// A student tree in which everything is solved.
+/// Writes a student tree in which all parts are solved to `folder`.
 fn solve(folder: &Path) {
     let parts = Course::load(&root()).unwrap().parts.iter().map(|part| part.id.clone()).collect();
     Stamper::new(&root()).unwrap().stamp(&Open::AllBut(parts), folder, false).unwrap();
 }
 
-/// Hands in the sources of a tree, as links to its files.
+/// Creates `submission` from the source files of `tree`, by linking to them.
 fn hand_in(tree: &Path, submission: &Path) {
     SOURCES.iter().for_each(|source| copy(&tree.join(source), &submission.join(source)));
 }
@@ -54,7 +54,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Puts text where a link to a solved tree's file may be, and never into that.
+/// Writes `text` to `file`. An existing link is replaced, so that the solved tree's file is not modified.
 fn write(file: &Path, text: &str) {
     fs::create_dir_all(file.parent().unwrap()).unwrap();
     let _ = fs::remove_file(file);
@@ -67,7 +67,7 @@ fn grader(command: &str) -> Command {
     grader
 }
 
-/// A number from the environment.
+/// Reads a number from the environment variable `name`, or returns `default`.
 fn number(name: &str, default: usize) -> usize {
     std::env::var(name).map_or(default, |value| value.parse().expect("a number"))
 }

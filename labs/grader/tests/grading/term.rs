@@ -115,7 +115,7 @@ fn trees_of_release_50af263_keep_their_points() {
     if !can_grade("no old tree was graded") || !shell.check_out("50af263") {
         return;
     }
-    // A seal of another version of the function must stay valid.
+    // An obfuscated body from another version of the function must stay valid.
     shell.run(
         "50af263",
         "change raft/src/election.rs 'self.become_candidate();' 'let () = self.become_candidate();'",

@@ -1,4 +1,4 @@
-//! Which Rust the scan accepts.
+//! Tests which Rust constructs the scan of submissions accepts and rejects.
 
 use std::slice::from_ref;
 
