@@ -1,18 +1,18 @@
 //! Builds the course book into `target/book`. Fails if a link is broken, or if the book is unreadable on a
 //! phone or in a dark theme. Needs no network.
 //!
-//! The sources are ordinary Markdown that reads well on a code host and in an editor. Four things are more than mdBook
-//! does by itself, so the sources are copied to `target/book-src` and changed there before mdBook sees them:
+//! The sources are ordinary Markdown that reads well on a code host and in an editor. They are copied to
+//! `target/book-src` and preprocessed there, to add four features that mdBook lacks:
 //!
-//! - a link that leaves `docs/src` for a source file, such as `../../raft/src/election.rs#campaign`, becomes a link to a
-//!   page with that source, at the line that defines `campaign`;
-//! - a picture `![text](img/name.svg)` becomes part of the page, so that it takes the colours of the theme;
-//! - `<!-- generated: ... -->` becomes what it names: the functions of a part (`holes 2aa`), the rules that the checks know
-//!   (`rules`), or a file that another command wrote (`file target/bugs.md`). See [`generated`];
-//! - a block marked `text,report` is as wide as the screen. See [`report`].
+//! - A link to a source file outside `docs/src`, such as `../../raft/src/election.rs#campaign`, becomes a
+//!   link to a page with that source, at the line that defines `campaign`.
+//! - An image `![text](img/name.svg)` is inlined, so that it uses the colours of the theme.
+//! - `<!-- generated: ... -->` is replaced with the functions of a part (`holes 2aa`), the checkers' rules
+//!   (`rules`), or a file that another command wrote (`file target/bugs.md`). See [`generated`].
+//! - A block marked `text,report` wraps to the width of the screen. See [`report`].
 //!
-//! Students may restructure their tree, so in a stamped one a name that is gone from a source file is no error. (The stamper
-//! has taken the links out that lead to what it leaves out.)
+//! Students may restructure their code, so in a student tree a link to an item that no longer exists is not
+//! an error. The stamper has already removed the links to files that it leaves out.
 
 mod check;
 mod contrast;

@@ -34,23 +34,23 @@ pub(crate) fn check_version(folder: &Path) -> Result<()> {
 /// A line of `grades.csv`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grade {
-    /// Name of the submission, as [`plain`] has it.
+    /// The submission's name, sanitized by [`plain`].
     pub submission: String,
-    /// What was graded.
+    /// The graded target, such as `project2aa`.
     pub target: String,
-    /// Points reached.
+    /// Points earned.
     pub points: u32,
-    /// Points that there are.
+    /// Maximum points.
     pub max: u32,
-    /// What came of it.
+    /// The overall outcome of the submission.
     pub status: Standing,
-    /// Changes whenever the result could.
+    /// A digest of everything that can affect the result.
     pub digest: String,
-    /// Seals this line and the result that belongs to it, if the course has a key.
+    /// The signature of this row and its result, if the course has a key.
     pub seal: String,
 }
 
-/// What came of a submission.
+/// The overall outcome of a submission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Standing {
     /// Full points.
@@ -59,16 +59,16 @@ pub enum Standing {
     /// Points are missing.
     #[serde(rename = "partial")]
     Partial,
-    /// The compiler refused it.
+    /// The submission does not compile.
     #[serde(rename = "does not compile")]
     Broken,
-    /// The grader refused it.
+    /// The grader rejected the submission.
     #[serde(rename = "refused")]
     Refused,
 }
 
 impl Standing {
-    /// What came of this grading; `None` if it has no verdict.
+    /// Returns the overall outcome of `graded`, or `None` if the grader failed and there is no valid result.
     pub fn of(graded: &Graded) -> Option<Standing> {
         let is_refused = graded.broken.as_ref().is_some_and(|broken| broken.crate_name == SUBMISSION);
         match graded.status() {
@@ -82,14 +82,15 @@ impl Standing {
 }
 
 impl Grade {
-    /// What [`Grade::seal`] has to be if nobody has changed anything; `json` is the result.
+    /// Computes the signature that [`Grade::seal`] has if neither this row nor its result `json` has been
+    /// changed.
     pub fn sealed(&self, seeds: &Seeds, json: &str) -> String {
         let line = serde_json::to_string(&Grade { seal: String::new(), ..self.clone() });
         seeds.seal(&[&line.expect("a grade has nothing that JSON cannot hold"), json])
     }
 }
 
-/// An output folder.
+/// The output folder that stores the results of a class.
 pub struct Gradebook {
     folder: PathBuf,
     /// The rows, by submission and target.
@@ -97,10 +98,11 @@ pub struct Gradebook {
 }
 
 impl Gradebook {
-    /// Opens a folder, which may be new.
+    /// Opens an output folder, which may be new.
     ///
     /// # Errors
-    /// A folder that cannot be written, whose `grades.csv` is none of ours, or that a newer grader wrote.
+    /// The folder cannot be written, its `grades.csv` was not written by the grader, or a newer grader wrote
+    /// it.
     pub fn open(folder: &Path) -> Result<Gradebook> {
         check_version(folder)?;
         std::fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;

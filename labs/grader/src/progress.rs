@@ -20,7 +20,8 @@ struct State {
     done: u64,
     /// Submissions that this run has graded.
     graded: u32,
-    /// When the first of those was finished. It builds the shared libraries, so estimates leave it out.
+    /// The time at which this run graded its first submission. That submission builds the shared libraries,
+    /// so estimates leave it out.
     first: Option<Instant>,
     name: String,
 }

@@ -1,7 +1,8 @@
 //! Earlier releases of the course, and which of them a submission comes from.
 //!
-//! A tree contains the handout that it was stamped as. The two releases from before that rule are stored in
-//! `labs/grader/releases`, which `freeze` in that folder writes.
+//! A student tree contains a packed copy of the files that the student received (the handout). The two
+//! releases whose trees have no such copy are stored in `labs/grader/releases`; the script `freeze` in that
+//! folder writes them.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -54,7 +55,8 @@ impl Releases {
         })
     }
 
-    /// Identifies a submission by its mark or, if that was not submitted, by its source text.
+    /// Identifies the release of a submission by its `labs/stamped.toml` or, if that file was not submitted,
+    /// by its source text.
     pub fn identify(&self, submitted: &Sources, current: &Rules) -> Origin {
         let mark = Mark::of(submitted);
         let is_closer_to = |files: &Files| compare(submitted, files, current.files()).is_gt();

@@ -1,5 +1,5 @@
-//! The list of known seals that release 50af263 used. The grader now opens and scans each seal instead
-//! ([`labs::submission`]); this type remains for programs that call it.
+//! The list of known obfuscated bodies ("seals") that release 50af263 used. The grader now decodes and scans
+//! each body instead ([`labs::submission`]); this type remains for programs that call it.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,17 +10,17 @@ use labs::stamp::{Stamper, seal};
 
 use crate::Objection;
 
-/// Where a tree that has no solutions keeps the names of the seals.
+/// The file in which a tree without solutions stores the list of known obfuscated bodies.
 const FILE: &str = "labs/seals.txt";
 
-/// Digests of the course's seals.
+/// Digests of the course's obfuscated function bodies.
 pub struct Seals(BTreeSet<String>);
 
 impl Seals {
-    /// All that the reference can make.
+    /// Returns the digests of all obfuscated bodies that the reference tree can produce.
     ///
     /// # Errors
-    /// A manifest that does not fit the source.
+    /// The manifest does not match the source.
     pub fn of(stamper: &Stamper) -> Result<Seals> {
         let mut seals = BTreeSet::new();
         for part in &stamper.course().parts {
@@ -32,10 +32,10 @@ impl Seals {
         Ok(Seals(seals))
     }
 
-    /// Those that the tree at `root` knows; none if nobody has told it.
+    /// Reads the list that is stored in the tree at `root`. The list is empty if the tree has no such file.
     ///
     /// # Errors
-    /// A list that cannot be read.
+    /// The file cannot be read.
     pub fn read(root: &Path) -> Result<Seals> {
         let file = root.join(FILE);
         if !file.exists() {
@@ -46,17 +46,17 @@ impl Seals {
         Ok(Seals(text.lines().map(str::to_owned).collect()))
     }
 
-    /// Tells them to the tree at `root`.
+    /// Stores the list in the tree at `root`.
     ///
     /// # Errors
-    /// A tree that cannot be written.
+    /// The file cannot be written.
     pub fn write(&self, root: &Path) -> Result<()> {
         let file = root.join(FILE);
         let lines: String = self.0.iter().map(|seal| format!("{seal}\n")).collect();
         std::fs::write(&file, lines).with_context(|| format!("cannot write {}", file.display()))
     }
 
-    /// Objects to all others.
+    /// Returns a rejection reason for each obfuscated body in `files` that is not in the list.
     pub fn foreign(&self, files: &Files) -> Vec<Objection> {
         let why = "this seal is none of the course's, or of another version of it: take the function from the tree that you were given, or \
                    write it yourself";

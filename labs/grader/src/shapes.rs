@@ -18,9 +18,9 @@ use quote::ToTokens;
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
-/// Traits of the library that such objects are made of every day.
+/// Standard library traits that are common in trait objects, and safe there.
 const HARMLESS: [&str; 6] = ["Iterator", "DoubleEndedIterator", "ExactSizeIterator", "Fn", "FnMut", "FnOnce"];
-/// Those that often stand above other traits.
+/// Standard library traits that are common as supertraits.
 const ABOVE: [&str; 14] = [
     "Clone",
     "Copy",
@@ -44,18 +44,19 @@ const HEIR: &str = "a generic trait with a custom supertrait";
 const FOR_EVER: &str = "a `'static` bound on a type that is not a callback";
 const POINTER: &str = "a function pointer with explicit lifetimes or inferred parameters";
 
-/// A place that has such a shape.
+/// An occurrence of an unsound pattern in the source.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Shape {
-    /// Where it begins, from 1.
+    /// The line on which the pattern starts, counted from 1.
     pub line: usize,
-    /// What it is.
+    /// A description of the pattern.
     pub what: &'static str,
-    /// How it is written, whatever the space between its words.
+    /// The pattern's source text, with white space normalized.
     pub text: String,
 }
 
-/// Finds them in a file; none if it does not parse, which is for the compiler to say.
+/// Finds the unsound patterns in a source file. Returns none if the file does not parse, which the compiler
+/// will report.
 pub fn find(text: &str) -> Vec<Shape> {
     let Ok(file) = syn::parse_file(text) else { return Vec::new() };
     let mut finder = Finder::default();
@@ -66,15 +67,15 @@ pub fn find(text: &str) -> Vec<Shape> {
 #[derive(Default)]
 struct Finder<'ast> {
     found: Vec<Shape>,
-    /// What the block around a function demands.
+    /// The bounds of the block that encloses the current function.
     outside: Vec<Demand<'ast>>,
 }
 
-/// A type, as it is written, and what is demanded of it in one place.
+/// A type's source text, and the bounds that one clause places on the type.
 type Demand<'ast> = (String, Vec<&'ast syn::TypeParamBound>);
 
 impl Finder<'_> {
-    /// Whoever reads a bound takes it for the library's.
+    /// Checks that `name` does not shadow a standard trait, because bounds are recognized by name only.
     fn look_at_name(&mut self, name: &syn::Ident) {
         if HARMLESS.iter().any(|known| name == known) {
             self.note(NAMESAKE, name);
@@ -134,7 +135,7 @@ impl<'ast> Visit<'ast> for Finder<'ast> {
     }
 
     fn visit_generics(&mut self, generics: &'ast syn::Generics) {
-        // What is demanded of one type may stand in several places.
+        // The bounds of one type may be spread over several clauses.
         let mut all: BTreeMap<String, Vec<&syn::TypeParamBound>> = BTreeMap::new();
         for (of, bounds) in self.outside.iter().cloned().chain(bounds_of(generics)) {
             all.entry(of).or_default().extend(bounds);
@@ -152,7 +153,7 @@ impl<'ast> Visit<'ast> for Finder<'ast> {
         visit::visit_type_impl_trait(self, of);
     }
 
-    /// What a macro is told, or says, is no code yet: there, words must do.
+    /// A macro's arguments and body cannot be parsed before expansion, so only their tokens are checked.
     fn visit_macro(&mut self, of: &'ast syn::Macro) {
         if has_object(of.tokens.clone()) {
             self.note(OBJECT, of);
@@ -160,7 +161,7 @@ impl<'ast> Visit<'ast> for Finder<'ast> {
     }
 }
 
-/// What is demanded behind `where`.
+/// Returns the bounds in the `where` clause of `generics`.
 fn wheres(generics: &syn::Generics) -> impl Iterator<Item = Demand<'_>> {
     let predicates = generics.where_clause.iter().flat_map(|clause| &clause.predicates);
     predicates.filter_map(|predicate| match predicate {
@@ -176,13 +177,13 @@ fn bounds_of(generics: &syn::Generics) -> Vec<Demand<'_>> {
     parameters.chain(wheres(generics)).collect()
 }
 
-/// The trait that is demanded, if it is one.
+/// Returns the name of the trait in `bound`, or `None` if it is not a trait bound.
 fn name_of(bound: &syn::TypeParamBound) -> Option<String> {
     let syn::TypeParamBound::Trait(bound) = bound else { return None };
     bound.path.segments.last().map(|last| last.ident.to_string())
 }
 
-/// Whether a bound says what an associated type of a trait is, and the trait is none of the library's.
+/// Returns whether `bound` fixes an associated type of a trait that is not a known standard trait.
 fn fixes(bound: &syn::TypeParamBound) -> bool {
     let syn::TypeParamBound::Trait(bound) = bound else { return false };
     let Some(last) = bound.path.segments.last() else { return false };
@@ -193,7 +194,8 @@ fn fixes(bound: &syn::TypeParamBound) -> bool {
     arguments.args.iter().any(is_fixed) && !HARMLESS.iter().any(|name| last.ident == name)
 }
 
-/// Whether a type has to live for ever, unless it is one that is called and nothing else, as callbacks are.
+/// Returns whether `bounds` require `'static`. A type that is only required to be callable, like a callback,
+/// is exempt.
 fn is_for_ever<'a>(bounds: impl Iterator<Item = &'a syn::TypeParamBound> + Clone) -> bool {
     let is_static = |bound: &syn::TypeParamBound| matches!(bound, syn::TypeParamBound::Lifetime(lifetime) if lifetime.ident == "static");
     let names: Vec<String> = bounds.clone().filter_map(name_of).collect();
@@ -202,7 +204,7 @@ fn is_for_ever<'a>(bounds: impl Iterator<Item = &'a syn::TypeParamBound> + Clone
     bounds.clone().any(is_static) && !(is_called && is_plain)
 }
 
-/// Whether `dyn` and a sign of equality stand in one list.
+/// Returns whether `dyn` and `=` occur in the same list of tokens.
 fn has_object(tokens: TokenStream) -> bool {
     let mut after_dyn = false;
     for token in tokens {

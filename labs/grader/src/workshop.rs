@@ -19,9 +19,10 @@ use crate::{Objection, compat};
 /// The digests of a submission.
 #[derive(Debug)]
 pub struct Digests {
-    /// Covers only the student's source files, so it does not depend on the archive format or on the course.
+    /// Digest of the student's source files only, which does not depend on the archive format or on the
+    /// course.
     pub source: String,
-    /// Covers everything that can change the result, including the course's files.
+    /// Digest of everything that can change the result, including the course's files.
     pub all: String,
 }
 
@@ -32,7 +33,8 @@ pub struct Workshop {
     pub preparer: Preparer,
     suites: Vec<String>,
     root: PathBuf,
-    /// Computed on first use, because only the class page needs them.
+    /// The reference solution of each part. It is computed on first use, because only the class page needs
+    /// it.
     solutions: OnceLock<BTreeMap<String, Files>>,
     /// Keeps a second grader from building in the same folder.
     _lock: File,
@@ -139,11 +141,12 @@ impl Workshop {
         self.preparer.rules.files()
     }
 
-    /// Builds the course's own tree with nothing solved, and returns the workers of these suites: what judges runs without any code of
-    /// students. What others have written, which submissions need as well, is compiled by that, without limits.
+    /// Builds the workers of `suites` from the course's unsolved tree. They contain no student code, and are
+    /// used to verify results. This build also compiles, without resource limits, the third-party crates that
+    /// submissions need.
     ///
     /// # Errors
-    /// A tree that does not compile: there is nothing to grade with.
+    /// The unsolved tree does not compile, so nothing can be graded.
     pub fn judges(&self, suites: &[&str]) -> Result<BTreeMap<String, PathBuf>> {
         let digest = &digest(self.clean())[..16];
         let mut judges = BTreeMap::new();
@@ -156,7 +159,7 @@ impl Workshop {
                     bail!("the course's own tree does not compile: see `make test`");
                 };
                 self.forget_judges(suite)?;
-                // In one step: half a judge would find fault with everybody.
+                // Install the worker atomically, because a partly written one would fail every submission.
                 let fresh = judge.with_extension("fresh");
                 std::fs::copy(worker, &fresh)
                     .and_then(|_| std::fs::rename(&fresh, &judge))
@@ -167,11 +170,12 @@ impl Workshop {
         Ok(judges)
     }
 
-    /// Lets `work` compile in the tree. A compiler that is killed on its way, by a limit or with the grader, may leave notes for the next build
-    /// that do not fit together: these go first, unless the work before has come to its end and said that all `is_well`.
+    /// Runs `work`, which compiles in the build tree. A compiler that is killed, by a limit or together with
+    /// the grader, may leave a corrupt incremental cache. The cache is therefore deleted first, unless the
+    /// previous call finished with an outcome that `is_well` accepted.
     ///
     /// # Errors
-    /// Those of the work, and a folder that cannot be written.
+    /// `work` fails, or the folder cannot be written.
     pub fn compile<T>(
         &self,
         work: impl FnOnce() -> Result<T>,
@@ -190,10 +194,11 @@ impl Workshop {
         Ok(done)
     }
 
-    /// Makes sure that `builder` compiles the course's own tree: only then is it a submission's doing that it has not compiled that.
+    /// Checks that the course's own tree compiles with the command prefix `builder`. Only then can a failed
+    /// build be blamed on a submission.
     ///
     /// # Errors
-    /// It does not.
+    /// The course's tree does not compile with `builder`.
     pub fn check_builder(&self, suite: &str, builder: &[String]) -> Result<()> {
         tree::write(self.clean(), &self.tree(), true)?;
         let is_done = |built: &Build| matches!(built, Build::Done { .. });
@@ -206,7 +211,7 @@ impl Workshop {
         Ok(())
     }
 
-    /// Removes judges of this suite that belong to earlier trees.
+    /// Deletes the verification workers of `suite` that were built from earlier versions of the course.
     fn forget_judges(&self, suite: &str) -> Result<()> {
         let is_old = |file: &Path| {
             let name = file.file_name().and_then(|name| name.to_str());
@@ -221,7 +226,7 @@ impl Workshop {
         Ok(())
     }
 
-    /// The tree in which submissions are built.
+    /// Returns the path of the tree in which submissions are built.
     pub fn tree(&self) -> PathBuf {
         self.folder.join("tree")
     }
@@ -233,7 +238,8 @@ impl Workshop {
     }
 }
 
-/// The bodies that each part asks for, on the lines where they stand; all other lines are empty.
+/// Returns the reference solution of each part: the bodies of its holes on their original lines, with all
+/// other lines left empty.
 fn solutions(stamper: &Stamper) -> Result<BTreeMap<String, Files>> {
     let mut solutions = BTreeMap::new();
     for part in &stamper.course().parts {
@@ -252,7 +258,7 @@ fn solutions(stamper: &Stamper) -> Result<BTreeMap<String, Files>> {
     Ok(solutions)
 }
 
-/// Waits until the folder is ours alone.
+/// Takes the exclusive lock on `folder`, and waits if another grader holds it.
 fn lock(folder: &Path) -> Result<File> {
     let locked = || -> std::io::Result<File> {
         std::fs::create_dir_all(folder)?;

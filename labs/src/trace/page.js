@@ -56,7 +56,7 @@ function logCells(event) {
 function showFindings() {
   const box = byId("findings");
   if (trace.findings.length === 0) {
-    box.append(el("p", { class: "fine" }, "No promise was broken in this run."));
+    box.append(el("p", { class: "fine" }, "No rule was violated in this run."));
     return;
   }
   trace.findings.forEach((finding, k) => box.append(findingCard(finding, k)));

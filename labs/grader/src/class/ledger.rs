@@ -58,7 +58,7 @@ pub struct Record {
     pub error: Option<String>,
     /// A warning for the instructor; usually empty.
     pub remark: String,
-    /// Its submitters.
+    /// The students who made the submission, and its position among their attempts.
     pub origin: Origin,
 }
 

@@ -33,7 +33,7 @@ pub struct Submission {
     pub error: Option<String>,
     /// A warning for the instructor; usually empty.
     pub remark: String,
-    /// Its submitters.
+    /// The students who made the submission, and its position among their attempts.
     pub origin: Origin,
 }
 

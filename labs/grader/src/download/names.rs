@@ -23,13 +23,13 @@ const ARCHIVES: [&str; 12] =
 pub enum Platform {
     /// A file or folder that a person named, or a clone from GitHub Classroom.
     Plain,
-    /// Canvas.
+    /// A bulk download from Canvas.
     Canvas,
-    /// Moodle.
+    /// A bulk download from Moodle.
     Moodle,
-    /// Blackboard.
+    /// A bulk download from Blackboard.
     Blackboard,
-    /// Gradescope.
+    /// An export from Gradescope.
     Gradescope,
 }
 
