@@ -78,8 +78,8 @@ fn sample(mut names: Vec<String>, percent: u8, chance: &str) -> Vec<String> {
 }
 
 /// Describes the first difference between two results. The sandbox level and the grader's version are
-/// ignored, because they depend on the installation. Code that is not deterministic fails differently each time,
-/// so only its points are compared.
+/// ignored, because they depend on the installation. Code that is not deterministic fails differently each
+/// time, so only its points are compared.
 pub fn differs(one: &str, other: &str) -> Option<String> {
     let is_by_chance = one.lines().any(|line| line.trim() == r#""kind": "not-deterministic","#);
     let is_ignored =

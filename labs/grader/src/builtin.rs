@@ -23,8 +23,8 @@ impl Builtin<'static> {
 }
 
 impl Builtin<'_> {
-    /// Returns the course for a command that runs in the folder `here` without `--course`: that folder if it is
-    /// a course or a student tree, else the course that contains it, else the built-in course.
+    /// Returns the course for a command that runs in the folder `here` without `--course`: that folder if it
+    /// is a course or a student tree, else the course that contains it, else the built-in course.
     ///
     /// # Errors
     /// There is no such course, or the cache directory cannot be written.

@@ -93,7 +93,8 @@ fn tracked(root: &Path) -> Result<Vec<PathBuf>> {
     Ok(listed.map(|name| OsStr::from_bytes(name).into()).collect())
 }
 
-/// Returns the abbreviated commit of the course at `root`, which is a git checkout or the output of `git archive`.
+/// Returns the abbreviated commit of the course at `root`, which is a git checkout or the output of
+/// `git archive`.
 pub fn commit(root: &Path) -> Option<String> {
     if !root.join(".git").exists() {
         let text = std::fs::read_to_string(root.join(COMMIT_FILE)).ok()?;

@@ -153,7 +153,8 @@ pub struct Finding {
     pub why: String,
 }
 
-/// Adds the two fields that format 2 requires. Format 1 did not record the base seed, so the default is assumed.
+/// Adds the two fields that format 2 requires. Format 1 did not record the base seed, so the default is
+/// assumed.
 fn upgrade_format_1(result: &mut Value) {
     let status = if result["build"] == "broken" { 2 } else { u8::from(result["points"] != result["max"]) };
     result["status"] = status.into();

@@ -178,7 +178,8 @@ impl OpenLevel {
                 match (listed, item.share) {
                     (Some((part, hole)), Share::Holes) => written.push((part.id.clone(), hole.clone())),
                     (_, Share::Whole) => {
-                        // A function that no part lists belongs to the first part that has a hole in its file.
+                        // A function that no part lists belongs to the first part that has a hole in its
+                        // file.
                         let part = owners
                             .get(&item.file)
                             .copied()
