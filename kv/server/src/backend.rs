@@ -1,4 +1,4 @@
-//! What is behind the requests: one engine, or the raftstore.
+//! The storage backend that serves requests: a standalone engine, or the raftstore.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ use crate::stopping::Stopping;
 #[doc(hidden)]
 pub use runtime::disk::KV_DIR;
 
-/// What is behind the requests.
+/// The storage backend of a store, either standalone or replicated.
 pub struct Backend {
     storage: Arc<dyn Storage>,
     kind: Kind,
@@ -36,16 +36,15 @@ pub struct Backend {
 enum Kind {
     /// One engine, without Raft.
     Standalone(Database),
-    /// A store of a cluster.
+    /// A store that is part of a cluster.
     Node(Box<Node>),
 }
 
 impl Backend {
-    /// Opens what `config` names, and returns when it can serve.
+    /// Opens the backend that `config` selects, and returns when it can serve requests.
     ///
     /// # Errors
-    /// A directory that cannot be used, or is not of this store and cluster; a scheduler that refuses: the message says what to
-    /// do.
+    /// The directory is unusable or belongs to another store or cluster, or the scheduler rejects the store.
     pub async fn open(
         config: &Config,
         addresses: &Addresses,
@@ -70,19 +69,19 @@ impl Backend {
         } else {
             let node =
                 Node::start(config, addresses, files, board.clone(), metrics, stopping.clone()).await?;
-            // Its raftstore refuses what has no room.
+            // The raftstore itself rejects writes when disk space is low, so this only logs changes.
             space::watch(&config.server, board, stopping);
             (node.storage(), Kind::Node(Box::new(node)))
         };
         Ok(Backend { storage, kind })
     }
 
-    /// Where requests read and write.
+    /// Returns the storage that requests read and write.
     pub fn storage(&self) -> Arc<dyn Storage> {
         self.storage.clone()
     }
 
-    /// Where other stores send to, if there are any.
+    /// Returns the handler of incoming Raft and snapshot streams, or `None` for a standalone store.
     pub fn streams(&self) -> Option<Arc<RaftStreams>> {
         match &self.kind {
             Kind::Standalone(_) => None,
@@ -90,7 +89,8 @@ impl Backend {
         }
     }
 
-    /// Transactions that began then or before are refused, as far as was known at the start; 0: none are.
+    /// Returns the GC safe point as of start-up, or 0 if there is none. Transactions that started at or
+    /// before it are rejected.
     pub fn safe_point(&self) -> u64 {
         match &self.kind {
             Kind::Standalone(_) => 0,
@@ -98,7 +98,7 @@ impl Backend {
         }
     }
 
-    /// Where its regions are changed, if it has any.
+    /// Returns the service for region administration, or `None` for a standalone store.
     pub fn control(&self) -> Option<Arc<Control>> {
         match &self.kind {
             Kind::Standalone(_) => None,
@@ -122,8 +122,8 @@ impl Backend {
         }
     }
 
-    /// Sees to it that others lead what this store leads, as it is about to stop; gives up after `patience`. Returns whether
-    /// there is somebody else to send clients to.
+    /// Transfers leadership of this store's regions before shutdown, and waits at most `patience` for that.
+    /// Returns whether any region has another peer to which clients can be redirected.
     pub async fn hand_over(&self, patience: Duration) -> bool {
         match &self.kind {
             Kind::Standalone(_) => false,
@@ -131,10 +131,10 @@ impl Backend {
         }
     }
 
-    /// Stops it. Writes are made safe only if `is_sound`.
+    /// Closes the backend. Writes are fsynced only if `is_sound`, which means that the store has not failed.
     ///
     /// # Errors
-    /// Data that could not be made safe.
+    /// The final fsync failed.
     pub async fn close(self, is_sound: bool) -> Result<()> {
         drop(self.storage);
         let close = move || match self.kind {
@@ -146,7 +146,7 @@ impl Backend {
     }
 }
 
-/// A storage that waits for the disk, and stops the process when the disk fails.
+/// A standalone storage whose calls block on the disk. An engine error during a write stops the store.
 struct Blocking {
     storage: StandaloneStorage,
     board: Arc<Board>,

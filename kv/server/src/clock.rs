@@ -1,10 +1,13 @@
-//! The machine's clock that never goes back.
+//! The system's monotonic clock.
 
 use kv::clock::{Clock, Micros};
 
-/// Microseconds of a clock that does not jump when the machine's date is set. Where the system has such a clock, it goes on while the machine
-/// is suspended: others elect a leader meanwhile, and a lease has to be over when it wakes up. One that is suspended without its knowledge, as by
-/// a hypervisor, may serve old data for the rest of its lease.
+/// A monotonic clock in microseconds, which is unaffected by changes of the system date.
+///
+/// Where the system allows it, the clock keeps running while the machine is suspended. Other peers may elect
+/// a new leader during that time, so a leader lease must have expired when the machine resumes. If the
+/// machine is paused without its knowledge, for example by a hypervisor, a leader may serve stale reads for
+/// the rest of its lease.
 #[derive(Clone, Copy, Debug)]
 pub struct SystemClock {
     start: u64,
@@ -34,7 +37,7 @@ fn now_micros() -> u64 {
 
     #[cfg(target_os = "linux")]
     let now = clock_gettime(ClockId::Boottime);
-    // Elsewhere this one goes on itself, or there is none that does.
+    // On other systems, this clock counts suspended time too, or no available clock does.
     #[cfg(not(target_os = "linux"))]
     let now = clock_gettime(ClockId::Monotonic);
     now.tv_sec.unsigned_abs() * 1_000_000 + now.tv_nsec.unsigned_abs() / 1_000

@@ -1,12 +1,12 @@
-//! What is asked of regions from outside, and what they ask of the scheduler: splits, members, leaders.
+//! Region administration: splits, membership changes and leader transfers.
 //!
-//! | who asks | what | how it is done |
+//! | requester | request | handling |
 //! |---|---|---|
-//! | a region that has grown too large ([`Placement`]) | to be split | the scheduler gives ids, then the region splits |
-//! | a client (`SplitRegion` of kvproto) | the same | in the same way |
-//! | a peer that nobody leads ([`Placement`]) | whether it is still a member | the scheduler knows the members |
-//! | the scheduler, in answers to heartbeats | to change a member, or to hand over | handed to the leader; if it refuses, the next answer asks again |
-//! | `tinykv-ctl` (`Control`) | any administrative command | handed to the region's peer |
+//! | a region that has grown too large ([`Placement`]) | split | the scheduler allocates ids, then the region splits |
+//! | a client (`SplitRegion` of kvproto) | split | the scheduler allocates ids, then the region splits |
+//! | a peer without a leader ([`Placement`]) | check that it is still a member | the store fetches the region's peers from the scheduler |
+//! | the scheduler, in heartbeat responses | membership change or leader transfer | sent to the leader; if rejected, the next response repeats it |
+//! | `tinykv-ctl` (`Control`) | any admin command | sent to the region's peer |
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -37,12 +37,12 @@ use crate::key_format::KeyFormats;
 use crate::reporter::Reporter;
 use crate::status::Board;
 
-/// A region that does not answer within this is without a leader, or far behind.
+/// The timeout of an admin command. A region that takes longer has no leader or lags far behind.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Which part of a region goes on under its id: the last one, as most data comes in at the end.
+/// Whether the last part of a split keeps the region's id. It does, since most data is appended at the end.
 const RIGHT_DERIVE: bool = true;
 
-/// The way to the regions of this store, and from them to the scheduler.
+/// Sends admin commands to this store's regions, and forwards their requests to the scheduler.
 pub struct Control {
     pd: Pd,
     board: Arc<Board>,
@@ -53,7 +53,8 @@ pub struct Control {
 }
 
 impl Control {
-    /// For a store that is about to start. To be made on a runtime, where questions are asked.
+    /// Creates the service for a store that is about to start. Must be called on a Tokio runtime, on which
+    /// the requests to the scheduler will run.
     pub fn new(pd: Pd, board: Arc<Board>) -> Control {
         let formats = KeyFormats::of_cluster(pd.clone());
         Control {
@@ -66,14 +67,14 @@ impl Control {
         }
     }
 
-    /// The scheduler.
+    /// Returns the scheduler's client.
     pub fn pd(&self) -> Pd {
         self.pd.clone()
     }
 
-    /// The store has started: these are its regions.
+    /// Sets the router to the store's regions, once the raftstore has started.
     pub fn attach(&self, router: RaftRouter) {
-        // It starts once.
+        // The raftstore starts only once, so the router is not set yet.
         let _ = self.router.set(router);
     }
 
@@ -87,7 +88,7 @@ impl Control {
         self.reporter.get()
     }
 
-    /// Splits a region that is led from here at `split_keys`, and returns its answer.
+    /// Splits a region that this store leads at `split_keys`, and returns the region's response.
     async fn split(
         &self,
         region: &Region,
@@ -117,11 +118,12 @@ impl Control {
     /// Splits a region for a client.
     ///
     /// # Errors
-    /// A request that makes no sense; no answer in time. Everything else is a region error in the answer.
+    /// The request is invalid or times out, or the scheduler cannot allocate ids. Errors of the region itself
+    /// are returned as a region error in the response.
     pub async fn split_region(&self, request: SplitRegionRequest) -> Result<SplitRegionResponse, Status> {
         let SplitRegionRequest { context, split_key, mut split_keys, is_raw_kv } = request;
         split_keys.extend(Some(split_key).filter(|key| !key.is_empty()));
-        // Before they are encoded: that makes something of an empty one.
+        // Check before encoding, because the encoding of an empty key is not empty.
         if split_keys.is_empty() || split_keys.iter().any(|key| key.is_empty()) {
             return Err(Status::invalid_argument("a split needs a key, and none that is empty"));
         }
@@ -135,7 +137,7 @@ impl Control {
             let gone = kv::raftstore::Error::RegionNotFound(context.region_id);
             return Ok(SplitRegionResponse { region_error: Some((&gone).into()), ..Default::default() });
         };
-        // Before ids are asked for.
+        // Check the epoch first, so that a stale request allocates no ids.
         let known = context.region_epoch.unwrap_or_default();
         if let Err(changed) = check_region_epoch(known, EpochParts::BOTH, &status.region, true) {
             return Ok(SplitRegionResponse { region_error: Some((&changed).into()), ..Default::default() });
@@ -148,7 +150,8 @@ impl Control {
         Ok(SplitRegionResponse { region_error, left, right, regions })
     }
 
-    /// Does what the scheduler wants of a region that is led from here. It sees by later heartbeats whether that was done.
+    /// Proposes the membership change or leader transfer that the scheduler requests for a region that this
+    /// store leads. The scheduler learns the outcome from later heartbeats.
     pub fn carry_out(&self, wish: RegionHeartbeatResponse) {
         let RegionHeartbeatResponse {
             region_id,
@@ -233,7 +236,8 @@ impl Control {
     }
 }
 
-/// What the raftstore asks goes on by itself: it holds no thread of it.
+/// Runs the raftstore's requests to the scheduler as background tasks, so that they block no raftstore
+/// thread.
 pub struct Asking(pub Arc<Control>);
 
 impl Placement for Asking {
@@ -282,7 +286,7 @@ type Answer = oneshot::Receiver<Option<RaftCmdResponse>>;
 fn answer() -> (Answer, Callback) {
     let (sender, receiver) = oneshot::channel();
     let callback = Callback::new(move |result| {
-        // Whoever has given up needs no answer.
+        // Sending fails only if the caller has stopped waiting.
         let _ = sender.send(result.ok().map(|result| result.response));
     });
     (receiver, callback)

@@ -1,8 +1,8 @@
-//! The databases of a store: where they are, how they are opened, and who looks after them.
+//! Opens a store's databases, and monitors their health.
 //!
-//! A database writes files with threads of its own. When one of those fails, a write that waits for them waits for ever, and
-//! with it whoever waits for the write. So each open database has a thread beside it that asks how it is, and that stops the
-//! store when the answer is bad: while it starts, serves or stops.
+//! A database writes files on its own background threads. If one of them fails, a write that depends on it
+//! blocks forever, and so does its caller. Each open database therefore has a watchdog thread that polls its
+//! health. After a failure, the watchdog stops the store, whether it is starting, serving or shutting down.
 
 use std::ops::Bound;
 use std::path::Path;
@@ -17,21 +17,22 @@ use kv::engine::{self, Cf, Engine, FjallEngine, FjallOptions, Iter, Read, Snapsh
 use crate::metrics::DatabaseTimes;
 use crate::status::Board;
 
-/// A database is asked for its health so often.
+/// The interval between health checks of a database.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// An open database, with somebody who looks after it.
+/// An open database and its watchdog thread.
 pub struct Database {
     engine: Arc<dyn Engine>,
     _watch: Watch,
 }
 
 impl Database {
-    /// Opens the database at `path`, which may keep `open_files` files of data open. Takes as long as its journals are, on a
-    /// thread that may wait. `board` hears when it fails later, and `times` how long the disk takes.
+    /// Opens the database at `path`, which may keep `open_files` data files open. Opening replays the
+    /// write-ahead log, so it runs on a blocking thread. Later failures are reported to `board`, and the
+    /// latencies of writes and fsyncs are recorded in `times`.
     ///
     /// # Errors
-    /// A directory that cannot be used: the message says what to do.
+    /// The directory is unusable.
     pub async fn open(
         path: &Path,
         cfs: &'static [Cf],
@@ -51,7 +52,7 @@ impl Database {
         Ok(Database { engine, _watch: watch })
     }
 
-    /// The engine itself.
+    /// Returns the database's engine.
     pub fn engine(&self) -> Arc<dyn Engine> {
         self.engine.clone()
     }
@@ -97,7 +98,8 @@ impl Engine for Timed {
     }
 }
 
-/// A thread that asks a database how it is. Dropping it ends the thread: the directory is not in use because of it.
+/// A watchdog thread that polls a database's health. Dropping this value joins the thread, so that the thread
+/// does not keep the database open.
 struct Watch {
     stop: Option<mpsc::Sender<()>>,
     thread: Option<JoinHandle<()>>,
@@ -122,7 +124,7 @@ impl Drop for Watch {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
-            // A panic of that thread has told its reason.
+            // If the thread panicked, the panic message has already been printed.
             drop(thread.join());
         }
     }

@@ -1,29 +1,31 @@
-//! File descriptors, of which a process may have so many: sockets and files take them from one heap. Connections that take all
-//! of them keep the engine from opening a file, which stops the store.
+//! Divides the process's file descriptor limit between connections and engine files.
+//!
+//! Without a bound, connections could use all descriptors. An engine would then fail to open a file, which
+//! stops the store.
 
-/// For what is neither a connection of a client nor a file of an engine: listeners, journals, locks, the scheduler, the streams to
-/// other stores, snapshot files, the status page.
+/// Descriptors reserved for everything but incoming connections and engine files: listeners, journals, locks,
+/// the scheduler, streams to other stores, snapshot files and the status page.
 const OTHERS: usize = 96;
-/// An engine opens a few files besides those that it keeps open: tables being written, journals being replayed.
+/// Extra descriptors per engine, for tables that are being written and journals that are being replayed.
 const ENGINE_SLACK: usize = 16;
-/// Files of data that each engine keeps open where there is no shortage.
+/// The number of data files that each engine keeps open if there are enough descriptors.
 const ENGINE_FILES: usize = 400;
-/// Engines of a store.
+/// The number of engines in a store: raftdb and kvdb.
 const ENGINES: usize = 2;
-/// A store serves at least so many connections.
+/// The number of connections that a store allows even if descriptors are scarce.
 const CONNECTIONS_MIN: usize = 8;
 
-/// Who may have how many descriptors.
+/// The division of file descriptors between connections and engines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shares {
-    /// Connections of clients and other stores to this one.
+    /// The maximum number of incoming connections from clients and other stores.
     pub connections: usize,
-    /// Files of data that each engine keeps open.
+    /// The maximum number of data files that each engine keeps open.
     pub engine_files: usize,
 }
 
 impl Shares {
-    /// Shares out what this process may have, with `connections_max` connections at the most.
+    /// Divides this process's descriptor limit, allowing at most `connections_max` connections.
     pub fn of_this_process(connections_max: usize) -> Shares {
         Shares::of(runtime::descriptors::limit(), connections_max)
     }

@@ -1,4 +1,4 @@
-//! What a store's directory is for: a store of a cluster, or a standalone store.
+//! Records whether a directory belongs to a store of a cluster or to a standalone store.
 //!
 //! A standalone store in a replica's directory would change that replica behind Raft's back. So the file `purpose`
 //! records the use and the format version, and is checked before any database is opened or created.
@@ -15,7 +15,7 @@ use runtime::disk::{DIRECTORY_FORMAT, KV_DIR, PURPOSE_FILE, RAFT_DIR, SNAP_DIR, 
 
 /// The text of [`PURPOSE_FILE`] before the version, for a store of a cluster.
 const CLUSTER: &str = "tinykv store of a cluster, directory format ";
-/// The same for a standalone store.
+/// The text of [`PURPOSE_FILE`] before the version, for a standalone store.
 const STANDALONE: &str = "tinykv standalone store, directory format ";
 
 const _: () = assert!(DIRECTORY_FORMAT >= FORMAT_VERSION, "a new raftstore format is a new directory format");
@@ -23,7 +23,7 @@ const _: () = assert!(DIRECTORY_FORMAT >= FORMAT_VERSION, "a new raftstore forma
 /// Checks that `path` may be used with or without `--standalone`, and records that use.
 ///
 /// # Errors
-/// The directory is for something else or has a newer format, and nothing has changed; or the file system's.
+/// The directory has another purpose or a newer format, and is left unchanged; or a file operation failed.
 pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
     check_format(path)?;
     let (file, shown) = (path.join(PURPOSE_FILE), path.display());
@@ -56,7 +56,7 @@ pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
 /// Checks that the kvdb of a standalone store is not a replica's, whatever its directory says.
 ///
 /// # Errors
-/// It is; or the engine's.
+/// The database belongs to a store of a cluster, or cannot be read.
 pub fn check_standalone(path: &Path, kvdb: &dyn Engine) -> Result<()> {
     if states::load_store_ident(kvdb)?.is_some() {
         bail!(in_replica(path));

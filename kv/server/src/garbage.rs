@@ -1,14 +1,16 @@
-//! Old versions of keys go, so that a store does not fill with what nobody reads any more. How that is safe, while stores hear of it one after
-//! the other, is told in `kv/src/service/garbage.rs`; here is who does it, and when:
+//! Runs garbage collection (GC), which deletes MVCC versions that no transaction can read any more.
 //!
-//! | who | when | what |
+//! Stores learn of a new GC safe point at different times. `kv/src/service/garbage.rs` explains why that is
+//! safe. This module schedules the work:
+//!
+//! | store | when | task |
 //! |---|---|---|
-//! | the store that leads the first region | once per life of a version | has old transactions end, and moves the safe point |
-//! | every store | at least ten times as often | asks for the safe point, and refuses what is older |
-//! | every store | when it has heard of a new one | removes what the one before it allows, from the regions that it leads |
+//! | the leader of the first region | once per `version_life_ms` | resolves the locks of old transactions, and advances the safe point |
+//! | every store | at least ten times as often | fetches the safe point, and rejects older transactions |
+//! | every store | after it learns of a new safe point | collects garbage up to the previous safe point, in the regions that it leads |
 //!
-//! Each row has a task of its own: to remove much takes long, and whoever does not hear of the safe point meanwhile would answer those from whom
-//! others have taken what they ask for.
+//! The three tasks run concurrently, because deleting can take long. A store that did not fetch the safe
+//! point meanwhile would serve transactions whose versions other stores have already deleted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,34 +30,35 @@ use crate::service::View;
 use crate::status::Board;
 use crate::stopping::Stopping;
 
-/// Longest wait between two questions for the safe point.
+/// The maximum interval between two requests for the safe point.
 const ASK_AGAIN_MAX: Duration = Duration::from_secs(10);
 
-/// Sees to it.
+/// The garbage collector of one store.
 pub struct Collector {
     /// The scheduler, which keeps the safe point.
     pub pd: Pd,
-    /// What this store leads.
+    /// The store's state, which lists the regions that it leads.
     pub board: Arc<Board>,
-    /// Removes what is old.
+    /// The service that deletes old versions.
     pub service: KvService,
-    /// What was replaced so long ago may go, in milliseconds; 0: this store does not move the safe point.
+    /// How long an overwritten version is kept, in milliseconds. With 0, this store never advances the safe
+    /// point.
     pub life_ms: u64,
 }
 
-/// What is known of a region since it was looked at.
+/// The state of a region at the last GC pass, used to skip regions that have no garbage.
 #[derive(Clone, Copy, Default)]
 struct Looked {
-    /// Up to this entry of its log.
+    /// The region's applied index at that pass.
     applied: u64,
-    /// All of that was written before this timestamp.
+    /// A timestamp taken after all entries up to `applied` were written.
     before: u64,
-    /// Nothing is left that could go, until something is written.
+    /// Whether the region has no garbage left. This holds until its next write.
     is_clean: bool,
 }
 
 impl Collector {
-    /// Collects garbage until `stopping` says so.
+    /// Collects garbage until `stopping` fires.
     pub async fn run(self, stopping: Stopping) {
         tokio::select! {
             () = stopping.wait() => {}
@@ -76,7 +79,7 @@ impl Collector {
         );
     }
 
-    /// Time between two questions.
+    /// Returns the interval between two requests for the safe point.
     fn wait(&self) -> Duration {
         match self.life_ms {
             0 => ASK_AGAIN_MAX,
@@ -102,7 +105,8 @@ impl Collector {
         }
     }
 
-    /// One store does it: there is one first region.
+    /// Returns whether this store leads the first region, which makes it the store that advances the safe
+    /// point.
     fn leads_the_first_region(&self) -> bool {
         led(self.board.peers()).any(|peer| peer.region.start_key.is_empty())
     }
@@ -114,7 +118,8 @@ impl Collector {
         format.is_ok_and(|format| format != KeyFormat::Raw)
     }
 
-    /// Moves the safe point, if it is far behind, to where all transactions have ended.
+    /// Advances the safe point if it is at least two `life_ms` old, after resolving the locks before the new
+    /// one.
     async fn move_on(&self) {
         let mut pd = self.pd.clone();
         // Another store may have moved it a moment ago.
@@ -139,7 +144,8 @@ impl Collector {
         }
     }
 
-    /// Removes from the regions that are led from here what nobody can see who began after `safe_point`.
+    /// Deletes the versions that no transaction after `safe_point` can read, in the regions that this store
+    /// leads.
     async fn clean(&self, known: &mut BTreeMap<u64, Looked>, safe_point: u64) {
         let Ok(now) = self.pd.clone().timestamp().await else { return };
         let service = View::Transactional.of(&self.service);
@@ -154,18 +160,18 @@ impl Collector {
             if !looked.is_clean && self.may_collect().await {
                 let (sender, done) = oneshot::channel();
                 service.collect_garbage(&peer, safe_point, Box::new(|result| drop(sender.send(result))));
-                // What fails today is done with the next safe point.
+                // A failed pass is retried at the next safe point.
                 looked.is_clean = matches!(done.await, Ok(Ok(()))) && safe_point >= looked.before;
             }
         }
     }
 }
 
-/// Tells `on_heard` of the safe point, again and again.
+/// Fetches the safe point every `wait`, and passes it to `on_heard`.
 async fn listen(mut pd: Pd, wait: Duration, on_heard: impl Fn(u64)) {
     loop {
         tokio::time::sleep(wait).await;
-        // A scheduler that is away is asked again.
+        // If the scheduler is unavailable, the next iteration retries.
         if let Ok(safe_point) = pd.gc_safe_point().await {
             on_heard(safe_point);
         }

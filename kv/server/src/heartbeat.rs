@@ -1,17 +1,19 @@
-//! What a store tells the scheduler of its own accord: that it lives, and which regions it leads.
+//! Sends store heartbeats and region heartbeats to the scheduler.
 //!
-//! | when | what |
+//! | when | what is sent |
 //! |---|---|
-//! | a stream to the scheduler was opened, for the first time or again | everything: it may have heard nothing yet |
-//! | at short intervals | that the store lives, with [its report](crate::reporter); regions that the scheduler asks for |
-//! | at longer ones | all regions that it leads |
-//! | this store leads one more region, or in another term, or a region that it leads has changed | those regions |
+//! | a stream to the scheduler is opened or reopened | all heartbeats, since the scheduler may have none yet |
+//! | every `store_heartbeat_ticks` | a store heartbeat, [the store's report](crate::reporter), and the regions that the scheduler asks for |
+//! | every `region_heartbeat_ticks` | a heartbeat of each region that this store leads |
+//! | a peer becomes leader, or a leader's term or region changes | a heartbeat of that region |
 //!
-//! The answer may ask the leader to change a member, or to hand over: one step of a move. Once that is done, the region has changed, and is
-//! told of again; so the next step follows at once.
+//! A response may ask the leader for a membership change or a leader transfer, which is one step of an
+//! operator. The step changes the region and so triggers another heartbeat, whose response brings the next
+//! step at once.
 //!
-//! A scheduler that stops ends the stream, and one that vanishes does not answer the connection's pings: so a new one hears of
-//! all leaders as soon as it is there, and not with the next interval.
+//! A scheduler that shuts down closes the stream, and one that crashes stops responding to the connection's
+//! pings. The store then reconnects, so a new scheduler learns all leaders without waiting for the next
+//! interval.
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -32,28 +34,28 @@ use crate::status::Board;
 use crate::stopping::Stopping;
 use crate::trouble::Trouble;
 
-/// First wait before the scheduler is tried again; each next one is twice as long, …
+/// The initial backoff before reconnecting to the scheduler. It doubles after each failure.
 const WAIT_MIN: Duration = Duration::from_millis(50);
-/// … up to this, which is less than a restarted scheduler waits for all stores.
+/// The maximum backoff. It is shorter than the time for which a restarted scheduler waits for all stores.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// Where the news come from, and where they go.
+/// The sources of the data in heartbeats, and the scheduler that receives them.
 pub struct Sources {
     /// The scheduler.
     pub pd: Pd,
-    /// Does what the scheduler wants of regions.
+    /// Executes the operator steps that the scheduler returns.
     pub control: Arc<Control>,
-    /// Peers, and what happens to them.
+    /// The current state of the store's peers.
     pub board: Arc<Board>,
     /// Directory of the store.
     pub path: PathBuf,
-    /// Its snapshots.
+    /// The store's snapshot manager, which counts the snapshots in transfer.
     pub snap: SnapManager,
-    /// How busy it is.
+    /// The raftstore's statistics, which say whether the store is busy.
     pub stats: Arc<context::StoreStats>,
 }
 
-/// What happens between two streams.
+/// The backoff and the rate-limited log for reconnecting to the scheduler.
 struct Retry {
     wait: Duration,
     trouble: Trouble,
@@ -78,7 +80,7 @@ impl Retry {
     }
 }
 
-/// Sends heartbeats until `stopping` says so.
+/// Sends heartbeats until `stopping` fires.
 pub async fn run(mut sources: Sources, config: RaftStoreConfig, stopping: Stopping) {
     tokio::select! {
         () = stopping.wait() => {}
@@ -87,7 +89,7 @@ pub async fn run(mut sources: Sources, config: RaftStoreConfig, stopping: Stoppi
 }
 
 impl Sources {
-    /// Finds the scheduler again and again, and tells it everything.
+    /// Sends heartbeats forever, and reconnects to the scheduler whenever the stream fails.
     async fn keep_telling(&mut self, config: &RaftStoreConfig) {
         let start_time =
             SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as u32);
@@ -112,7 +114,7 @@ impl Sources {
         }
     }
 
-    /// Tells everything, and then the news, until the stream breaks.
+    /// Sends all heartbeats once, then periodically and after changes, until the stream fails.
     async fn tell_over(
         &mut self,
         stream: &mut Heartbeats,
@@ -144,7 +146,8 @@ impl Sources {
         }
     }
 
-    /// Tells about the regions that `peers` lead, and does what the scheduler wants of them.
+    /// Sends a region heartbeat for each leader among `peers`, and executes the operator steps in the
+    /// responses.
     async fn tell_of(
         &self,
         stream: &mut Heartbeats,
@@ -188,8 +191,9 @@ impl Sources {
         Ok(())
     }
 
-    /// Whoever was silent for long may have been taken for dead, and its id may be in use elsewhere. Two processes must not be one
-    /// store, and the other one has the word of the scheduler.
+    /// Stops this store if its id is registered at another address. The scheduler may have considered it dead
+    /// and accepted a copy of its directory. Two processes must not act as one store, and the registered one
+    /// wins.
     fn check_identity(&self, stores: &[Store]) {
         let own = self.board.identity().store;
         let registered = stores.iter().find(|store| store.id == own.id);
@@ -202,12 +206,12 @@ impl Sources {
     }
 }
 
-/// How long so many base ticks take.
+/// Returns the duration of `ticks` base ticks.
 fn length_of(ticks: u32, config: &RaftStoreConfig) -> Duration {
     Duration::from_millis(config.raft_base_tick_ms.saturating_mul(ticks.into()))
 }
 
-/// What a leader tells of its region.
+/// Builds the region heartbeat of the leader `peer`.
 fn heartbeat(peer: PeerStatus, config: &RaftStoreConfig) -> RegionHeartbeatRequest {
     let down_seconds = length_of(config.peer_down_ticks, config).as_secs();
     let is_pending = |member: &&Peer| peer.pending.contains(&member.id);

@@ -1,24 +1,25 @@
 //! The store as a process: gRPC services, streams between stores, status page, configuration.
 //!
-//! | file | what it tells |
+//! | module | purpose |
 //! |---|---|
-//! | [`config`], [`limits`] | what an operator can set; every limit in bytes, in one place |
-//! | [`server`], [`stopping`] | what is started in which order, and how it stops |
-//! | [`directory`], [`databases`] | where a store's data is, what it is for, and who looks after it |
-//! | [`descriptors`] | how many connections and files there may be |
-//! | [`backend`] | what is behind the requests: one engine, or the raftstore |
-//! | [`node`], [`heartbeat`] | a store of a cluster: identity, first region, raftstore, news for the scheduler |
+//! | [`config`], [`limits`] | the options, and a list of all byte limits |
+//! | [`server`], [`stopping`] | the order of start-up and graceful shutdown |
+//! | [`directory`], [`databases`] | checks the data directory; opens and monitors the databases |
+//! | [`descriptors`] | limits on connections and open files |
+//! | [`backend`] | the storage that serves requests: a standalone engine, or the raftstore |
+//! | [`node`], [`heartbeat`] | bootstrap of a store in a cluster; heartbeats to the scheduler |
 //! | [`control`] | splits, membership changes and leadership transfers on request |
 //! | [`reporter`], [`recovery`] | directories restored from old copies; forced recovery after a lost majority |
 //! | [`key_format`] | keeps raw requests and transactions from damaging each other |
-//! | [`space`] | room on the disk |
-//! | [`garbage`] | old versions of keys, which go after a while |
+//! | [`space`] | rejects writes when the disk is nearly full |
+//! | [`garbage`] | garbage collection of old MVCC versions |
 //! | [`service`] | the service `tikvpb.Tikv`: requests of clients, streams of other stores |
 //! | [`transport`] | messages and snapshots to other stores |
 //! | [`resolver`] | the addresses of other stores |
-//! | [`status`], [`metrics`], [`trouble`] | looking at a store from outside; what its log says, and how often |
+//! | [`status`], [`metrics`], [`trouble`] | the status page, metrics, and rate-limited logging of persistent errors |
 //!
-//! Everything that decides lies in the package `tinykv-kv`; this one only connects it to sockets, files, clocks and signals.
+//! The store's logic is in the package `tinykv-kv`. This package connects it to sockets, files, clocks and
+//! signals.
 //! The client is in `tinykv-client`, and the code of `tinykv-ctl` and `tinykv-demo` is in `tinykv-tools`.
 
 pub mod backend;

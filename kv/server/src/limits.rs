@@ -1,4 +1,4 @@
-//! Every limit in bytes of a store's process: those of its raftstore, and those of what is around it.
+//! Lists all byte limits of a store: those of the raftstore, and those of the server around it.
 
 use kv::limits::{Limits, Per};
 
@@ -6,7 +6,7 @@ use crate::config::Config;
 use crate::transport::URGENT_BYTES_MAX;
 
 impl Config {
-    /// Every limit in bytes of a store with these options.
+    /// Returns all byte limits of a store with this configuration.
     pub fn limits(&self) -> Limits {
         let (server, mut limits) = (&self.server, Limits::of(&self.raftstore));
         let (request, chunk) = (server.request_bytes_max as u64, server.snapshot_chunk_bytes as u64);
@@ -26,7 +26,7 @@ impl Config {
         );
         limits.add("snapshot_chunk_bytes", chunk, Per::Piece, "one chunk of a snapshot in flight");
         let answers = "the pairs of all responses that are being sent";
-        // Encoding takes as much again for a moment.
+        // Encoding a response briefly doubles its memory.
         limits.add_over(
             "answers_bytes_max",
             (server.answers_bytes_max, server.answers_bytes_max),
@@ -54,7 +54,7 @@ mod tests {
         let limits = Config::default().limits();
         let options = toml::Table::try_from(Config::default()).unwrap();
         let options = options.values().filter_map(|table| table.as_table()).flat_map(|table| table.keys());
-        // How large a region may become is a matter of its data, and not of a store's memory. A rate is no size.
+        // The size of a region limits its data, not the store's memory. A rate limit is not a size.
         let is_size = |name: &&String| !name.starts_with("region_") && !name.ends_with("_per_second");
         let in_bytes: Vec<_> = options.filter(|name| name.contains("bytes")).filter(is_size).collect();
         assert!(in_bytes.len() > 12, "{in_bytes:?}");

@@ -9,46 +9,47 @@ use clap::Parser;
 use runtime::program::{self, Signals};
 use server::config::Config;
 
-/// A request is taken apart on one thread and dropped on another, which is where the system's allocator is slow. Huge pages
-/// stay off (`no_thp`): the kernel would clear two megabytes for each little that a store asks for.
+/// The global allocator. Requests are allocated on one thread and freed on another, which the system
+/// allocator does slowly. Transparent huge pages are off (`no_thp`), since the kernel would zero 2 MiB for
+/// small allocations.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const NAME: &str = "tinykv-server";
-/// Exit status if it cannot be started as it was told to: trying again does not help.
+/// The exit status for invalid flags or options, after which a restart does not help.
 const MISUSED: u8 = 2;
 
-/// One store of a cluster. Flags win over the configuration file.
+/// Runs one store of a cluster. Flags override the configuration file.
 ///
-/// Ends with status 0 when it was told to stop, 2 if a flag or an option cannot work, and 1 if anything else is amiss.
+/// Exit status: 0 after a requested shutdown, 2 for an invalid flag or option, 1 for any other error.
 #[derive(Parser)]
 #[command(name = NAME, max_term_width = 108)]
 struct Flags {
     /// Configuration file (TOML)
     #[arg(long)]
     config: Option<PathBuf>,
-    /// Where to listen for clients and other stores; port 0 lets the system choose
+    /// Address to listen on for clients and other stores; port 0 lets the system choose
     #[arg(long)]
     addr: Option<String>,
-    /// Address that others are told, if it differs from --addr
+    /// Address at which clients and other stores reach this store, if it differs from --addr
     #[arg(long)]
     advertise_addr: Option<String>,
-    /// Where to listen for metrics and the status page; empty: nowhere
+    /// Address to listen on for metrics and the status page; empty disables them
     #[arg(long)]
     status_addr: Option<String>,
-    /// Directory of this store
+    /// Data directory of this store
     #[arg(long)]
     path: Option<PathBuf>,
-    /// Address of the scheduler; of several, with commas between
+    /// Address of the scheduler, or a comma-separated list of addresses
     #[arg(long)]
     scheduler: Option<String>,
-    /// Without Raft, scheduler and replicas: one engine behind the raw requests
+    /// Serve requests from one local engine, without Raft, scheduler or replicas
     #[arg(long)]
     standalone: bool,
-    /// What to log: error, warn, info, debug or trace
+    /// Log level: error, warn, info, debug or trace
     #[arg(long, env = "LOG_LEVEL")]
     loglevel: Option<String>,
-    /// Check all options, print them as a configuration file, and end
+    /// Check all options, print them as a configuration file, and exit
     #[arg(long)]
     print_config: bool,
 }
@@ -104,14 +105,14 @@ fn serve(config: Config) -> Result<()> {
     program::stop_on_stdin_eof();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let ended = runtime.block_on(run(config));
-    // What still waits for a disk, or for a scheduler, must not keep the process.
+    // Tasks that are still blocked on the disk or the scheduler must not delay the exit.
     runtime.shutdown_background();
     ended
 }
 
 async fn run(config: Config) -> Result<()> {
     let mut signals = Signals::new()?;
-    // A store that waits for the others of a new cluster can be stopped, too.
+    // Handle signals during start-up too, which waits for the other stores of a new cluster.
     let mut running = tokio::select! {
         started = server::server::start(config) => started?,
         () = signals.stop() => return Ok(()),
@@ -127,8 +128,9 @@ async fn run(config: Config) -> Result<()> {
     }
 }
 
-/// A panic is a bug of ours, and whatever it left half done must not be built upon: the process stops, like after a power cut.
-/// Not before the databases are open, as reading a damaged one may panic, and is answered with an error.
+/// Makes any panic abort the process, as a power loss would. A panic is a bug, and the state that it leaves
+/// must not be used. Call this only after the databases are open: opening a corrupt database may panic, and
+/// that is reported as an error.
 fn stop_on_panic() {
     let tell = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use runtime::metrics::{Labels, Scrape};
 
-/// A number that only grows.
+/// A monotonically increasing counter.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
@@ -16,19 +16,19 @@ impl Counter {
         self.0.fetch_add(n, Ordering::Relaxed);
     }
 
-    /// Where it stands.
+    /// Returns the current value.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// Upper ends of the buckets of a histogram, in microseconds; a last one is open.
+/// The upper bounds of a histogram's buckets, in microseconds. One more bucket has no bound.
 const BUCKETS: [u64; 16] = [
     50, 100, 200, 400, 800, 1_600, 3_200, 6_400, 12_500, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 5_000_000,
 ];
 
-/// How long something took, by buckets.
+/// A latency histogram.
 #[derive(Debug, Default)]
 pub struct Histogram {
     buckets: [Counter; BUCKETS.len() + 1],
@@ -36,19 +36,19 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// Something took so long.
+    /// Records one latency.
     pub fn observe(&self, took: Duration) {
         let micros = took.as_micros() as u64;
         self.buckets[BUCKETS.partition_point(|end| *end < micros)].add(1);
         self.micros.add(micros);
     }
 
-    /// How often something was observed.
+    /// Returns the number of observations.
     pub fn count(&self) -> u64 {
         self.buckets.iter().map(Counter::get).sum()
     }
 
-    /// Time under which the share `q` of all observations stayed: the end of its bucket. `None` before the first one.
+    /// Returns the upper bound of the bucket that contains the quantile `q`, or `None` without observations.
     pub fn quantile(&self, q: f64) -> Option<Duration> {
         let rank = (self.count() as f64 * q).ceil() as u64;
         let mut seen = 0;
@@ -67,36 +67,36 @@ impl Histogram {
     }
 }
 
-/// Requests of one kind.
+/// The metrics of one RPC method.
 #[derive(Debug)]
 pub struct Requests {
     /// Name of the RPC.
     pub name: &'static str,
-    /// How long answers took, errors included.
+    /// The latency of responses, including errors.
     pub took: Histogram,
-    /// Answers that tell the client to look elsewhere or to try again.
+    /// Responses with a region error, after which the client retries or contacts another store.
     pub region_errors: Counter,
-    /// Requests that make no sense, or are too large: their client's fault.
+    /// Requests that were rejected as invalid or too large.
     pub invalid: Counter,
-    /// Other answers that refuse.
+    /// Responses with any other error.
     pub errors: Counter,
 }
 
-/// How long the disk takes.
+/// The disk latencies of one database.
 #[derive(Debug, Default)]
 pub struct DatabaseTimes {
-    /// Writes of a batch.
+    /// The latency of writing a batch.
     pub writes: Histogram,
-    /// Syncs.
+    /// The latency of an fsync.
     pub syncs: Histogram,
 }
 
-/// The databases of a store.
+/// The disk latencies of a store's two databases.
 #[derive(Debug, Default)]
 pub struct Databases {
-    /// Raft logs: a write waits for their sync.
+    /// The latencies of raftdb, which holds the Raft logs. A client's write waits for its fsync.
     pub raft: Arc<DatabaseTimes>,
-    /// Users' data: its writes are what is applied.
+    /// The latencies of kvdb, to which committed entries are applied.
     pub kv: Arc<DatabaseTimes>,
 }
 
@@ -124,7 +124,7 @@ const KINDS: [&str; 20] = [
     "KvCleanup",
 ];
 
-/// All numbers of a process.
+/// All counters and histograms of a store.
 #[derive(Debug)]
 pub struct Metrics {
     /// Requests, by kind.
@@ -135,34 +135,34 @@ pub struct Metrics {
     pub raft_received: Counter,
     /// Raft messages that were dropped because their store could not be reached, or was too slow.
     pub raft_dropped: Counter,
-    /// Connections that broke, or could not be opened.
+    /// Connections to other stores that broke or could not be opened.
     pub raft_breaks: Counter,
     /// Snapshots sent.
     pub snapshots_sent: Counter,
     /// Snapshots that could not be sent.
     pub snapshots_failed: Counter,
-    /// Snapshots that arrived whole.
+    /// Snapshots that were received completely.
     pub snapshots_received: Counter,
-    /// Bytes of snapshots, sent.
+    /// Snapshot bytes sent.
     pub snapshot_bytes_sent: Counter,
-    /// Bytes of snapshots, received.
+    /// Snapshot bytes received.
     pub snapshot_bytes_received: Counter,
-    /// How long the disk takes.
+    /// The disk latencies of the databases.
     pub databases: Databases,
-    /// What stood in the way of transactions.
+    /// The counters of transaction conflicts.
     pub txn: TxnCounters,
 }
 
-/// What stood in the way of transactions.
+/// Counters of the locks and write conflicts that transactions have met.
 #[derive(Debug, Default)]
 pub struct TxnCounters {
     /// Keys that another transaction had locked.
     pub locked: Counter,
-    /// Keys that another transaction had written meanwhile.
+    /// Keys with a write conflict: another transaction committed them after this one started.
     pub conflicts: Counter,
-    /// Transactions that were rolled back as their client was silent for too long.
+    /// Transactions that were rolled back because their lock's TTL expired.
     pub expired: Counter,
-    /// Requests that have brought locks of others to their end.
+    /// Successful `ResolveLock` requests.
     pub resolved: Counter,
 }
 
@@ -193,7 +193,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Requests of the kind `name`.
+    /// Returns the metrics of the RPC method `name`. Panics if the method is unknown.
     pub fn of(&self, name: &str) -> &Requests {
         let found = self.requests.iter().find(|requests| requests.name == name);
         found.expect("every service method counts under a name in the list")

@@ -1,14 +1,15 @@
-//! A store of a cluster: identity, first region, raftstore, heartbeats.
+//! Starts and stops a store of a cluster: its identity, the first region, the raftstore and heartbeats.
 //!
-//! # Start
-//! 1. The databases are opened. A new store gets its id from the scheduler, and writes it down before anybody else hears it.
-//! 2. The store registers with its address, which may be a new one. The scheduler checks that its directory is not an
-//!    old copy ([`kv::raftstore::restore_guard`]).
-//! 3. A store without any region waits until the scheduler has a first region, which is when all stores of the new cluster
-//!    have registered. If it has a peer here and nothing has happened to it yet, the store creates that peer.
-//! 4. The raftstore starts, then time: ticks and heartbeats.
+//! # Start-up
+//! 1. The databases are opened. A new store gets its id from the scheduler, and persists it before using it.
+//! 2. The store registers its address, which may have changed. The scheduler checks that its directory is not
+//!    an old copy ([`kv::raftstore::restore_guard`]).
+//! 3. A store without regions waits until the scheduler has created the first region, which happens when all
+//!    stores of a new cluster have registered. If that region has a peer on this store and still has its
+//!    initial epoch, the store creates the peer.
+//! 4. The raftstore starts, followed by ticks and heartbeats.
 //!
-//! Stopped anywhere, the same steps taken again lead to the same store.
+//! The steps are idempotent, so a store that crashes during any of them repeats them with the same result.
 
 use std::sync::{Arc, mpsc};
 use std::thread;
@@ -54,12 +55,12 @@ use crate::transport::{FirstReleaseGate, RaftInbox, ServerTransport, close_after
 #[doc(hidden)]
 pub use runtime::disk::{RAFT_DIR, SNAP_DIR};
 
-/// Wait between questions to a scheduler that does not answer, or has no region yet.
+/// The retry interval while the scheduler is unavailable or has no region yet.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
-/// Wait between looks at who leads, while leadership is handed over.
+/// The interval between checks for remaining leaders during shutdown.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
-/// A store that runs.
+/// A running store of a cluster.
 pub struct Node {
     storage: Arc<dyn Storage>,
     streams: Arc<RaftStreams>,
@@ -78,7 +79,7 @@ impl Node {
     /// Starts a store, and returns when its raftstore runs. Each database may keep `open_files` files open.
     ///
     /// # Errors
-    /// A directory of another store or cluster, or one that cannot be used; a scheduler that refuses.
+    /// The directory is unusable or belongs to another store or cluster, or the scheduler rejects the store.
     pub async fn start(
         config: &Config,
         addresses: &Addresses,
@@ -151,22 +152,22 @@ impl Node {
         })
     }
 
-    /// Where requests read and write.
+    /// Returns the storage that requests read and write.
     pub fn storage(&self) -> Arc<dyn Storage> {
         self.storage.clone()
     }
 
-    /// Where other stores send to.
+    /// Returns the handler of Raft and snapshot streams from other stores.
     pub fn streams(&self) -> Arc<RaftStreams> {
         self.streams.clone()
     }
 
-    /// Transactions that began then or before are refused, as far as was known at the start.
+    /// Returns the GC safe point as of start-up. Transactions that started at or before it are rejected.
     pub fn safe_point(&self) -> u64 {
         self.safe_point
     }
 
-    /// Where its regions are changed.
+    /// Returns the service for region administration.
     pub fn control(&self) -> Arc<Control> {
         self.control.clone()
     }
@@ -176,7 +177,8 @@ impl Node {
         self.recovery.clone()
     }
 
-    /// Sees to it that others lead what this store leads; gives up after `patience`. Returns whether there is somebody else.
+    /// Transfers leadership of this store's regions to other peers, and waits at most `patience` for that.
+    /// Returns whether any region has another peer.
     pub async fn hand_over(&self, patience: Duration) -> bool {
         let began = Instant::now();
         while self.board.leads_others() && began.elapsed() < patience {
@@ -186,10 +188,11 @@ impl Node {
         self.board.peers().iter().any(|peer| peer.region.peers.len() > 1)
     }
 
-    /// Stops the raftstore, and makes safe what it has written, if it `is_sound`. Waits for threads and disk.
+    /// Stops the raftstore, and fsyncs both databases if the store `is_sound` (has not failed). Blocks until
+    /// done.
     ///
     /// # Errors
-    /// Data that could not be made safe.
+    /// The final write or fsync failed.
     pub fn close(self, is_sound: bool) -> Result<()> {
         drop((self.ticks, self.storage, self.streams, self.control));
         drop(self.store);
@@ -241,7 +244,7 @@ fn in_path(config: &Config) -> String {
     format!("cannot use the directory {}", config.server.path.display())
 }
 
-/// Waits for the scheduler. It is asked for ever: stores and scheduler may be started in any order.
+/// Connects to the scheduler. Retries forever, because stores and scheduler may be started in any order.
 async fn find_scheduler(address: &str, board: &Board) -> Result<Pd> {
     loop {
         match Pd::connect(address).await {
@@ -253,8 +256,8 @@ async fn find_scheduler(address: &str, board: &Board) -> Result<Pd> {
     }
 }
 
-/// Who this store is. A new one gets an id, and writes it down before it registers: a store that stops in between has used up
-/// an id, and nothing else.
+/// Returns this store's id. A new store allocates one and persists it before registering, so a crash in
+/// between only wastes an id.
 async fn identify(engines: &Engines, pd: &Pd, board: &Board) -> Result<u64> {
     let cluster_id = pd.cluster_id();
     let known = tokio::task::block_in_place(|| check_store_ident(engines))?;
@@ -305,7 +308,7 @@ async fn join(
     Ok((store, reporter, safe_point))
 }
 
-/// Asks the scheduler until it answers. It may be that another one leads, or that it waits for something itself.
+/// Retries the request `ask` while the scheduler is unavailable or not ready, for example during a failover.
 async fn patiently<T, A>(board: &Board, pd: &Pd, ask: impl Fn(Pd) -> A) -> Result<T>
 where
     A: Future<Output = pd::Result<T>>,
@@ -331,11 +334,13 @@ async fn create_first_region(engines: &Engines, store_id: u64, pd: &mut Pd, boar
             tokio::task::block_in_place(|| prepare_bootstrap(engines, &region))?;
         }
     }
-    // The scheduler decided on the region before any store heard of it, so the cluster has taken it.
+    // The scheduler chose the region before any store knew of it, so the bootstrap cannot have been lost to
+    // another store.
     Ok(tokio::task::block_in_place(|| clear_prepare_bootstrap(engines))?)
 }
 
-/// A region that has been split, or has changed its members, is not created: its peers tell this store what to do.
+/// Returns whether `region` still has its initial epoch. After a split or a membership change, the store does
+/// not bootstrap the region, and waits for messages from its peers instead.
 fn is_untouched(region: &Region) -> bool {
     region.region_epoch == Some(RegionEpoch { conf_ver: INIT_EPOCH_CONF_VER, version: INIT_EPOCH_VERSION })
 }
@@ -351,12 +356,12 @@ async fn first_region(pd: &mut Pd, board: &Board) -> Result<Region> {
     }
 }
 
-/// The raftstore as the transport sees it.
+/// Passes the transport's incoming messages and failure reports to the raftstore.
 struct Inbox(RaftRouter, Arc<Reporter>);
 
 impl RaftInbox for Inbox {
     fn deliver(&self, message: Box<PeerMessage>) -> Result<(), Box<PeerMessage>> {
-        // A store that was declared lost may still run, with a history that the cluster has given up.
+        // A store that was declared lost may still be running, with a log that the cluster has abandoned.
         if self.1.is_tombstone(message.from.store_id) {
             return Ok(());
         }
@@ -376,15 +381,15 @@ impl RaftInbox for Inbox {
     }
 }
 
-/// A thread that tells the raftstore that time passes. Dropping it stops it.
+/// A thread that ticks the raftstore periodically. Dropping this value stops the thread.
 struct Ticks {
     stop: Option<mpsc::Sender<()>>,
     thread: Option<thread::JoinHandle<()>>,
 }
 
 impl Ticks {
-    /// Not on the runtime: were its threads busy for a while, the store would call elections for that alone. A tick that came
-    /// late is not made up for.
+    /// Starts the tick thread. It is not a Tokio task, because a busy runtime would delay ticks and cause
+    /// needless elections. Missed ticks are not made up for.
     fn start(router: RaftRouter, config: &RaftStoreConfig) -> Result<Ticks> {
         let length = Duration::from_millis(config.raft_base_tick_ms);
         let (stop, stopped) = mpsc::channel::<()>();
@@ -402,7 +407,7 @@ impl Drop for Ticks {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
-            // A panic of that thread has told its reason.
+            // If the thread panicked, the panic message has already been printed.
             drop(thread.join());
         }
     }

@@ -50,10 +50,10 @@ impl Reporter {
         self.with(RestoreGuard::checkpoint).ok_or_else(stopped)
     }
 
-    /// Lets go of the databases. If the store `is_sound`, copies that were made while it ran become outdated.
+    /// Releases the databases. If the store `is_sound`, copies that were made while it ran become outdated.
     ///
     /// # Errors
-    /// The engine's.
+    /// The engine failed to write the checkpoint.
     pub fn close(&self, is_sound: bool) -> kv::raftstore::Result<()> {
         let guard = self.guard.lock().unwrap_or_else(PoisonError::into_inner).take();
         guard.filter(|_| is_sound).map_or(Ok(()), |mut guard| guard.checkpoint())

@@ -1,5 +1,7 @@
-//! Where the other stores are: answers of the scheduler, kept until they turn out to be wrong, and for as long as nobody knows
-//! better. Stores that have lost sight of each other must find each other again while the scheduler is away.
+//! Resolves store ids to addresses, and caches the scheduler's responses.
+//!
+//! An address is looked up again after a connection to it fails. If the scheduler is unavailable, the cached
+//! address stays in use, so that stores can still reconnect to each other.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,7 +11,7 @@ use proto::metapb::StoreState;
 
 use client::pd::{self, Pd};
 
-/// Longest wait for the scheduler where there is an address to be tried.
+/// The timeout of a lookup when there is a cached address to fall back on.
 const ASK_MAX: Duration = Duration::from_millis(500);
 
 /// Finds the address of a store.
@@ -18,35 +20,36 @@ pub struct Resolver {
     cache: Mutex<BTreeMap<u64, Known>>,
 }
 
-/// What the scheduler has said last of a store.
+/// A cached address of a store.
 #[derive(Clone)]
 struct Known {
     address: Arc<str>,
-    /// The store did not answer there.
+    /// Whether a connection to this address has failed since it was looked up.
     is_doubtful: bool,
 }
 
-/// Why a store has no address.
+/// An error from resolving a store's address.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Ask again later.
+    /// The request to the scheduler failed. The caller may retry later.
     #[error(transparent)]
     Pd(#[from] pd::Error),
-    /// It left the cluster for good: do not ask again.
+    /// The store has left the cluster permanently, so a retry is pointless.
     #[error("store {0} has left the cluster")]
     Tombstone(u64),
 }
 
 impl Resolver {
-    /// One that asks this scheduler.
+    /// Creates a resolver that queries the scheduler `pd`.
     pub fn new(pd: Pd) -> Resolver {
         Resolver { pd, cache: Mutex::default() }
     }
 
-    /// The address of `store_id`: from memory if there is no doubt about it, or if the scheduler does not answer.
+    /// Returns the address of `store_id`. Uses the cached address unless a connection to it has failed, and
+    /// also if the scheduler is unavailable.
     ///
     /// # Errors
-    /// A scheduler that does not answer when it is asked for the first time, or a store that it does not know any more.
+    /// The scheduler is unavailable and no address is cached, or the store is unknown or a tombstone.
     pub async fn resolve(&self, store_id: u64) -> Result<Arc<str>, Error> {
         let known = self.cache().get(&store_id).cloned();
         let mut pd = self.pd.clone();
@@ -66,7 +69,8 @@ impl Resolver {
         Ok(address)
     }
 
-    /// The store did not answer at its address: it may have moved, so the scheduler is to be asked the next time.
+    /// Marks the cached address of a store as suspect after a failed connection. The store may have moved, so
+    /// the next lookup queries the scheduler.
     pub fn doubt(&self, store_id: u64) {
         if let Some(known) = self.cache().get_mut(&store_id) {
             known.is_doubtful = true;

@@ -1,14 +1,14 @@
-//! The process: what is started in which order, and how it stops.
+//! The start-up and graceful shutdown of a store.
 //!
-//! | order | starting | stopping |
+//! | step | start-up | shutdown |
 //! |---|---|---|
-//! | 1 | both addresses are bound, the status page is up | `/healthz` and the health service say *stopping* |
-//! | 2 | engines, raftstore, its first region: the [`Backend`] | other stores take over what this one leads; clients are sent to them |
-//! | 3 | requests and messages of other stores are served | open requests finish, then the streams of other stores end |
-//! | 4 | | the raftstore stops, the engines are synced and closed |
+//! | 1 | binds both addresses, and serves the status page | `/healthz` and the health service report *stopping* |
+//! | 2 | opens the [`Backend`]: engines, raftstore, first region | transfers leadership, and redirects clients to the new leaders |
+//! | 3 | serves requests and messages from other stores | finishes requests in flight, then closes the streams of other stores |
+//! | 4 | | stops the raftstore, then fsyncs and closes the engines |
 //!
-//! Nobody can reach a store that is not complete. A store that fails, in whatever state, stops by itself, without another answer.
-//! Steps 2 and 3 of stopping together take `shutdown_grace_ms` at the most.
+//! A store serves no request until start-up is complete. After a fatal error in any phase, it stops without
+//! sending further responses. Steps 2 and 3 of the shutdown together take at most `shutdown_grace_ms`.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -42,42 +42,43 @@ use crate::stopping::{self, Stop, Stopping};
 #[doc(hidden)]
 pub use crate::config::Addresses;
 
-/// HTTP/2 windows: a stream of raft messages, or of a snapshot, may have so much on its way.
+/// The HTTP/2 flow-control window of one stream, such as Raft messages or a snapshot, in bytes.
 const STREAM_WINDOW: u32 = 2 << 20;
-/// The same for a whole connection.
+/// The HTTP/2 flow-control window of a whole connection, in bytes.
 const CONNECTION_WINDOW: u32 = 16 << 20;
-/// A silent connection is asked whether it is still alive so often, …
+/// The interval between keep-alive pings on an idle connection.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// … and given up if it does not answer for so long.
+/// The time after which a connection is closed if a keep-alive ping gets no response.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Connections to the status page.
+/// The maximum number of connections to the status page.
 const STATUS_CONNECTIONS_MAX: usize = 16;
-/// Clients have gone elsewhere when no request has come for so long, …
+/// During shutdown, the time without requests after which clients are assumed to have moved to other stores.
 const QUIET: Duration = Duration::from_millis(250);
-/// … or at the latest after this.
+/// The maximum time that a shutdown waits for clients to move to other stores.
 const QUIET_MAX: Duration = Duration::from_millis(2000);
-/// Wait between looks at what is under way.
+/// The interval between checks for requests in flight during shutdown.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
-/// A store that has failed waits so long for threads that may wait for ever.
+/// How long a failed store waits for its threads, which may be blocked forever.
 const FAILED_CLOSE_MAX: Duration = Duration::from_secs(2);
 
-/// A store that serves. Stops when it is told to, or when it cannot go on.
+/// A handle to a serving store. The store runs until it is stopped or has a fatal error.
 pub struct Running {
-    /// Where it listens for clients and other stores.
+    /// The address on which the store listens for clients and other stores.
     pub addr: SocketAddr,
-    /// Where its status page is.
+    /// The address of the status page, if it is enabled.
     pub status_addr: Option<SocketAddr>,
-    /// What is known of it.
+    /// The store's current state: identity, phase, peers and recent events.
     pub board: Arc<Board>,
     stop: Stop,
     ended: JoinHandle<Result<()>>,
 }
 
-/// Starts a store, and returns when it serves. In a new cluster that is when all its stores have been started. Dropped before
-/// that, it gives up; a thread that waits for the disk may outlive it.
+/// Starts a store, and returns when it serves requests. In a new cluster, that needs all initial stores to be
+/// running. Dropping the future cancels the start-up, but a thread that is blocked on the disk may outlive
+/// it.
 ///
 /// # Errors
-/// A configuration, an address or a directory that cannot be used, a database that fails meanwhile: the message says what to do.
+/// The configuration, an address or the directory is unusable, or a database fails during start-up.
 pub async fn start(config: Config) -> Result<Running> {
     config.validate()?;
     let listener = bind(&config.server.addr, "addr").await?;
@@ -96,10 +97,10 @@ pub async fn start(config: Config) -> Result<Running> {
 }
 
 impl Running {
-    /// Hands over, lets open requests finish, then closes everything.
+    /// Shuts down gracefully: transfers leadership, finishes requests in flight, and closes the databases.
     ///
     /// # Errors
-    /// What made the store stop before it was told to, or fail while it stopped.
+    /// The store had a fatal error before or during the shutdown.
     pub async fn stop(self) -> Result<()> {
         self.stop.stop();
         self.ended.await?
@@ -108,7 +109,7 @@ impl Running {
     /// Waits until the store stops by itself.
     ///
     /// # Errors
-    /// What made it stop.
+    /// The fatal error that stopped the store.
     pub async fn failed(&mut self) -> Result<()> {
         (&mut self.ended).await?
     }
@@ -154,7 +155,7 @@ async fn serve_status(
     Ok(Some(addr))
 }
 
-/// What all states of a store have.
+/// The state that a store has in all phases, from start-up to shutdown.
 struct Parts {
     config: Config,
     board: Arc<Board>,
@@ -162,10 +163,11 @@ struct Parts {
 }
 
 impl Parts {
-    /// Opens the backend, on a task of its own: it may wait for the disk, and the caller has to hear signals meanwhile.
+    /// Opens the backend on its own task, because opening may block on the disk while the caller must handle
+    /// signals.
     async fn open(&self, addresses: Addresses, closing: Stopping) -> Result<Backend> {
         let (config, board, metrics) = (self.config.clone(), self.board.clone(), self.metrics.clone());
-        // Dropped, it ends the task.
+        // Dropping the set aborts the task.
         let mut opening = JoinSet::new();
         opening.spawn(async move { Backend::open(&config, &addresses, board, metrics, closing).await });
         tokio::select! {
@@ -175,7 +177,7 @@ impl Parts {
         }
     }
 
-    /// Serves until the end, and closes everything.
+    /// Serves requests until shutdown or a fatal error, then closes the backend.
     async fn run(
         self,
         listener: TcpListener,
@@ -208,16 +210,16 @@ impl Parts {
         server.abort();
         match outcome {
             Ok(()) => self.unless_it_fails(backend.close(true)).await?,
-            // Nothing more is written: nobody knows what is on the disk.
+            // Write nothing more, because the state of the disk is unknown.
             failed => {
-                // Whatever is to be said of it, the first reason counts.
+                // Ignore errors from closing, and report the original failure.
                 drop(tokio::time::timeout(FAILED_CLOSE_MAX, backend.close(false)).await);
                 failed
             }
         }
     }
 
-    /// What `step` comes to; an error if the store fails before.
+    /// Returns the result of `step`, or an error if the store fails first.
     async fn unless_it_fails<T>(&self, step: impl Future<Output = T>) -> Result<T> {
         tokio::select! {
             biased;
@@ -235,7 +237,7 @@ impl Parts {
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
     }
 
-    /// Answers what is asked of the data.
+    /// Creates the service that executes raw and transactional requests.
     fn requests(&self, backend: &Backend) -> KvService {
         let storage = Arc::new(OffThread::new(backend.storage()));
         let requests = KvService::with_limits(storage, self.config.service_limits());
@@ -273,7 +275,7 @@ impl Parts {
         let service = TikvServer::new(service.with_admission(admission))
             .max_decoding_message_size(self.config.server.request_bytes_max)
             .max_encoding_message_size(usize::MAX);
-        // As long to come as to be answered.
+        // A request gets one `timeout` to arrive, and another to be executed.
         let service = Coming::new(service, self.config.server.requests_bytes_max);
         Gate::new(Held(service), work.clone(), timeout * 2)
     }
@@ -295,7 +297,7 @@ fn cannot_go_on(reason: &str) -> anyhow::Error {
     anyhow!("the store cannot go on: {reason}")
 }
 
-/// Returns when the store is told to stop; an error if it cannot go on.
+/// Waits for the request to shut down. Returns an error if the store or its gRPC server fails first.
 async fn wait_for_the_end(
     server: &mut JoinHandle<Result<(), tonic::transport::Error>>,
     board: &Board,
@@ -308,8 +310,8 @@ async fn wait_for_the_end(
     }
 }
 
-/// Takes leave, in the order in which nobody is left without an answer: what was proposed here is answered here, once it has
-/// been committed by the next leader, which takes the streams of the other stores.
+/// Drains the store in an order that gives every request a response. A write proposed here gets its response
+/// here, after the new leader commits it. The streams of other stores must therefore stay open until last.
 async fn wind_down(
     backend: &Backend,
     work: &Work,
@@ -320,7 +322,8 @@ async fn wind_down(
 ) {
     let deadline = Instant::now() + grace;
     if backend.hand_over(grace / 2).await {
-        // A client that is told who leads has gone; one that finds its connection closed does not know what became of its request.
+        // Keep serving for a while. A client that gets `NotLeader` moves to the new leader, but one whose
+        // connection is closed does not know the outcome of its request.
         quiet(work, deadline.min(Instant::now() + QUIET_MAX)).await;
     }
     end.stop();
@@ -334,7 +337,7 @@ async fn wind_down(
     }
 }
 
-/// Waits until no request is open, and none has come for a while.
+/// Waits until the store has had no request in flight for `QUIET`, or until `deadline`.
 async fn quiet(work: &Work, deadline: Instant) {
     let (mut begun, mut since) = (work.begun(), Instant::now());
     while Instant::now() < deadline && since.elapsed() < QUIET {

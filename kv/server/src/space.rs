@@ -1,8 +1,11 @@
-//! Room on the disk: writes are refused while there is little of it. A disk that is full stops a store for good, since a write
-//! that failed leaves nobody knowing what is on it; a refused write only sends the client away.
+//! Rejects writes while the disk is nearly full.
 //!
-//! A store of a cluster does that in its raftstore, where the disks of the others are known, too. What is here looks after an
-//! engine that stands alone, and tells the board about either.
+//! A write that fails on a full disk stops the store, because the state of the disk is then unknown. A
+//! rejected write only returns an error to its client.
+//!
+//! In a cluster, the raftstore rejects the writes, since it also knows the disk usage of the other peers.
+//! This module does so for a standalone store. For both kinds, it records an event when space runs low or
+//! recovers.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,10 +24,10 @@ use crate::stopping::Stopping;
 #[doc(hidden)]
 pub use runtime::disk::capacity;
 
-/// The disk is looked at so often.
+/// The interval between checks of free disk space.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A storage that takes no writes while its disk is nearly full. Reads go on.
+/// A storage that rejects writes while its disk is nearly full. Reads are still served.
 pub struct Guarded {
     storage: Arc<dyn Storage>,
     is_low: Arc<AtomicBool>,
@@ -32,7 +35,7 @@ pub struct Guarded {
 }
 
 impl Guarded {
-    /// Guards `storage`, until `stopping` says so.
+    /// Wraps `storage`, and monitors the disk until `stopping` fires.
     pub fn new(
         storage: Arc<dyn Storage>,
         config: &ServerConfig,
@@ -44,8 +47,8 @@ impl Guarded {
     }
 }
 
-/// Looks at the disk until `stopping` says so, and tells the board when it becomes nearly full, and when it has room again.
-/// Returns what it sees, and what it says.
+/// Monitors free disk space until `stopping` fires, and records an event on `board` when space runs low or
+/// recovers. Returns a flag that is set while space is low, and the error message for rejected writes.
 pub fn watch(config: &ServerConfig, board: Arc<Board>, stopping: Stopping) -> (Arc<AtomicBool>, String) {
     let (path, reserve) = (config.path.clone(), config.reserve_bytes);
     let reason = format!(
@@ -78,7 +81,7 @@ async fn look(
     }
 }
 
-/// A disk that cannot be asked is not known to be full.
+/// Returns whether fewer than `reserve` bytes are free. Returns `false` if the file system cannot be queried.
 fn is_below(path: &Path, reserve: u64) -> bool {
     capacity(path).is_ok_and(|(_, free)| free < reserve)
 }

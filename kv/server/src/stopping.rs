@@ -1,32 +1,32 @@
-//! The word that everything is to stop.
+//! The shutdown signal that background tasks wait for.
 
 use tokio::sync::watch;
 
-/// Says it.
+/// The sending side of the shutdown signal.
 #[derive(Debug)]
 pub struct Stop(watch::Sender<bool>);
 
-/// Hears it. Cheap to clone.
+/// The receiving side of the shutdown signal. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Stopping(watch::Receiver<bool>);
 
-/// A pair of those.
+/// Creates a shutdown signal, and returns its sender and receiver.
 pub fn channel() -> (Stop, Stopping) {
     let (sender, receiver) = watch::channel(false);
     (Stop(sender), Stopping(receiver))
 }
 
 impl Stop {
-    /// Everything is to stop.
+    /// Fires the signal, which wakes all receivers.
     pub fn stop(&self) {
         self.0.send_replace(true);
     }
 }
 
 impl Stopping {
-    /// Returns when everything is to stop.
+    /// Waits until the signal fires or its sender is dropped.
     pub async fn wait(&self) {
-        // An error means that whoever could say so has gone, which says the same.
+        // An error means that the sender was dropped, which counts as a shutdown too.
         let _ = self.0.clone().wait_for(|stopping| *stopping).await;
     }
 }

@@ -1,14 +1,16 @@
-//! Trouble that lasts: told when it begins, then twice a minute with a count, and when it is over. A night without the scheduler
-//! must not fill a disk.
+//! Rate-limited logging of persistent errors, so that a long outage does not fill the disk with log lines.
+//!
+//! An error is logged when it first occurs, then every 30 seconds with the number of attempts, and when it
+//! ends.
 
 use std::time::{Duration, Instant};
 
 use runtime::page::age;
 
-/// Trouble that stays is told of so often.
+/// The interval between log lines about a persistent error.
 const TELL_EVERY: Duration = Duration::from_secs(30);
 
-/// Something that is tried again and again, and may keep failing.
+/// The failure history of an operation that is retried, which decides when to log.
 #[derive(Debug, Default)]
 pub struct Trouble(Option<Since>);
 
@@ -20,7 +22,7 @@ struct Since {
 }
 
 impl Trouble {
-    /// An attempt has failed. Returns what the log is to say of it, if anything.
+    /// Records a failed attempt. Returns a log line if one is due.
     pub fn on_failure(&mut self, now: Instant, what: &str, why: &str) -> Option<String> {
         let Some(since) = &mut self.0 else {
             self.0 = Some(Since { began: now, told: now, attempts: 1 });
@@ -35,7 +37,8 @@ impl Trouble {
         Some(format!("{what}, {attempts} attempts in {time}: {why}"))
     }
 
-    /// An attempt has succeeded. Returns how long there was trouble before, if there was any.
+    /// Records a successful attempt. If earlier attempts had failed, returns the formatted duration of the
+    /// outage.
     pub fn on_success(&mut self, now: Instant) -> Option<String> {
         self.0.take().map(|since| age(now.duration_since(since.began)))
     }

@@ -1,4 +1,4 @@
-//! From a callback to an answer on the wire.
+//! Turns the result that a request's callback receives into a gRPC response, and records its metrics.
 
 use std::time::Instant;
 
@@ -20,7 +20,7 @@ use crate::metrics::TxnCounters;
 /// a shorter deadline of the client (`grpc-timeout`) by dropping this future. In both cases, a write that is
 /// waiting for its latches leaves the queue.
 ///
-/// What the answer takes of the memory for answers goes along with it, as an extension, for [`super::held`].
+/// The response carries its charge against the memory budget as an extension, for [`super::held`].
 pub(super) async fn answer<R: Admit, A: Answer>(
     service: &Service,
     way: &Way,
@@ -43,7 +43,7 @@ pub(super) async fn answer<R: Admit, A: Answer>(
         let place = way.enter().await;
         let callback = move |result| {
             drop(place);
-            // An error means that the client has gone.
+            // Sending fails only if the request was cancelled or has timed out.
             let _ = sender.send(result);
         };
         start(&kv.for_caller(&caller), request, Box::new(callback));
@@ -76,11 +76,11 @@ pub(super) async fn answer<R: Admit, A: Answer>(
     Ok(response)
 }
 
-/// What has no place in an answer.
+/// Converts an error for which the response has no field into a gRPC status.
 pub(super) fn status(error: &Error) -> Status {
     match error {
         Error::Invalid(why) => Status::invalid_argument(why),
-        // As tonic says of a request that is too large.
+        // tonic uses the same code for a request that is too large.
         Error::TooLarge(why) => Status::out_of_range(why),
         Error::Engine(why) => Status::unavailable(format!("the store stops: {why}")),
         Error::Region(error) => Status::unavailable(&error.message),
@@ -88,11 +88,11 @@ pub(super) fn status(error: &Error) -> Status {
     }
 }
 
-/// An answer, as far as it is counted.
+/// A response that can be classified for the metrics.
 pub(super) trait Answer: kv::service::Response {
-    /// The client should look elsewhere, or try again.
+    /// Returns the region error, after which the client retries or contacts another store.
     fn region_error(&self) -> Option<&errorpb::Error>;
-    /// Whether the request is refused. What stands in the way of a transaction is counted.
+    /// Returns whether the response reports another error. Also counts its locks and conflicts in `txn`.
     fn is_refusal(&self, txn: &TxnCounters) -> bool;
 }
 
@@ -111,7 +111,7 @@ macro_rules! answers {
     )*};
 }
 
-/// Answers to transactions.
+/// Implements `Answer` for the responses to transactional requests.
 macro_rules! txn_answers {
     ($($answer:ident, |$found:ident| $errors:expr;)*) => {$(
         impl Answer for $answer {

@@ -1,5 +1,7 @@
-//! Memory of requests that are coming in. A client may begin any number of long ones, and end none, so what has come of all of them
-//! is counted, and refused beyond a limit.
+//! Limits the memory of requests that are still being received.
+//!
+//! A client could start any number of large requests and finish none. The bytes received so far are therefore
+//! counted across all requests, and a request that exceeds the limit is rejected.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -18,8 +20,8 @@ use super::gate::{is_command_stream, is_stream};
 const NO_ROOM: &str =
     "the requests that are coming in take all memory that there is for them: try again later";
 
-/// A service whose requests are counted from their first byte until they are read. Streams of other stores are not: each holds one
-/// message at a time.
+/// Middleware that counts a request's bytes against a budget until the request has been read. Streams from
+/// other stores are exempt, because each holds only one message at a time.
 #[derive(Clone)]
 pub struct Coming<S> {
     inner: S,
@@ -27,7 +29,7 @@ pub struct Coming<S> {
 }
 
 impl<S> Coming<S> {
-    /// Lets so many bytes come to `inner` at once.
+    /// Wraps `inner`, allowing at most `bytes_max` bytes of partly received requests.
     pub fn new(inner: S, bytes_max: u64) -> Coming<S> {
         Coming { inner, budget: Budget::new(bytes_max) }
     }
@@ -50,10 +52,10 @@ impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for Coming<S>
         if is_stream(&request) {
             return self.inner.call(request);
         }
-        // Whoever reads the body drops it when it is whole, and the charge with it.
+        // The reader drops the body after reading it, which releases the charge.
         let charge = Arc::new(self.budget.open());
         if is_command_stream(&request) {
-            // A message that was read does not count any more.
+            // The stream's handler clears the charge after each message that it has read.
             request.extensions_mut().insert(charge.clone());
         }
         let counted = move |frame: Frame<Bytes>| {

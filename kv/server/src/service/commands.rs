@@ -1,7 +1,8 @@
-//! Many requests on one stream, as the official Go client sends all of its.
+//! The `BatchCommands` stream, which carries many requests. The official Go client sends all its requests
+//! this way.
 //!
-//! A call of its own costs a request more than most of them cost the store. On a stream, one message carries whatever has come
-//! meanwhile, and another one whatever has been answered.
+//! For most requests, a separate gRPC call costs more than executing them. On a stream, one message carries
+//! all requests that have accumulated, and one message carries all responses that are ready.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,26 +21,28 @@ use tonic::{Request, Status, Streaming};
 use super::Service;
 use super::gate::{Counting, Open};
 
-/// Answers leave together until they are so long, in bytes that are counted.
+/// The size at which a batch of responses is sent, in bytes charged to the memory budget.
 const TOGETHER_BYTES: u64 = 1 << 20;
 
-/// One message may have as many requests, whatever the limit: official clients do not ask for it.
+/// The number of requests per message that is accepted even if the configured limit is lower. Official
+/// clients do not know that limit.
 const TOGETHER_MAX: usize = 128;
 
-/// The answers to the requests of one stream, in the order in which they are ready.
+/// The responses to the requests of one stream, in order of completion.
 pub struct Commands {
     service: Service,
     messages: Streaming<BatchCommandsRequest>,
-    /// What the message takes that is coming.
+    /// The memory charge of the message that is being received.
     coming: Option<Arc<Charge>>,
     counting: Option<Counting>,
     stopping: BoxFuture<'static, ()>,
-    /// No other message is read.
+    /// Whether the stream has stopped reading requests.
     is_over: bool,
-    /// Why, if it is not the client's wish, or ours. It is told when all is answered that was begun.
+    /// The error that stopped the reading, if any. It is returned after all started requests have their
+    /// responses.
     broken: Option<Status>,
     under_way: FuturesUnordered<BoxFuture<'static, Answered>>,
-    /// Of the answers that leave now.
+    /// The guards of the responses that are being sent.
     leaving: Vec<Held>,
 }
 
@@ -49,11 +52,11 @@ struct Answered {
     held: Held,
 }
 
-/// Kept until an answer has left: the memory that it takes, and the fact that its request is under way.
+/// Guards that live until a response is sent: its memory charge, and the mark that its request is in flight.
 type Held = (Option<Arc<Charge>>, Option<Arc<Open>>);
 
 impl Commands {
-    /// Answers what comes on the stream of `request`.
+    /// Creates the response stream for the requests that arrive on `request`.
     pub(super) fn new(service: Service, mut request: Request<Streaming<BatchCommandsRequest>>) -> Commands {
         let stopping = service.commands.stopping.clone();
         let extensions = request.extensions_mut();
@@ -70,7 +73,7 @@ impl Commands {
         }
     }
 
-    /// Begins what has come, as far as there is room.
+    /// Starts the requests that have arrived, until the limit on requests in flight is reached.
     fn take_messages(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
         self.is_over = self.is_over || self.stopping.as_mut().poll(context).is_ready();
         while !self.is_over && self.under_way.len() < self.service.commands.requests_max {
@@ -123,7 +126,8 @@ async fn answer(service: Service, id: u64, command: Command, open: Option<Arc<Op
 impl Stream for Commands {
     type Item = Result<BatchCommandsResponse, Status>;
 
-    /// Is asked for the next message when the last one is on its way.
+    /// Returns the next batch of responses. tonic calls this after it has taken the previous batch, so that
+    /// batch's guards are released here.
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
         this.leaving.clear();

@@ -1,4 +1,4 @@
-//! What requests and answers pass frame by frame, on their way in and out.
+//! Intercepts the frames of an HTTP request or response body.
 
 use bytes::Bytes;
 use http_body::Frame;
@@ -7,7 +7,7 @@ use tokio_stream::StreamExt;
 use tonic::Status;
 use tonic::body::Body;
 
-/// The same body, each frame of which goes through `pass`. An error of it ends the body.
+/// Returns a body that passes each frame of `body` through `pass`. An error from `pass` ends the body.
 pub fn each_frame(
     body: Body,
     mut pass: impl FnMut(Frame<Bytes>) -> Result<Frame<Bytes>, Status> + Send + 'static,

@@ -1,4 +1,4 @@
-//! What every request passes on its way in and out: it is counted, and has a time in which it must have come and been answered.
+//! Middleware that counts requests in flight, and enforces a deadline for receiving and serving each one.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -12,23 +12,23 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::server::NamedService;
 
-/// Paths of the streams of other stores, which last as long as there is something to say.
+/// The gRPC paths of the long-lived streams from other stores.
 const STREAMS: [&str; 2] = ["/tikvpb.Tikv/Raft", "/tikvpb.Tikv/Snapshot"];
 
-/// Path of streams of clients, which last as long as the client.
+/// The gRPC path of the long-lived request streams from clients.
 const COMMANDS: &str = "/tikvpb.Tikv/BatchCommands";
 
-/// Whether this opens a stream of a client.
+/// Returns whether `request` opens a client's `BatchCommands` stream.
 pub(super) fn is_command_stream<B>(request: &http::Request<B>) -> bool {
     request.uri().path() == COMMANDS
 }
 
-/// Whether this opens the stream of another store.
+/// Returns whether `request` opens a Raft or snapshot stream from another store.
 pub(super) fn is_stream<B>(request: &http::Request<B>) -> bool {
     STREAMS.contains(&request.uri().path())
 }
 
-/// The requests of clients, streams of other stores not among them.
+/// Counts the client requests that have started and finished. Streams from other stores are not counted.
 #[derive(Debug, Default)]
 pub struct Work {
     begun: AtomicU64,
@@ -36,14 +36,15 @@ pub struct Work {
 }
 
 impl Work {
-    /// Requests so far.
+    /// Returns the number of requests that have started so far.
     pub fn begun(&self) -> u64 {
         self.begun.load(Ordering::SeqCst)
     }
 
-    /// Whether a request is under way.
+    /// Returns whether any request is in flight.
     pub fn is_open(&self) -> bool {
-        // In this order: what ends in between makes it look idle, what begins in between does not.
+        // Read `ended` first, so that a request that starts between the two reads cannot make the store look
+        // idle.
         let ended = self.ended.load(Ordering::SeqCst);
         self.begun() != ended
     }
@@ -54,7 +55,8 @@ impl Work {
     }
 }
 
-/// A request under way. One whose client has gone ends, too.
+/// A guard for a request in flight. Dropping it counts the request as finished, even if its client
+/// disconnected.
 struct Request(Arc<Work>);
 
 impl Drop for Request {
@@ -63,28 +65,28 @@ impl Drop for Request {
     }
 }
 
-/// Where requests count that come on a stream of clients.
+/// Counts the requests that arrive on a `BatchCommands` stream as in flight.
 #[derive(Clone)]
 pub(super) struct Counting {
     work: Arc<Work>,
     seat: Option<Arc<Seat>>,
 }
 
-/// Requests under way, and a connection that is not idle.
+/// A guard that marks a batch of requests as in flight, and their connection as busy.
 pub(super) struct Open {
     _busy: Option<Busy>,
     _request: Request,
 }
 
 impl Counting {
-    /// A message has come.
+    /// Returns the guard for a message that has just arrived.
     pub(super) fn begin(&self) -> Open {
         Open { _busy: self.seat.as_ref().map(Seat::begin), _request: self.work.begin() }
     }
 }
 
-/// A service behind a gate. A request that has not come whole and been answered after `timeout` is given up: a client that stops
-/// in the middle of one would hold its place for ever. Streams of other stores have no such end.
+/// Middleware that abandons a request unless it is received and served within `timeout`. Otherwise, a client
+/// that stalls in mid-request would hold its resources forever. Streams from other stores have no deadline.
 #[derive(Clone)]
 pub struct Gate<S> {
     inner: S,
@@ -93,7 +95,7 @@ pub struct Gate<S> {
 }
 
 impl<S> Gate<S> {
-    /// Puts `inner` behind a gate that counts in `work`.
+    /// Wraps `inner`, and counts its requests in `work`.
     pub fn new(inner: S, work: Arc<Work>, timeout: Duration) -> Gate<S> {
         Gate { inner, work, timeout }
     }
@@ -124,7 +126,7 @@ where
             request.extensions_mut().insert(Counting { work: self.work.clone(), seat: seat.clone() });
         }
         if let Some(seat) = seat.filter(|_| is_stream) {
-            // Who sends it is told when it is refused.
+            // Attach the sender's address, which is logged if the stream is rejected.
             request.extensions_mut().insert(seat.ends.clone());
         }
         let open = (!is_stream).then(|| self.work.begin());

@@ -1,5 +1,8 @@
-//! Memory of answers, counted until it is free. A client that reads slowly keeps its answer here, encoded, in the connection's
-//! queue; so the charge of an answer is tied to its bytes, and ends with the last of them.
+//! Counts the memory of a response until it is actually freed.
+//!
+//! If a client reads slowly, its encoded response stays in the connection's send queue. The response's charge
+//! against the memory budget is therefore attached to its bytes, and is released when the last of them is
+//! dropped.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -12,7 +15,7 @@ use tonic::server::NamedService;
 
 use super::frames::each_frame;
 
-/// A service whose answers keep the charge that came with them.
+/// Middleware that keeps a response's memory charge until its body has been sent.
 #[derive(Clone)]
 pub struct Held<S>(pub S);
 
@@ -45,7 +48,7 @@ where
     }
 }
 
-/// A piece of an answer, on its way to the client.
+/// A chunk of a response body that keeps the response's memory charge alive.
 struct HeldBytes {
     bytes: Bytes,
     _charge: Arc<Charge>,
@@ -71,7 +74,7 @@ mod tests {
 
     use super::*;
 
-    /// Answers with a body of two frames, and with a charge.
+    /// A service that responds with a body of two frames and a memory charge.
     struct Answers(Budget);
 
     impl Service<http::Request<()>> for Answers {
@@ -99,7 +102,7 @@ mod tests {
         let budget = Budget::new(100);
         let mut service = Held(Answers(budget.clone()));
         let (parts, mut body) = service.call(http::Request::new(())).await.unwrap().into_parts();
-        // As the HTTP library does once the head is written.
+        // Drop the response's head, as the HTTP library does after writing it.
         drop(parts);
         let mut frames = Vec::new();
         while let Some(frame) = body.frame().await {

@@ -1,25 +1,28 @@
-//! The service `tikvpb.Tikv`: what clients and other stores send to this process.
+//! The gRPC service `tikvpb.Tikv`, which serves clients and other stores.
 //!
-//! | file | what it tells |
+//! | file | purpose |
 //! |---|---|
-//! | `admission.rs` | the checks of a request against the key format and the bounds |
+//! | `admission.rs` | checks a request against the key format and the bounds |
 //! | `bounds.rs` | the bounds on timestamps and lock TTLs |
 //! | `views.rs` | how raw requests and transactions skip each other's records |
-//! | `answer.rs` | how an answer that comes by callback becomes an answer on the wire; counting, giving up |
-//! | `coming.rs` | what requests take of memory while they come in |
-//! | `held.rs` | what an answer takes of the memory for answers, until its last byte is sent |
-//! | `frames.rs` | how both of them look at each frame |
-//! | `commands.rs` | many requests on one stream |
-//! | `streams.rs` | messages and snapshots of other stores |
-//! | `off_thread.rs` | reading and answering on the server's threads instead of the store's |
-//! | `ways.rs` | which requests do so |
-//! | `gate.rs` | counting what is under way, and giving up what does not come |
-//! | `tikv.rs` | the table of requests |
-//! | this one | the state that all requests share |
+//! | `answer.rs` | turns a callback's result into a response; request metrics and timeouts |
+//! | `coming.rs` | limits the memory of requests that are being received |
+//! | `held.rs` | counts the memory of a response until its last byte is sent |
+//! | `frames.rs` | intercepts body frames for those two files |
+//! | `commands.rs` | the `BatchCommands` stream |
+//! | `streams.rs` | Raft messages and snapshots from other stores |
+//! | `off_thread.rs` | moves reads and responses off the raftstore's threads |
+//! | `ways.rs` | chooses the threads for each kind of request |
+//! | `gate.rs` | counts requests in flight, and abandons stalled ones |
+//! | `tikv.rs` | the table of RPC methods |
+//! | `mod.rs` | the state that all requests share |
 //!
-//! Errors travel in the fields that kvproto has for them; what has no field is a gRPC status: `InvalidArgument` for a request
-//! that is wrong, `OutOfRange` for one that is too large or whose answer would be, `DeadlineExceeded` for an answer that did not come in time (whether a write takes effect is then
-//! unknown), `Unavailable` from a store that stops.
+//! An error is returned in the response if kvproto has a field for it. Other errors become a gRPC status:
+//!
+//! - `InvalidArgument`: the request is invalid.
+//! - `OutOfRange`: the request or its response is too large.
+//! - `DeadlineExceeded`: the request timed out. A write may or may not take effect.
+//! - `Unavailable`: the store is shutting down.
 
 mod admission;
 mod answer;
@@ -68,15 +71,16 @@ pub struct Service {
 /// The settings of all `BatchCommands` streams.
 #[derive(Clone, Debug)]
 pub struct CommandStreams {
-    /// Requests in one message. While so many are under way, no other message is read.
+    /// The maximum number of requests per message. A stream with this many in flight reads no further
+    /// message.
     pub requests_max: usize,
-    /// Streams end then, once all is answered that they have brought.
+    /// The shutdown signal. After it, a stream responds to the requests that it has read, and closes.
     pub stopping: Stopping,
 }
 
 impl Service {
-    /// A service that gives a request up after `timeout`. Without `streams` and `control`, it refuses other stores, and has no
-    /// regions. `commands` holds for streams of clients.
+    /// Creates a service that abandons a request after `timeout`. A standalone store has no `streams` and no
+    /// `control`, so it rejects other stores and splits. `commands` configures the `BatchCommands` streams.
     pub fn new(
         ways: Ways,
         streams: Option<Arc<RaftStreams>>,

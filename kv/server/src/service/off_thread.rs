@@ -1,4 +1,4 @@
-//! Reading and answering on the server's threads instead of the store's.
+//! Moves reads and responses from the raftstore's threads to those of the Tokio runtime.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -9,15 +9,15 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// Answers that are told in one go, at the most.
+/// The maximum number of write callbacks that run in one batch.
 const TOLD_AT_ONCE: usize = 256;
-/// Long reads that go on at the same time; further ones wait, and hold nothing meanwhile.
+/// The maximum number of concurrent long reads. Further ones wait without holding an engine snapshot.
 pub(super) const LONG_READS_MAX: usize = 16;
 
 type Answer = Box<dyn FnOnce() + Send>;
 
-/// A storage whose readers are used, and whose writes are answered, on the threads of a runtime. A store hands both out on
-/// the thread that applies the log, which has other things to do: a long scan would hold up every region of that thread.
+/// A storage whose read and write callbacks run on a Tokio runtime. The raftstore would call them on the
+/// thread that applies the log, where a long scan would delay all regions of that thread.
 pub struct OffThread {
     storage: Arc<dyn Storage>,
     runtime: Handle,
@@ -25,7 +25,7 @@ pub struct OffThread {
 }
 
 impl OffThread {
-    /// The same storage, with its callbacks on the current runtime.
+    /// Wraps `storage`, so that its callbacks run on the current runtime.
     pub fn new(storage: Arc<dyn Storage>) -> OffThread {
         let (answers, waiting) = unbounded_channel();
         tokio::spawn(tell(waiting));
@@ -33,8 +33,9 @@ impl OffThread {
     }
 }
 
-/// Gives the answers of writes. A round of the store answers many writes at once, often those of one connection: told by one
-/// task, they can leave together, and none of them has to wake a thread of its own.
+/// Runs the callbacks of completed writes. A round of the raftstore completes many writes, often from one
+/// connection. Running them in one task lets their responses be sent together, without waking a thread for
+/// each.
 async fn tell(mut waiting: UnboundedReceiver<Answer>) {
     let mut round = Vec::new();
     while waiting.recv_many(&mut round, TOLD_AT_ONCE).await > 0 {
@@ -46,7 +47,7 @@ impl Storage for OffThread {
     fn async_snapshot(&self, context: &Context, callback: Callback<Box<dyn Reader>>) {
         let runtime = self.runtime.clone();
         let hand_over = move |reader| {
-            // A store that could answer at once did so here, on a thread of the runtime.
+            // A read that was served immediately is already on a runtime thread.
             if Handle::try_current().is_ok() {
                 return callback(reader);
             }
@@ -69,9 +70,11 @@ impl Storage for OffThread {
     }
 }
 
-/// A storage for requests that read much: scans and the like. They read on threads that may wait for the disk, not on those of
-/// the runtime, which carry the connections of other stores: were all of those busy reading, the store would call elections,
-/// or lose its leadership, for a few scans. A get reads a block or two, and stays where it is: to change threads costs more.
+/// A storage for scans and other long reads, which it runs on blocking threads.
+///
+/// The runtime's worker threads also carry the connections of other stores. If a few scans occupied them all,
+/// Raft messages would be delayed, and the store would start elections or lose leadership. A get reads only a
+/// block or two and stays on its worker thread, because switching threads would cost more.
 pub struct LongReads {
     storage: Arc<dyn Storage>,
     runtime: Handle,
@@ -80,13 +83,13 @@ pub struct LongReads {
 }
 
 impl LongReads {
-    /// The same storage, read on threads of the current runtime that may wait.
+    /// Wraps `storage`, so that its reads run on the blocking threads of the current runtime.
     pub fn new(storage: Arc<dyn Storage>) -> LongReads {
         let places = Arc::new(Semaphore::new(LONG_READS_MAX));
         LongReads { storage, runtime: Handle::current(), places, rests: true }
     }
 
-    /// For requests that write once: they hear of it at once.
+    /// Turns off the pause after each write, for requests that write only once.
     pub fn without_rest(self) -> LongReads {
         LongReads { rests: false, ..self }
     }
@@ -108,14 +111,14 @@ impl Storage for LongReads {
                     drop(place);
                 });
             };
-            // Not before there is a place: a view of the engine keeps old data on the disk.
+            // Take the snapshot only after the permit, because an engine snapshot keeps old data on disk.
             storage.async_snapshot(&context, Box::new(read));
         });
     }
 
-    /// A request that reads much and writes is the deletion of a range, which writes again and again. It hears of the end of each
-    /// write after as long as that took: others, who wait for the same threads and the same disk, have half of the time for
-    /// themselves. Without it, a client whose writes take a little longer meanwhile falls behind until the range is gone.
+    /// Writes a batch, and delays the callback by as long as the write took, unless pauses are off. This
+    /// throttles a range deletion, which writes batch after batch, to half of the time of the threads and the
+    /// disk. Without the pause, other clients' writes would fall behind until the range is deleted.
     fn async_write(&self, context: &Context, guard_term: u64, modifies: Vec<Modify>, callback: Callback<()>) {
         if !self.rests {
             return self.storage.async_write(context, guard_term, modifies, callback);
@@ -141,7 +144,7 @@ mod tests {
 
     use super::*;
 
-    /// How long a write takes.
+    /// The duration of a simulated write.
     const WRITE: Duration = Duration::from_millis(30);
 
     struct Slow;

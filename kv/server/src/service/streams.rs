@@ -1,4 +1,4 @@
-//! What other stores send.
+//! Handles the Raft and snapshot streams from other stores.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::metrics::Metrics;
 use crate::stopping::Stopping;
 use crate::transport::{ClusterGate, FirstReleaseGate, RaftInbox, receive_snapshot_if, refusal, sender_of};
 
-/// Takes messages and snapshots of other stores in.
+/// Receives Raft messages and snapshots from other stores.
 pub struct RaftStreams {
     store_id: u64,
     gate: ClusterGate,
@@ -25,7 +25,8 @@ pub struct RaftStreams {
 }
 
 impl RaftStreams {
-    /// Streams into `inbox` and `snapshots`, for the store `ident`, until `stopping` says so.
+    /// Creates the receiver for the store `ident`. It delivers to `inbox` and `snapshots` until `stopping`
+    /// fires.
     pub fn new(
         ident: StoreIdent,
         inbox: Arc<dyn RaftInbox>,
@@ -43,15 +44,16 @@ impl RaftStreams {
         RaftStreams { first_release: gate, ..self }
     }
 
-    /// Takes messages until the sender ends the stream. One that makes no sense ends it at once: whoever sent that is not a
-    /// store of ours, or not one for us.
+    /// Receives Raft messages until the sender closes the stream. An invalid or misaddressed message closes
+    /// the stream at once, because its sender is not a working store of this cluster or has the wrong
+    /// address.
     ///
-    /// A region whose mailbox is full loses the message, as in the network: the stream is that of all regions, and waits for
-    /// none.
+    /// A message for a region whose mailbox is full is dropped, as the network might drop it. All regions
+    /// share the stream, so it must not block for one of them.
     ///
     /// # Errors
-    /// `FailedPrecondition` for a stream of another cluster, or a message for another store; `InvalidArgument` for one that makes no
-    /// sense.
+    /// `FailedPrecondition` for a stream of another cluster or a message for another store. `InvalidArgument`
+    /// for a malformed message.
     pub(super) async fn raft(
         &self,
         stream: Request<Streaming<RaftMessage>>,
@@ -92,11 +94,11 @@ impl RaftStreams {
         self.first_release.as_ref().filter(|_| is_first_protocol(stream))
     }
 
-    /// Takes one snapshot, and delivers its message once the file is safe.
+    /// Receives one snapshot, and delivers its message once the file is persisted.
     ///
     /// # Errors
-    /// `FailedPrecondition` for a stream of another cluster; `ResourceExhausted` if the region has no room for the message;
-    /// otherwise see [`crate::transport::receive_snapshot`].
+    /// `FailedPrecondition` for a stream of another cluster. `ResourceExhausted` if the region's mailbox is
+    /// full. For other errors, see [`crate::transport::receive_snapshot`].
     pub(super) async fn snapshot(
         &self,
         stream: Request<Streaming<SnapshotChunk>>,

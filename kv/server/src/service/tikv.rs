@@ -58,12 +58,12 @@ impl Service {
     }
 }
 
-/// Methods that hand their request to the method of the same name of [`kv::service::KvService`]. The last word is the
-/// request's name on a stream that it shares with others.
+/// Defines RPC methods that forward to the [`kv::service::KvService`] method of the same name. The optional
+/// last identifier of a row is the request's variant on a `BatchCommands` stream.
 macro_rules! requests {
     ($($method:ident($request:ident) -> $answer:ident as $name:literal by $by:ident $(, $cmd:ident)?;)*) => {
         impl Service {
-            /// Answers one of many requests of a stream, as if it had come by itself.
+            /// Serves one request of a `BatchCommands` stream like a unary call.
             pub(super) async fn command(&self, command: requests::request::Cmd) -> Result<Response<responses::response::Cmd>, Status> {
                 match command {
                     $($(requests::request::Cmd::$cmd(request) => {

@@ -1,4 +1,4 @@
-//! On which threads a request reads, by how much it reads.
+//! Chooses the threads on which a request runs, depending on how much it reads.
 
 use std::sync::Arc;
 
@@ -10,10 +10,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::off_thread::{LONG_READS_MAX, LongReads, OffThread};
 use super::views::View;
 
-/// Keys that are looked up on a thread that carries connections: a millisecond's work.
+/// The maximum number of keys that a request looks up on a runtime worker thread: about a millisecond of
+/// work.
 const FEW_KEYS: usize = 128;
 
-/// The ways of requests to the data.
+/// The execution paths of requests: for few keys, for many keys, for scans, and for range deletions.
 #[derive(Clone)]
 pub struct Ways {
     few: Way,
@@ -22,10 +23,10 @@ pub struct Ways {
     pieces: Way,
 }
 
-/// One of them.
+/// One execution path: services that are bound to certain threads, and an optional concurrency limit.
 #[derive(Clone)]
 pub(super) struct Way {
-    /// Answers.
+    /// Serves raw requests.
     pub(super) kv: KvService,
     /// Serves the requests of transactions.
     pub(super) txn: KvService,
@@ -33,7 +34,7 @@ pub(super) struct Way {
 }
 
 impl Ways {
-    /// Ways to `storage`, with the latches and limits of `requests`.
+    /// Creates the execution paths to `storage`. All share the latches and limits of `requests`.
     pub fn new(requests: &KvService, storage: Arc<dyn Storage>) -> Ways {
         let places = Some(Arc::new(Semaphore::new(LONG_READS_MAX)));
         let way = |kv: &KvService, places| Way { kv: kv.clone(), txn: View::Transactional.of(kv), places };
@@ -48,22 +49,23 @@ impl Ways {
         }
     }
 
-    /// For requests that read a block or two.
+    /// Returns the path for requests that read only a block or two.
     pub(super) fn few<R>(&self, _: &R) -> &Way {
         &self.few
     }
 
-    /// For requests that look up as many keys as they name.
+    /// Returns the path for a request that looks up each key that it names, depending on the number of keys.
     pub(super) fn by_keys<R: Keys>(&self, request: &R) -> &Way {
         if request.count() <= FEW_KEYS { &self.few } else { &self.many }
     }
 
-    /// For reads whose answer may be long. Those that wait for a place wait with the client, and go when he does.
+    /// Returns the path for reads whose response may be large. A read that is waiting for a permit is
+    /// cancelled if its client disconnects.
     pub(super) fn scan<R>(&self, _: &R) -> &Way {
         &self.scans
     }
 
-    /// For writes that read and write piece by piece, perhaps for minutes.
+    /// Returns the path for range deletions, which read and write in batches, possibly for minutes.
     pub(super) fn pieces<R>(&self, _: &R) -> &Way {
         &self.pieces
     }
@@ -75,7 +77,8 @@ impl Way {
         Way { kv: view.of(&self.kv), ..self.clone() }
     }
 
-    /// Waits until there is room for another request. What it returns is kept until that has read what it needs.
+    /// Waits for a permit if this path limits concurrency. The caller holds it until the request has finished
+    /// reading.
     pub(super) async fn enter(&self) -> Option<OwnedSemaphorePermit> {
         let places = self.places.clone()?;
         Some(places.acquire_owned().await.expect("nobody closes it"))
@@ -84,7 +87,7 @@ impl Way {
 
 /// A request that names keys.
 pub(super) trait Keys {
-    /// How many, or more than can be told.
+    /// Returns the number of keys, or `usize::MAX` if it is not known in advance.
     fn count(&self) -> usize;
 }
 
@@ -108,7 +111,7 @@ impl Keys for BatchRollbackRequest {
 
 impl Keys for ResolveLockRequest {
     fn count(&self) -> usize {
-        // Without keys, it looks for them.
+        // A request without keys scans the region for locks.
         if self.keys.is_empty() { usize::MAX } else { self.keys.len() }
     }
 }

@@ -1,4 +1,4 @@
-//! What is known of the store right now, for whoever looks from outside.
+//! The store's current state, as shown on the status page and sent in heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,28 +10,29 @@ use tokio::sync::{Notify, watch};
 
 use crate::metrics::Counter;
 
-/// Events that are kept.
+/// The number of recent events that are kept.
 const EVENTS_MAX: usize = 200;
 
-/// Something that happened, in words.
+/// An entry of the store's event log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Event {
-    /// When.
+    /// The time of the event.
     pub at: SystemTime,
-    /// What.
+    /// A human-readable description.
     pub text: String,
 }
 
-/// Which store this is. Zeros and blanks while it starts.
+/// The store's id, addresses and cluster. All fields are zero or empty early in start-up.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Identity {
-    /// This store.
+    /// The store's id and addresses.
     pub store: Store,
-    /// Its cluster.
+    /// The id of the store's cluster.
     pub cluster_id: u64,
 }
 
-/// Collects what the store tells. The raft threads write, the status page and the heartbeats read.
+/// The shared record of a store's state. The Raft threads write it; the status page and the heartbeats read
+/// it.
 #[derive(Debug)]
 pub struct Board {
     identity: Mutex<Identity>,
@@ -39,7 +40,7 @@ pub struct Board {
     events: Mutex<VecDeque<Event>>,
     others: Mutex<Vec<Store>>,
     phase: Mutex<String>,
-    /// Regions that are led from here, and of which the scheduler has not heard yet.
+    /// The regions that this store leads and whose changes have not been sent to the scheduler yet.
     led: Mutex<BTreeSet<u64>>,
     leads: Notify,
     leader_changes: Counter,
@@ -63,22 +64,22 @@ impl Default for Board {
 }
 
 impl Board {
-    /// Which store this is.
+    /// Returns the store's identity.
     pub fn identity(&self) -> Identity {
         lock(&self.identity).clone()
     }
 
-    /// Says which store this is.
+    /// Sets the store's identity.
     pub fn set_identity(&self, identity: Identity) {
         *lock(&self.identity) = identity;
     }
 
-    /// What the process is doing: starting, serving, stopping.
+    /// Returns the phase of the process, such as starting, serving or stopping.
     pub fn phase(&self) -> String {
         lock(&self.phase).clone()
     }
 
-    /// Says what the process is doing, and remembers it as an event.
+    /// Sets the phase of the process, and records a change as an event.
     pub fn set_phase(&self, phase: &str) {
         let mut current = lock(&self.phase);
         if *current != phase {
@@ -88,43 +89,43 @@ impl Board {
         }
     }
 
-    /// The peers of this store, by region.
+    /// Returns the status of all peers on this store, ordered by region id.
     pub fn peers(&self) -> Vec<PeerStatus> {
         lock(&self.peers).values().cloned().collect()
     }
 
-    /// The peer of a region here.
+    /// Returns the status of this store's peer of a region, if it has one.
     pub fn peer(&self, region_id: u64) -> Option<PeerStatus> {
         lock(&self.peers).get(&region_id).cloned()
     }
 
-    /// Whether this store leads a region that others could lead.
+    /// Returns whether this store leads a region that has other peers.
     pub fn leads_others(&self) -> bool {
         let could = |peer: &PeerStatus| peer.raft.role == raft::Role::Leader && peer.region.peers.len() > 1;
         lock(&self.peers).values().any(could)
     }
 
-    /// How often a peer here has heard of a new leader.
+    /// Returns how many times a peer on this store has learned of a new leader.
     pub fn leader_changes(&self) -> u64 {
         self.leader_changes.get()
     }
 
-    /// The stores of the cluster, as far as they were told.
+    /// Returns the cluster's stores, as last fetched from the scheduler.
     pub fn stores(&self) -> Vec<Store> {
         lock(&self.others).clone()
     }
 
-    /// Says which stores there are.
+    /// Replaces the list of the cluster's stores.
     pub fn set_stores(&self, stores: Vec<Store>) {
         *lock(&self.others) = stores;
     }
 
-    /// What happened last, newest first.
+    /// Returns the recent events, newest first.
     pub fn events(&self) -> Vec<Event> {
         lock(&self.events).iter().rev().cloned().collect()
     }
 
-    /// Remembers an event.
+    /// Logs an event, and keeps it for the status page.
     pub fn tell(&self, text: String) {
         log::info!("{text}");
         let mut events = lock(&self.events);
@@ -134,15 +135,16 @@ impl Board {
         events.push_back(Event { at: SystemTime::now(), text });
     }
 
-    /// Returns when a peer of this store has become leader since the last call, has become it again, or a region
-    /// that it leads has changed: all such peers.
+    /// Waits until a region heartbeat is due, and returns the peers that need one. These are the peers that,
+    /// since the last call, have become leader, or are leaders whose term, region, pending peers or down
+    /// peers changed.
     pub async fn new_leaders(&self) -> Vec<PeerStatus> {
         self.leads.notified().await;
         let (led, peers) = (std::mem::take(&mut *lock(&self.led)), lock(&self.peers));
         led.iter().filter_map(|region_id| peers.get(region_id)).cloned().collect()
     }
 
-    /// Says that the store cannot go on.
+    /// Reports a fatal error, which stops the store. Only the first reason is kept.
     pub fn fail(&self, reason: String) {
         log::error!("the store stops: {reason}");
         self.fatal.send_if_modified(|known| {
@@ -152,7 +154,7 @@ impl Board {
         });
     }
 
-    /// Returns when the store cannot go on, with the reason.
+    /// Waits for a fatal error, and returns its reason.
     pub async fn failed(&self) -> String {
         let mut fatal = self.fatal.subscribe();
         let known = fatal.wait_for(Option::is_some).await;
@@ -180,7 +182,7 @@ impl Observer for Board {
         let (is_leader, told) = (leads(&status), status.clone());
         let before = lock(&self.peers).insert(status.region.id, status);
         let is_news = before.is_none_or(|before| {
-            // In another term, the scheduler may have heard of another leader in between.
+            // If the term has changed, the scheduler may have seen another leader in between.
             !leads(&before)
                 || before.raft.term != told.raft.term
                 || before.region != told.region

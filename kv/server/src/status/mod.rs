@@ -1,8 +1,8 @@
-//! Looking at a store from outside: metrics, health, and a page that a person can read.
+//! The store's HTTP endpoints for monitoring: metrics, a health check and a status page.
 //!
-//! | path | what |
+//! | path | response |
 //! |---|---|
-//! | `/` | the status page: roles, terms, log positions, requests, events; renews itself |
+//! | `/` | the status page, which refreshes itself: roles, terms, log positions, requests, events |
 //! | `/metrics` | all metrics in Prometheus' text format |
 //! | `/healthz` | 200 while the store serves, 503 while it starts or stops |
 
@@ -29,11 +29,11 @@ use runtime::connections::{Connection, Seats};
 use runtime::hosts::AllowedHosts;
 use tokio::net::TcpListener;
 
-/// A listener of the status page, whose connections have seats of their own.
+/// The status page's listener, which has its own connection limit.
 pub struct Seated {
-    /// Where they come in.
+    /// The listening socket.
     pub listener: TcpListener,
-    /// How many there may be.
+    /// The connection limit.
     pub seats: Arc<Seats>,
 }
 
@@ -50,7 +50,7 @@ impl axum::serve::Listener for Seated {
     }
 }
 
-/// The pages.
+/// Returns the router of the status endpoints.
 pub fn router(status: Status) -> Router {
     Router::new()
         .route("/", get(page))

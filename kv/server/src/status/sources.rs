@@ -7,16 +7,16 @@ use std::time::Instant;
 use super::board::Board;
 use crate::metrics::Metrics;
 
-/// What the pages show.
+/// The data from which the status page and the metrics are rendered.
 #[derive(Clone)]
 pub struct Status {
     /// State of the store.
     pub board: Arc<Board>,
-    /// Numbers of the process.
+    /// The store's counters and histograms.
     pub metrics: Arc<Metrics>,
     /// When the process started.
     pub started: Instant,
-    /// Where its data is.
+    /// The store's directory and disk reserve.
     pub disk: Arc<Disk>,
 }
 
@@ -24,6 +24,6 @@ pub struct Status {
 pub struct Disk {
     /// Directory of the store.
     pub path: PathBuf,
-    /// Writes are refused while there is less room than this.
+    /// The free space, in bytes, below which writes are rejected.
     pub reserve_bytes: u64,
 }

@@ -1,4 +1,5 @@
-//! The connection to one other store: opened when there is something to send, opened again after a break.
+//! A connection to one other store. It is opened when there is a message to send, and reopened after a
+//! failure.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,13 +15,13 @@ use super::queue::Receiver;
 use super::shared::Shared;
 use crate::resolver::Resolver;
 
-/// Longest wait for a connection.
+/// The timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// A silent connection is asked whether it is still alive so often, …
+/// The interval between keep-alive pings on an idle connection.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
-/// … and given up if it does not answer for so long.
+/// The time after which a connection is closed if a keep-alive ping gets no response.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// First wait after a failure.
+/// The initial backoff before reconnecting.
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
 
 /// Why a connection ended.
@@ -46,25 +47,26 @@ pub(super) async fn run(shared: Arc<Shared>, store_id: u64, mut queue: Receiver)
                 broken
             }
         };
-        // Not after every connection: a store that accepts and then refuses would be called all the time.
+        // Reset the backoff only after a long-lived connection. Otherwise, a store that accepts connections
+        // and then rejects the stream would be retried constantly.
         if began.elapsed() > shared.config.reconnect_max {
             wait = RECONNECT_MIN;
         }
         shared.reach.on_broken(store_id, &broken);
         shared.metrics.raft_breaks.add(1);
-        // It may have moved.
+        // The store may have a new address.
         shared.resolver.doubt(store_id);
         if let Some(store) = shared.store.get() {
             store.inbox.report_store_unreachable(store_id);
         }
         tokio::time::sleep(wait).await;
         wait = (wait * 2).min(shared.config.reconnect_max);
-        // What piled up meanwhile is old news.
+        // Drop the messages that were queued during the backoff, because they are stale.
         queue.take_all().iter().for_each(|old| shared.lose(old));
     }
 }
 
-/// A connection to `store_id`, wherever it is now.
+/// Resolves the current address of `store_id`, and connects to it.
 pub(super) async fn connect(resolver: &Resolver, store_id: u64) -> Result<Channel, Broken> {
     let address = resolver.resolve(store_id).await;
     let address = address.map_err(|error| format!("its address is not known: {error}"))?;
@@ -77,7 +79,8 @@ pub(super) async fn connect(resolver: &Resolver, store_id: u64) -> Result<Channe
     endpoint.connect().await.map_err(|error| format!("{address}: {error}"))
 }
 
-/// Sends `first` and what follows in `queue` for as long as the connection lasts, or the transport. Returns the queue.
+/// Sends `first` and then the messages in `queue`, until the connection fails or the transport is dropped.
+/// Returns the queue, and the reason why the stream ended.
 async fn stream(
     shared: &Shared,
     store_id: u64,
@@ -92,7 +95,7 @@ async fn stream(
     tokio::pin!(sending);
     let ended = match tokio::time::timeout(shared.config.reconnect_max, &mut sending).await {
         Ok(ended) => ended,
-        // It is no store that accepts and then refuses.
+        // The stream has stayed open for a while, so the other store has accepted it.
         Err(_) => {
             shared.reach.on_reached(store_id);
             sending.await
@@ -103,14 +106,15 @@ async fn stream(
     (queue.expect("nobody else takes it"), broken)
 }
 
-/// What a connection sends, taken from the queue by the task that writes to the socket: each further task in between would
-/// cost a message a change of threads. Flow control of HTTP/2 reaches back to here, too: a connection that may not send takes
-/// nothing, and the queue fills up.
+/// The stream of outgoing messages. The task that writes to the socket polls the queue directly, since an
+/// intermediate task would cost a thread switch per message. This also provides backpressure: while HTTP/2
+/// flow control blocks the connection, no message is taken, and the queue fills up.
 struct Outgoing(Arc<Mutex<Source>>);
 
 struct Source {
     first: Option<RaftMessage>,
-    /// Taken away when the connection has ended, as whoever writes to the socket may live a little longer.
+    /// The queue. It is taken back when the connection ends, since the socket's task may live a little
+    /// longer.
     queue: Option<Receiver>,
 }
 

@@ -4,20 +4,20 @@ use kv::raftstore::peer_message::{NoPeerMessage, PeerMessage};
 use raft::SnapshotStatus;
 use tonic::Status;
 
-/// The raftstore as the network sees it.
+/// The raftstore's interface for incoming messages and delivery reports.
 pub trait RaftInbox: Send + Sync {
-    /// Hands over a message from another store. Gives it back if there is no room for it now.
+    /// Delivers a message from another store. Returns the message if the peer's mailbox is full.
     fn deliver(&self, message: Box<PeerMessage>) -> Result<(), Box<PeerMessage>>;
-    /// A message to this peer could not be delivered.
+    /// Reports that a message to the peer `to_peer_id` could not be delivered.
     fn report_unreachable(&self, region_id: u64, to_peer_id: u64);
-    /// A store cannot be reached at all; told once for each attempt.
+    /// Reports that a whole store is unreachable. Called once per failed connection.
     fn report_store_unreachable(&self, store_id: u64);
-    /// How sending a snapshot to this peer ended.
+    /// Reports whether a snapshot was sent successfully to the peer `to_peer_id`.
     fn report_snapshot(&self, region_id: u64, to_peer_id: u64, status: SnapshotStatus);
 }
 
-/// What a sender is told whose message is none for this store: `FailedPrecondition` if another store is meant, `InvalidArgument`
-/// for what no store would send.
+/// Returns the gRPC status for a rejected Raft message: `FailedPrecondition` if it is addressed to another
+/// store, and `InvalidArgument` if it is malformed.
 pub fn refusal(refused: &NoPeerMessage) -> Status {
     let why = refused.to_string();
     match refused {

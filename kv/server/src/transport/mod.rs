@@ -1,4 +1,4 @@
-//! Messages between stores.
+//! Sends Raft messages and snapshots to other stores.
 //!
 //! ```text
 //!  raft threads ── send ──▶ queue of a lane of the target store ──▶ its connection ──▶ stream `Raft` of the other store
@@ -7,11 +7,13 @@
 //!               unreachable, snapshot status ◀── reports ────────────┘          mailbox of the peer
 //! ```
 //!
-//! Two lanes, each a connection, carry the messages of all regions to another store: entries in one, everything else in the
-//! other, so that heartbeats and votes never wait behind megabytes. Raft asks for no order between the two. A snapshot takes its
-//! file along on a connection of its own. What cannot be sent is dropped, and lost entries are reported: Raft repeats what
-//! matters. Each stream names its cluster and its protocol version ([`ClusterGate`]), except for those of the first release
-//! ([`FirstReleaseGate`]).
+//! All regions share two connections to each other store, called lanes. One carries appends, and the other
+//! carries all other messages, so that heartbeats and votes never queue behind megabytes of entries. Raft
+//! needs no ordering between the two. Each snapshot is sent with its file on a separate connection.
+//!
+//! A message that cannot be sent is dropped, since Raft retries where necessary. Dropped appends are reported
+//! to the leader. Each stream names its cluster and its protocol version ([`ClusterGate`]), except for those
+//! of the first release ([`FirstReleaseGate`]).
 
 mod cluster;
 mod connection;
@@ -48,16 +50,16 @@ use crate::resolver::Resolver;
 use reach::Reach;
 use shared::{Attached, Lane, Shared, store_of};
 
-/// The way to all other stores.
+/// The gRPC transport to all other stores.
 pub struct ServerTransport {
     shared: Arc<Shared>,
     queues: Mutex<BTreeMap<(u64, Lane), queue::Sender>>,
     lanes: LaneThread,
 }
 
-/// The thread that writes to all lanes. Messages between stores do not wait there behind the requests of clients. And who wakes one
-/// of several threads that share their work wakes a second one, to look whether there is more: with a client or two, that was an
-/// eighth of what a read cost the processor.
+/// A single-threaded runtime that writes to all lanes, so that Raft messages do not queue behind client
+/// requests. It also avoids needless wake-ups: waking one thread of a work-stealing runtime wakes a second
+/// one, which took an eighth of a read's CPU time with one or two clients.
 struct LaneThread(Option<Runtime>);
 
 impl LaneThread {
@@ -75,20 +77,21 @@ impl LaneThread {
 impl Drop for LaneThread {
     fn drop(&mut self) {
         if let Some(thread) = self.0.take() {
-            // Whoever drops it may not wait.
+            // The caller may be an async task, which must not block.
             thread.shutdown_background();
         }
     }
 }
 
-/// What may wait in the lane of small messages, in bytes.
+/// The capacity of the queue for messages other than appends, in bytes.
 pub(crate) const URGENT_BYTES_MAX: usize = 4 << 20;
 
 impl ServerTransport {
-    /// A transport of a store of this cluster. Snapshots are sent by the current runtime, everything else by a thread of its own.
+    /// Creates the transport of a store in the cluster `cluster_id`. Snapshots are sent on the current
+    /// runtime, and all other messages on a dedicated thread.
     ///
     /// # Errors
-    /// A system that gives no thread.
+    /// The thread cannot be spawned.
     pub fn new(
         cluster_id: u64,
         config: TransportConfig,
@@ -105,8 +108,8 @@ impl ServerTransport {
         })
     }
 
-    /// Says who is told about failures, and where snapshot files are. A store is started after its transport: what it sends
-    /// in between can only fail silently.
+    /// Sets the inbox that receives failure reports, and the source of snapshot files. The raftstore starts
+    /// after its transport, and failures before this call are not reported to it.
     pub fn attach(&self, inbox: Arc<dyn RaftInbox>, snapshots: SnapManager) {
         let is_first = self.shared.store.set(Attached { inbox, snapshots }).is_ok();
         assert!(is_first, "a transport serves one store");

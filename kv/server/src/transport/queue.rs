@@ -7,19 +7,20 @@ use std::task::{Context, Poll};
 use proto::raft_serverpb::RaftMessage;
 use tokio::sync::mpsc;
 
-/// What a message takes beside its data: its envelope, and its place here.
+/// The estimated overhead of a message, in bytes: its envelope and its slot in the queue.
 const MESSAGE_BYTES: usize = 512;
-/// What an entry takes beside its data.
+/// The estimated overhead of a log entry, in bytes.
 const ENTRY_BYTES: usize = 64;
 
-/// About how many bytes a message takes, here and on the wire. Counting exactly would cost as much as encoding.
+/// Estimates the size of a message in the queue and on the wire. An exact count would cost as much as
+/// encoding.
 fn bytes_of(message: &RaftMessage) -> usize {
     let Some(inner) = &message.message else { return MESSAGE_BYTES };
     let entries = inner.entries.iter().map(|entry| ENTRY_BYTES + entry.data.len());
     MESSAGE_BYTES + inner.context.len() + entries.sum::<usize>()
 }
 
-/// The end where messages come in. Cheap to clone.
+/// The sending side of the queue. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Sender {
     queue: mpsc::UnboundedSender<RaftMessage>,
@@ -27,13 +28,13 @@ pub(super) struct Sender {
     bytes_max: usize,
 }
 
-/// The end where they go out.
+/// The receiving side of the queue.
 pub(super) struct Receiver {
     queue: mpsc::UnboundedReceiver<RaftMessage>,
     waiting: Arc<AtomicUsize>,
 }
 
-/// A queue for about `bytes_max` bytes. One message always fits.
+/// Creates a queue for about `bytes_max` bytes. An empty queue accepts one message of any size.
 pub(super) fn channel(bytes_max: usize) -> (Sender, Receiver) {
     let (sender, receiver) = mpsc::unbounded_channel();
     let waiting = Arc::new(AtomicUsize::new(0));
@@ -41,7 +42,7 @@ pub(super) fn channel(bytes_max: usize) -> (Sender, Receiver) {
 }
 
 impl Sender {
-    /// Adds a message, or gives it back if there is no room, or nobody takes messages out any more.
+    /// Enqueues a message. Returns it as the error if the queue is full or the receiver was dropped.
     pub(super) fn send(&self, message: RaftMessage) -> Result<(), Box<RaftMessage>> {
         let bytes = bytes_of(&message);
         let before = self.waiting.fetch_add(bytes, Ordering::SeqCst);
@@ -54,19 +55,19 @@ impl Sender {
 }
 
 impl Receiver {
-    /// The next message; `None` when all senders are gone.
+    /// Waits for the next message. Returns `None` after all senders have been dropped.
     pub(super) async fn recv(&mut self) -> Option<RaftMessage> {
         let message = self.queue.recv().await;
         message.inspect(|message| self.took(message))
     }
 
-    /// The same for those who poll.
+    /// Polls for the next message. Yields `None` after all senders have been dropped.
     pub(super) fn poll_recv(&mut self, context: &mut Context<'_>) -> Poll<Option<RaftMessage>> {
         let polled = self.queue.poll_recv(context);
         polled.map(|message| message.inspect(|message| self.took(message)))
     }
 
-    /// All that waits now.
+    /// Removes and returns all queued messages.
     pub(super) fn take_all(&mut self) -> Vec<RaftMessage> {
         let mut all = Vec::new();
         while let Ok(message) = self.queue.try_recv() {
@@ -76,7 +77,7 @@ impl Receiver {
         all
     }
 
-    /// Whether all senders are gone.
+    /// Returns whether all senders have been dropped.
     pub(super) fn is_closed(&self) -> bool {
         self.queue.is_closed()
     }
@@ -101,7 +102,7 @@ mod tests {
     #[test]
     fn what_waits_is_bounded_in_bytes() {
         let (sender, mut receiver) = channel(10_000);
-        // One that is larger than the queue would never fit otherwise.
+        // An empty queue accepts an oversized message, which could otherwise never be sent.
         sender.send(message(20_000)).unwrap();
         assert!(sender.send(message(1)).is_err());
         assert_eq!(receiver.take_all().len(), 1);

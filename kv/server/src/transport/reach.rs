@@ -1,4 +1,5 @@
-//! Which stores can be reached, and what of that is worth a line in the log.
+//! Tracks failures to reach other stores, in order to rate-limit log lines, reports to Raft and snapshot
+//! retries.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -6,17 +7,18 @@ use std::time::{Duration, Instant};
 
 use crate::trouble::Trouble;
 
-/// A peer is reported unreachable so often at the most: each report makes Raft ask again where the logs agree.
+/// The minimum interval between reports that a peer is unreachable. Each report makes Raft probe the peer's
+/// log.
 const REPORT_EVERY: Duration = Duration::from_millis(100);
-/// Waits before a snapshot is reported as failed: the first one, …
+/// The initial delay before a failed snapshot is reported to Raft. It doubles with each consecutive failure.
 const SNAPSHOT_PAUSE_MIN: Duration = Duration::from_millis(250);
-/// … and the longest. Each in a row is twice as long as the one before.
+/// The maximum delay before a failed snapshot is reported to Raft.
 const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(8);
 
 /// A region, and the Raft id of one of its peers.
 pub(super) type PeerKey = (u64, u64);
 
-/// Remembers what was said of whom.
+/// The recent delivery failures, by store and by peer.
 #[derive(Default)]
 pub(super) struct Reach(Mutex<Known>);
 
@@ -28,7 +30,7 @@ struct Known {
 }
 
 impl Reach {
-    /// A connection to a store has broken, or could not be opened.
+    /// Records that a connection to a store broke or could not be opened, and logs that at a limited rate.
     pub(super) fn on_broken(&self, store_id: u64, why: &str) {
         let mut known = self.lock();
         let trouble = known.stores.entry(store_id).or_default();
@@ -38,7 +40,7 @@ impl Reach {
         }
     }
 
-    /// A store takes messages.
+    /// Records that a store accepts messages, and logs the recovery if it was unreachable.
     pub(super) fn on_reached(&self, store_id: u64) {
         let over =
             self.lock().stores.get_mut(&store_id).and_then(|trouble| trouble.on_success(Instant::now()));
@@ -47,7 +49,7 @@ impl Reach {
         }
     }
 
-    /// Whether a peer is to be reported as unreachable now; not, if it just was.
+    /// Returns whether to report `peer` as unreachable now, which is allowed once per `REPORT_EVERY`.
     pub(super) fn is_to_be_reported(&self, peer: PeerKey, now: Instant) -> bool {
         let mut known = self.lock();
         let is_due = known.reported.get(&peer).is_none_or(|last| now.duration_since(*last) >= REPORT_EVERY);
@@ -57,7 +59,8 @@ impl Reach {
         is_due
     }
 
-    /// A snapshot for a peer has failed. Returns how long to wait before Raft hears of it, and makes another one.
+    /// Records a failed snapshot for `peer`. Returns the backoff before reporting it to Raft, which then
+    /// retries.
     pub(super) fn on_snapshot_failed(&self, peer: PeerKey) -> Duration {
         let mut known = self.lock();
         let failures = known.failed_snapshots.entry(peer).or_default();
@@ -65,7 +68,7 @@ impl Reach {
         SNAPSHOT_PAUSE_MIN.saturating_mul(1 << (*failures - 1).min(16)).min(SNAPSHOT_PAUSE_MAX)
     }
 
-    /// A snapshot for a peer has arrived.
+    /// Resets the snapshot backoff of `peer` after a successful transfer.
     pub(super) fn on_snapshot_sent(&self, peer: PeerKey) {
         self.lock().failed_snapshots.remove(&peer);
     }

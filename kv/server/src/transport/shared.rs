@@ -18,13 +18,13 @@ use crate::resolver::Resolver;
 /// Options of the transport.
 #[derive(Clone, Debug)]
 pub struct TransportConfig {
-    /// Entries that may wait for one store, in bytes.
+    /// The capacity of the queue of appends for one store, in bytes.
     pub queue_bytes_max: usize,
-    /// Longest wait between attempts to connect.
+    /// The maximum backoff between connection attempts.
     pub reconnect_max: Duration,
-    /// Length of a piece of a snapshot.
+    /// The size of a snapshot chunk, in bytes.
     pub chunk_bytes: usize,
-    /// Longest message.
+    /// The maximum size of an encoded message, in bytes.
     pub message_bytes_max: usize,
 }
 
@@ -39,12 +39,12 @@ impl From<&ServerConfig> for TransportConfig {
     }
 }
 
-/// What is sent apart from each other.
+/// A class of messages that has its own queue and connection to each store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lane {
-    /// Entries.
+    /// Appends, which carry log entries and may be large.
     Bulk,
-    /// Everything else: small, and sometimes in a hurry.
+    /// All other messages, such as heartbeats and votes. They are small and sensitive to delay.
     Urgent,
 }
 
@@ -57,7 +57,7 @@ impl Lane {
     }
 }
 
-/// What all connections use.
+/// The state that all connections of a transport share.
 pub(super) struct Shared {
     pub(super) cluster_id: u64,
     pub(super) config: TransportConfig,
@@ -68,14 +68,15 @@ pub(super) struct Shared {
     pub(super) runtime: Handle,
 }
 
-/// The store behind the transport.
+/// The parts of the local raftstore that the transport uses.
 pub(super) struct Attached {
     pub(super) inbox: Arc<dyn RaftInbox>,
     pub(super) snapshots: SnapManager,
 }
 
 impl Shared {
-    /// A message will not arrive. Raft hears of lost entries, which it takes to be on their way; the rest it repeats anyway.
+    /// Counts a dropped message. A dropped append is reported to Raft, which would otherwise consider its
+    /// entries in flight. Raft resends other messages by itself.
     pub(super) fn lose(&self, lost: &RaftMessage) {
         self.metrics.raft_dropped.add(1);
         let peer = (lost.region_id, peer_of(lost));

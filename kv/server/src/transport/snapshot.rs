@@ -1,5 +1,7 @@
-//! Snapshots between stores: first the message, then its file in pieces; the receiver checks the whole before it delivers the
-//! message. Each on a connection of its own. How many may go on at once is up to the [`SnapManager`].
+//! Transfers snapshots between stores, each on its own connection.
+//!
+//! The sender streams the Raft message, then the snapshot file in chunks. The receiver verifies the whole
+//! file before it delivers the message. The [`SnapManager`] limits the number of concurrent transfers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,14 +24,15 @@ use super::inbox::refusal;
 use super::shared::{Shared, peer_of, store_of};
 use crate::metrics::Metrics;
 
-/// Pieces read from the disk before they are sent. Flow control of HTTP/2 reaches back to the file through this.
+/// The number of chunks that are read ahead. This bound makes HTTP/2 flow control throttle the file reads.
 const CHUNKS_AHEAD: usize = 2;
-/// Longest wait for the next piece.
+/// The receiver's timeout for the next chunk.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// Longest wait until a receiver takes a piece, and until it has checked the whole. Its disk may hang while it looks alive.
+/// The sender's timeout for the receiver to accept a chunk, and to verify the whole file. The receiver's disk
+/// may hang while its connection stays alive.
 const TAKEN_MAX: Duration = Duration::from_secs(60);
 
-/// Sends a snapshot message with its file, and reports how it went.
+/// Sends a snapshot message with its file, and reports the outcome to the raftstore.
 pub(super) async fn send(shared: Arc<Shared>, message: RaftMessage) {
     let peer = (message.region_id, peer_of(&message));
     let status = match try_send(&shared, &message).await {
@@ -41,7 +44,7 @@ pub(super) async fn send(shared: Arc<Shared>, message: RaftMessage) {
         Err(why) => {
             log::warn!("snapshot of region {} for store {}: {why}", message.region_id, store_of(&message));
             shared.metrics.snapshots_failed.add(1);
-            // Raft makes another one as soon as it hears, of a whole region.
+            // Back off, because Raft reacts to the failure at once with another snapshot of the whole region.
             tokio::time::sleep(shared.reach.on_snapshot_failed(peer)).await;
             SnapshotStatus::Failure
         }
@@ -74,7 +77,7 @@ async fn try_send(shared: &Shared, message: &RaftMessage) -> Result<(), String> 
     let sent = client.snapshot(chunks);
     tokio::pin!(sent, reading);
     let (sent, read) = tokio::select! {
-        // A receiver that gave up has dropped the stream, which ends the reading.
+        // If the receiver aborts, the stream is dropped, which also stops the reader.
         sent = &mut sent => (sent, reading.await),
         read = &mut reading => (tokio::time::timeout(TAKEN_MAX, sent).await.map_err(|_| does_not_answer())?, read),
     };
@@ -87,7 +90,8 @@ fn does_not_answer() -> String {
     format!("the other store has not answered for {} s", TAKEN_MAX.as_secs())
 }
 
-/// Reads the file, and has `take` send it. Ends early, without an error, if that says that nobody wants more: the call knows why.
+/// Passes `first` and then the file's chunks to `take`. Stops without an error if `take` returns `false`. The
+/// stream is then closed, and the RPC's result gives the reason.
 fn read_chunks(
     mut file: SnapSender,
     first: SnapshotChunk,
@@ -107,12 +111,14 @@ fn read_chunks(
     Ok(())
 }
 
-/// Takes a snapshot in. Returns its message once the file is whole, checked and safe on disk. Whatever goes wrong before that
+/// Receives a snapshot, and returns its message once the file is complete, verified and persisted. A failure
 /// leaves no file behind.
 ///
 /// # Errors
-/// `ResourceExhausted` if too many are on their way already, or the disk is full; `InvalidArgument` for what is no snapshot;
-/// `DataLoss` for one that is cut off or damaged; `DeadlineExceeded` if its sender falls silent.
+/// - `ResourceExhausted`: too many transfers are in progress, or the disk is full.
+/// - `InvalidArgument`: the stream does not hold a valid snapshot.
+/// - `DataLoss`: the file is truncated or corrupt.
+/// - `DeadlineExceeded`: the sender has stalled.
 pub async fn receive(
     snapshots: &SnapManager,
     store_id: u64,
@@ -122,7 +128,7 @@ pub async fn receive(
     receive_if(snapshots, store_id, metrics, chunks, |_| Ok(())).await
 }
 
-/// Takes a snapshot in like [`receive`], unless `admit` rejects the id of the sender's store.
+/// Receives a snapshot like [`receive`], unless `admit` rejects the id of the sender's store.
 pub(crate) async fn receive_if(
     snapshots: &SnapManager,
     store_id: u64,
@@ -147,7 +153,7 @@ pub(crate) async fn receive_if(
     Ok(message)
 }
 
-/// The next piece. One that does not come holds a place that another snapshot could have.
+/// Waits for the next chunk, with a timeout, because a stalled transfer occupies one of the limited slots.
 async fn next(chunks: &mut Streaming<SnapshotChunk>) -> Result<Option<SnapshotChunk>, Status> {
     let silent = |_| Status::deadline_exceeded(format!("no piece for {} s", SILENCE_MAX.as_secs()));
     tokio::time::timeout(SILENCE_MAX, chunks.message()).await.map_err(silent)?
