@@ -1,34 +1,34 @@
-//! Addresses as operators write them, `host:port`, checked before they are used or told to others.
+//! Validates `host:port` addresses before a server listens on them or advertises them.
 
 use std::net::{IpAddr, SocketAddr};
 
-/// Checks an address to listen at. Port 0 lets the system choose.
+/// Checks an address to listen on. Port 0 lets the system choose.
 ///
 /// # Errors
-/// How to write it.
+/// The address is not of the form `host:port`. The message shows an example.
 pub fn check_listen(address: &str) -> Result<(), String> {
     split(address).map(|_| ()).ok_or_else(|| "write it as host:port, such as 127.0.0.1:20160".to_owned())
 }
 
-/// Checks an address that others are to call.
+/// Checks an address that other processes will connect to.
 ///
 /// # Errors
-/// Why they cannot, and how to write it.
+/// The address is malformed, or has a wildcard host or port 0.
 pub fn check_call(address: &str) -> Result<(), String> {
     check_listen(address)?;
     match split(address) {
         Some((host, _)) if is_everywhere(host) => {
-            Err("that means every address of a machine, and none that others can call: name one".to_owned())
+            Err("a wildcard address cannot be connected to: give one specific address".to_owned())
         }
         Some((_, 0)) => Err("nobody can call port 0: name the port".to_owned()),
         _ => Ok(()),
     }
 }
 
-/// Checks where a server listens together with the address that others are told, if that is another one.
+/// Checks a server's listen address, and its advertised address if it has a separate one.
 ///
 /// # Errors
-/// The option that is wrong, and what to do.
+/// An address is invalid, or `addr` is a wildcard and no address is advertised. The message names the option.
 pub fn check_server(addr: &str, advertised: Option<&str>) -> Result<(), String> {
     check_listen(addr).map_err(|why| format!("addr is {addr:?}: {why}"))?;
     match advertised {
@@ -40,7 +40,8 @@ pub fn check_server(addr: &str, advertised: Option<&str>) -> Result<(), String> 
     }
 }
 
-/// What others are told of a socket that listens at `addr`, on a machine that they know by `known`, an address of it.
+/// Returns the address to advertise for a socket that listens on `addr`. A wildcard host is replaced by the
+/// host of `known`, which is another advertised address of the same machine.
 pub fn told(addr: SocketAddr, known: &str) -> String {
     match split(known) {
         Some((host, _)) if addr.ip().is_unspecified() => format!("{host}:{}", addr.port()),
@@ -48,7 +49,7 @@ pub fn told(addr: SocketAddr, known: &str) -> String {
     }
 }
 
-/// Host and port. An IPv6 address stands in brackets, since it has colons of its own.
+/// Splits an address into host and port. An IPv6 host must be in brackets, since it contains colons.
 fn split(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);

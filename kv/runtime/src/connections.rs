@@ -1,8 +1,8 @@
-//! Connections to a process: how many there may be, and which of them go when there are too many.
+//! Limits the number of open connections, and evicts idle ones.
 //!
-//! Each connection has a seat. When all are taken, whoever comes next gets the seat of the connection that has been idle for the
-//! longest time; if none is idle, he is sent away. A connection that does not begin to speak HTTP/2 in time goes, too; what
-//! has spoken once is asked by HTTP/2's pings whether it is still there.
+//! Each connection occupies a slot, called a seat. If all seats are taken, a new connection evicts the one
+//! that has been idle longest. If none is idle, the new connection is closed. A connection that does not send
+//! the HTTP/2 preface in time is closed too. After the preface, HTTP/2 pings detect dead clients.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,22 +19,22 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-/// Pause after a connection could not be accepted.
+/// The pause after `accept` has failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Longest wait for a connection that was told to end.
+/// How long a new connection waits for an evicted one to close.
 const END_MAX: Duration = Duration::from_secs(1);
-/// A connection of HTTP/2 says so within this, or goes.
+/// The time within which a client must send the HTTP/2 preface.
 const GREETING_MAX: Duration = Duration::from_secs(5);
-/// Wait between looks at a greeting that has not come whole.
+/// The interval between checks of a partly received preface.
 const GREETING_PAUSE: Duration = Duration::from_millis(20);
-/// First words of a client (RFC 9113, section 3.4).
+/// The HTTP/2 connection preface, which a client sends first (RFC 9113, section 3.4).
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// Connections that have greeted and wait for the server.
+/// The capacity of the queue of connections that have sent the preface and wait for the server.
 const GREETED: usize = 16;
-/// Complaints about too many connections come so often at the most.
+/// The minimum interval between warnings about connections that could not be accepted.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(30);
 
-/// All seats.
+/// The connection slots of one listener.
 pub struct Seats {
     max: usize,
     taken: Mutex<Taken>,
@@ -48,21 +48,21 @@ struct Taken {
     complained: Option<Instant>,
 }
 
-/// The seat of one connection, for those who serve its requests.
+/// The slot of one connection. Request handlers use it to mark the connection as busy.
 pub struct Seat {
-    /// Where its ends are.
+    /// The local and remote addresses of the connection.
     pub ends: TcpConnectInfo,
     requests: AtomicUsize,
     idle_since: Mutex<Instant>,
-    /// Taken when the connection has been told to end.
+    /// Dropping this sender evicts the connection. It is `None` after the eviction.
     end: Mutex<Option<oneshot::Sender<()>>>,
 }
 
-/// A request that is under way on a connection.
+/// A guard for a request in flight on a connection.
 pub struct Busy(Arc<Seat>);
 
 impl Seat {
-    /// A request has come: the connection is not idle while the result lives.
+    /// Marks the connection as busy until the returned guard is dropped.
     pub fn begin(self: &Arc<Seat>) -> Busy {
         self.requests.fetch_add(1, Ordering::SeqCst);
         Busy(self.clone())
@@ -72,7 +72,7 @@ impl Seat {
         self.requests.load(Ordering::SeqCst) == 0
     }
 
-    /// Tells the connection to end; `false` if it was told before.
+    /// Evicts the connection. Returns `false` if it was already evicted.
     fn end(&self) -> bool {
         lock(&self.end).take().is_some()
     }
@@ -86,17 +86,17 @@ impl Drop for Busy {
 }
 
 impl Seats {
-    /// Seats for `max` connections.
+    /// Creates slots for at most `max` connections.
     pub fn new(max: usize) -> Arc<Seats> {
         Arc::new(Seats { max, taken: Mutex::default(), freed: Notify::new() })
     }
 
-    /// Connections that are open.
+    /// Returns the number of open connections.
     pub fn taken(&self) -> usize {
         lock(&self.taken).seats.len()
     }
 
-    /// The next connection that gets a seat. Whatever goes wrong with one is no reason to stop.
+    /// Returns the next connection that gets a slot. Errors are logged, and the listener keeps accepting.
     pub async fn accept(self: &Arc<Seats>, listener: &TcpListener) -> (Connection, SocketAddr) {
         loop {
             match listener.accept().await {
@@ -114,7 +114,8 @@ impl Seats {
     }
 
     async fn seat(self: &Arc<Seats>, socket: TcpStream) -> Option<Connection> {
-        // Each step of latency costs more than a packet; an error means that the peer has gone.
+        // Disable Nagle's algorithm: latency matters more than packets. An error means that the client has
+        // disconnected.
         drop(socket.set_nodelay(true));
         loop {
             if let Some((number, seat, end)) = self.take(&socket) {
@@ -145,13 +146,14 @@ impl Seats {
         Some((number, seat, receiver))
     }
 
-    /// Tells the connection to end that has been idle for the longest time; `false` if none is idle.
+    /// Evicts the connection that has been idle longest. Returns `false` if no connection is idle.
     fn make_room(&self) -> bool {
         let taken = lock(&self.taken);
         let idle = taken.seats.values().filter(|seat| seat.is_idle());
         let mut idle: Vec<&Arc<Seat>> = idle.collect();
         idle.sort_by_key(|seat| *lock(&seat.idle_since));
-        // Those that were told before are about to go, but others may be faster.
+        // Connections that were evicted earlier are about to close, but other new connections may take their
+        // slots.
         let told = idle.iter().any(|seat| seat.end());
         told || !idle.is_empty()
     }
@@ -165,13 +167,13 @@ impl Seats {
     }
 }
 
-/// An open connection in its seat.
+/// An accepted connection that occupies a slot.
 pub struct Connection {
     socket: TcpStream,
     end: oneshot::Receiver<()>,
     has_ended: bool,
     seat: Arc<Seat>,
-    // Dropped after the socket: the seat is free when the descriptor is.
+    // Declared after the socket, so that the slot is freed only after the descriptor is closed.
     #[expect(dead_code, reason = "it is there to be dropped")]
     place: Place,
 }
@@ -189,7 +191,8 @@ impl Drop for Place {
 }
 
 impl Connection {
-    /// Waits until the client has begun to speak HTTP/2; `false` if it does not, or is told to end before.
+    /// Waits for the HTTP/2 preface, or for other data that the server will reject. Returns `false` if the
+    /// connection times out, closes or is evicted first.
     async fn greets(&mut self) -> bool {
         let mut found = [0; GREETING.len()];
         let (socket, end) = (&self.socket, &mut self.end);
@@ -201,7 +204,8 @@ impl Connection {
                             return true;
                         }
                     }
-                    // Whatever it is, the server knows what to say to it; an end or an error has nothing to be said to.
+                    // Other data is passed on to the server, which rejects it. A closed connection needs no
+                    // response.
                     Ok(length) => return length > 0,
                     Err(_) => return false,
                 }
@@ -215,7 +219,7 @@ impl Connection {
     }
 }
 
-/// Connections that speak HTTP/2, for as long as somebody takes them.
+/// Returns a stream of connections that have begun to send. Accepts connections until the stream is dropped.
 pub fn incoming(listener: TcpListener, seats: Arc<Seats>) -> ReceiverStream<io::Result<Connection>> {
     let (greeted, taken) = mpsc::channel(GREETED);
     tokio::spawn(async move {
@@ -227,7 +231,7 @@ pub fn incoming(listener: TcpListener, seats: Arc<Seats>) -> ReceiverStream<io::
             let greeted = greeted.clone();
             tokio::spawn(async move {
                 if connection.greets().await {
-                    // An error means that the server stops.
+                    // Sending fails only if the server is shutting down.
                     drop(greeted.send(Ok(connection)).await);
                 }
             });
@@ -245,7 +249,7 @@ impl Connected for Connection {
 }
 
 impl AsyncRead for Connection {
-    /// As the socket says; its end once the connection has been told to end.
+    /// Reads from the socket, or reports end of file once the connection has been evicted.
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -1,20 +1,21 @@
-//! File descriptors, of which a process may have so many: sockets and files take them from one heap.
+//! The process's limit on open file descriptors, which sockets and files share.
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-/// How many this process may have.
+/// Returns the maximum number of file descriptors that this process may open.
 pub fn limit() -> usize {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     usize::try_from(limit).unwrap_or(usize::MAX)
 }
 
-/// Raises the limit of descriptors of this process as far as it may: systems set a low one for programs of long ago.
+/// Raises the soft limit on file descriptors to the hard limit. Systems keep the soft limit low for old
+/// programs.
 pub fn raise_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum {
         limit.current = limit.maximum;
         if let Err(error) = setrlimit(Resource::Nofile, limit) {
-            log::warn!("the limit of file descriptors stays: {error}");
+            log::warn!("cannot raise the limit on open file descriptors: {error}");
         }
     }
 }

@@ -35,21 +35,22 @@ pub fn check_format(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Bytes of the file system of `path`: all of them, and those that are free.
+/// Returns the total and the available bytes of the file system that holds `path`.
 ///
 /// # Errors
-/// The operating system's.
+/// The file system cannot be queried.
 pub fn capacity(path: &Path) -> io::Result<(u64, u64)> {
     let stat = rustix::fs::statvfs(path)?;
     Ok((stat.f_blocks.saturating_mul(stat.f_frsize), stat.f_bavail.saturating_mul(stat.f_frsize)))
 }
 
-/// Bytes that the files in `dir` take. What cannot be read, or goes meanwhile, is left out.
+/// Returns the disk space used by the files under `dir`, in bytes. Skips files that are unreadable or get
+/// deleted.
 pub fn used(dir: &Path) -> u64 {
     let Ok(entries) = fs::read_dir(dir) else { return 0 };
     let size = |entry: DirEntry| match entry.metadata() {
         Ok(meta) if meta.is_dir() => used(&entry.path()),
-        // A file may be longer than what was written of it.
+        // Count allocated blocks, because a sparse file is longer than the space it uses.
         Ok(meta) => meta.blocks() * 512,
         Err(_) => 0,
     };

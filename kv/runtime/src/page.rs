@@ -127,7 +127,7 @@ mod tests {
         assert_eq!(link("<", "\">").0, "<a href=\"http://&quot;&gt;/\">&lt;</a>");
     }
 
-    /// The narrowest phones have 320 pixels, which are 20rem: a column that asks for more sticks out.
+    /// The narrowest phones are 320 pixels (20rem) wide, so a wider column would overflow.
     #[test]
     fn no_column_is_wider_than_a_phone() {
         let columns: Vec<&str> = STYLE.split("minmax(").skip(1).collect();

@@ -1,4 +1,4 @@
-//! How the servers begin and end: their log, and their last words.
+//! Start-up and exit of the servers: logging, signals and the exit status.
 
 use std::future::Future;
 use std::io::{self, Write};
@@ -12,11 +12,11 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// The response of a store's `/healthz` once the store serves requests.
 pub const SERVING: &str = "serving";
 
-/// A server that stops has as long before it is said what it waits for.
+/// How long a shutdown may take before the server logs what it is waiting for.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Logs to standard error: our own words at `level`; libraries speak up only to warn, unless everything is wanted. Where in the
-/// source a line comes from is for those who look for mistakes.
+/// Sets up logging to standard error at `level`. Libraries log only warnings and errors, unless `level` is
+/// trace. At debug and trace, each line also names its module.
 pub fn init_log(level: LevelFilter) {
     let libraries = if level == LevelFilter::Trace { level } else { level.min(LevelFilter::Warn) };
     let mut log = env_logger::Builder::new();
@@ -27,7 +27,7 @@ pub fn init_log(level: LevelFilter) {
     log.init();
 }
 
-/// Says something on standard output. If nobody can hear it, that is no reason to end.
+/// Prints a line to standard output. Ignores errors, so that a closed pipe does not stop the server.
 pub fn say(what: &str) {
     let _ = writeln!(io::stdout(), "{what}");
 }
@@ -47,23 +47,23 @@ pub fn stop_on_stdin_eof() {
     }
 }
 
-/// What tells a server to stop: Ctrl-C, and SIGTERM.
+/// The signals that shut a server down: SIGINT (Ctrl-C) and SIGTERM.
 pub struct Signals {
     interrupt: Signal,
     terminate: Signal,
 }
 
 impl Signals {
-    /// Listens from now on.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// The system's.
+    /// The operating system rejects a handler.
     pub fn new() -> io::Result<Signals> {
         let (interrupt, terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
         Ok(Signals { interrupt, terminate })
     }
 
-    /// Returns when the server is told to stop.
+    /// Waits for SIGINT or SIGTERM.
     pub async fn stop(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
@@ -71,34 +71,35 @@ impl Signals {
         }
     }
 
-    /// Waits until a server has closed what it has open. A disk that hangs may keep it for ever: whoever tells it once more to stop does not
-    /// wait for that.
+    /// Waits for the shutdown `closing` to finish. A hanging disk may block it forever, so a second signal
+    /// aborts the wait.
     ///
     /// # Errors
-    /// Those of `closing`; and that it was told twice.
+    /// `closing` fails, or a second signal arrives.
     pub async fn close(&mut self, closing: impl Future<Output = Result<()>>) -> Result<()> {
         let remind = async {
             tokio::time::sleep(PATIENCE).await;
-            log::warn!("still waiting for the disk: a second signal ends this at once");
+            log::warn!("still waiting for the disk: send a second signal to exit immediately");
             std::future::pending::<()>().await;
         };
         tokio::select! {
             closed = closing => closed,
             () = remind => unreachable!("it waits for ever"),
-            () = self.stop() => bail!("told twice to stop: what was not written yet is left to the next start"),
+            () = self.stop() => bail!("shutdown aborted by a second signal: the next start will recover"),
         }
     }
 }
 
-/// Ends `program` with status 0, or with `status` and the reason: one line, whatever `RUST_BACKTRACE` says, as an operator is
-/// told what to do, and not where in the source we noticed.
+/// Returns exit status 0 for a successful `outcome`. Otherwise, prints the error and returns `status`. The
+/// error has no backtrace even with `RUST_BACKTRACE`, since an administrator needs the cause and not its
+/// source location.
 pub fn end(program: &str, outcome: anyhow::Result<()>, status: u8) -> ExitCode {
     let Err(error) = outcome else { return ExitCode::SUCCESS };
     eprintln!("{program}: {}", reason(&error));
     ExitCode::from(status)
 }
 
-/// The error with its causes. Some errors say what their cause says, too.
+/// Formats an error with its causes, and skips any cause whose text is already included.
 fn reason(error: &anyhow::Error) -> String {
     let mut reason = error.to_string();
     for cause in error.chain().skip(1).map(ToString::to_string) {

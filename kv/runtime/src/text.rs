@@ -1,8 +1,8 @@
-//! Keys and values as people read and write them: UTF-8 as it is, and an escape for every byte that is none or does not show.
+//! Converts keys and values to and from text. UTF-8 is kept, and invalid or invisible bytes are escaped.
 
 use std::fmt::Write;
 
-/// `bytes` as text, from which [`parse`] makes the same bytes again.
+/// Formats `bytes` as text with escapes. [`parse`] is the inverse.
 pub fn readable(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -24,10 +24,10 @@ fn write_hex(text: &mut String, bytes: &[u8]) {
     }
 }
 
-/// The bytes that `text` means: `\xff`, `\n`, `\\` and the like stand for one byte each.
+/// Parses text into bytes. Each escape, such as `\xff`, `\n` or `\\`, becomes one byte.
 ///
 /// # Errors
-/// A backslash that begins no escape, with how to write it.
+/// A backslash does not start a valid escape.
 pub fn parse(text: &str) -> anyhow::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut rest = text.chars();
@@ -45,11 +45,11 @@ pub fn parse(text: &str) -> anyhow::Result<Vec<u8>> {
                 let digits: String = rest.by_ref().take(2).collect();
                 let byte = u8::from_str_radix(&digits, 16).ok().filter(|_| digits.len() == 2);
                 byte.ok_or_else(|| {
-                    anyhow::anyhow!("\\x{digits} in {text:?} is no byte: write two hexadecimal digits")
+                    anyhow::anyhow!("\\x{digits} in {text:?} is not a valid escape: write two hexadecimal digits")
                 })?
             }
             other => anyhow::bail!(
-                "\\{} in {text:?} means nothing: write \\\\ for a backslash",
+                "\\{} in {text:?} is not a valid escape: write \\\\ for a backslash",
                 other.map(String::from).unwrap_or_default()
             ),
         });
@@ -67,7 +67,7 @@ mod tests {
             assert_eq!(readable(text.as_bytes()), text);
         }
         assert_eq!(readable(b"a\\b\n\x00\xff\x1b[31m"), "a\\\\b\\n\\x00\\xff\\x1b[31m");
-        // The first half of a letter, and a control character of two bytes.
+        // A truncated UTF-8 character, and a control character of two bytes.
         assert_eq!(readable(b"\xd0 \xc2\x85"), "\\xd0 \\xc2\\x85");
     }
 

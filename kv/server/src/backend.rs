@@ -138,7 +138,7 @@ impl Backend {
     pub async fn close(self, is_sound: bool) -> Result<()> {
         drop(self.storage);
         let close = move || match self.kind {
-            Kind::Standalone(data) if is_sound => data.engine().sync().context("the data may not be safe"),
+            Kind::Standalone(data) if is_sound => data.engine().sync().context("cannot fsync the data"),
             Kind::Standalone(_) => Ok(()),
             Kind::Node(node) => node.close(is_sound),
         };

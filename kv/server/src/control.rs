@@ -125,7 +125,7 @@ impl Control {
         split_keys.extend(Some(split_key).filter(|key| !key.is_empty()));
         // Check before encoding, because the encoding of an empty key is not empty.
         if split_keys.is_empty() || split_keys.iter().any(|key| key.is_empty()) {
-            return Err(Status::invalid_argument("a split needs a key, and none that is empty"));
+            return Err(Status::invalid_argument("a split needs a key, and no key may be empty"));
         }
         if !is_raw_kv {
             split_keys = split_keys.iter().map(|key| encode_key(key).into()).collect();
@@ -183,7 +183,7 @@ impl Control {
         let callback = Callback::new(move |result| {
             let error = result.ok().and_then(|result| result.response.header?.error);
             if let Some(error) = error {
-                log::info!("region {region_id} does not do what the scheduler wants: {}", error.message);
+                log::info!("region {region_id} rejected the scheduler's operator step: {}", error.message);
             }
         });
         match (Command::parse(request), self.router()) {
@@ -191,7 +191,7 @@ impl Control {
                 router.send_command(RaftCommand { command, guard_term: 0, callback });
             }
             (Err(error), _) => {
-                log::warn!("the scheduler wants the impossible of region {region_id}: {error}")
+                log::warn!("the scheduler sent an invalid command for region {region_id}: {error}")
             }
             (_, Err(_)) => {}
         }
@@ -220,7 +220,7 @@ impl Control {
     }
 
     fn router(&self) -> Result<&RaftRouter, Status> {
-        self.router.get().ok_or_else(|| Status::unavailable("the store starts"))
+        self.router.get().ok_or_else(|| Status::unavailable("the store is still starting"))
     }
 
     async fn ask_whether_gone(&self, region: &Region, peer: Peer) {
@@ -250,7 +250,7 @@ impl Placement for Asking {
                 Err(status) => Some(status.message().to_owned()),
             };
             if let Some(why) = refused {
-                log::info!("region {} is not split now: {why}", region.id);
+                log::info!("region {} cannot be split now: {why}", region.id);
             }
         });
     }
@@ -269,7 +269,7 @@ impl rpc::controlpb::control_server::Control for Control {
             Err(error) => return Ok(Response::new(cmd_resp::new_error(&error, 0))),
         };
         if !matches!(command.body(), CommandBody::Admin(_) | CommandBody::Status(_)) {
-            return Err(Status::invalid_argument("data is read and written by the service Tikv"));
+            return Err(Status::invalid_argument("use the service Tikv to read and write data"));
         }
         if let CommandBody::Admin(admin) = command.body() {
             self.check_new_ids(admin)?;
@@ -293,7 +293,7 @@ fn answer() -> (Answer, Callback) {
 }
 
 async fn wait_for(answer: Answer) -> Result<RaftCmdResponse, Status> {
-    let late = || Status::deadline_exceeded("the region does not answer: whether it has changed is unknown");
+    let late = || Status::deadline_exceeded("the region timed out: whether it has changed is unknown");
     let answer = tokio::time::timeout(TIMEOUT, answer).await.map_err(|_| late())?;
     answer.ok().flatten().ok_or_else(|| Status::unknown("whether the region has changed is unknown"))
 }

@@ -138,9 +138,9 @@ impl Collector {
         };
         match moved {
             Ok(safe_point) => {
-                log::debug!("transactions up to {safe_point} are over: what only they saw may go")
+                log::debug!("advanced the GC safe point to {safe_point}")
             }
-            Err(why) => log::info!("old versions stay for now: {why}"),
+            Err(why) => log::info!("cannot advance the GC safe point, will retry: {why}"),
         }
     }
 

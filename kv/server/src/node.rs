@@ -197,10 +197,10 @@ impl Node {
         drop((self.ticks, self.storage, self.streams, self.control));
         drop(self.store);
         self.recovery.close();
-        self.reporter.close(is_sound).context("the data may not be safe")?;
+        self.reporter.close(is_sound).context("cannot persist the shutdown checkpoint")?;
         if is_sound {
-            self.raft.engine().sync().context("the raft log may not be safe")?;
-            self.kv.engine().sync().context("the data may not be safe")?;
+            self.raft.engine().sync().context("cannot fsync the Raft log")?;
+            self.kv.engine().sync().context("cannot fsync the data")?;
         }
         Ok(())
     }

@@ -117,7 +117,7 @@ impl Running {
 
 async fn bind(addr: &str, option: &str) -> Result<TcpListener> {
     let bound = TcpListener::bind(addr).await;
-    bound.with_context(|| format!("cannot listen on {addr}: choose another {option}, or stop who has it"))
+    bound.with_context(|| format!("cannot listen on {addr}: choose another {option}, or stop the process that uses it"))
 }
 
 async fn serve_status(
@@ -148,7 +148,7 @@ async fn serve_status(
     };
     tokio::spawn(async move {
         tokio::select! {
-            served = pages => log::warn!("the status page is gone: {served:?}"),
+            served = pages => log::warn!("the status page's server has stopped: {served:?}"),
             () = closing.wait() => {}
         }
     });
@@ -287,7 +287,7 @@ impl Parts {
         ended: Stopping,
     ) -> impl Future<Output = Result<(), tonic::transport::Error>> + Send + 'static {
         let seats = Shares::of_this_process(self.config.server.connections_max).connections;
-        log::info!("there is room for {seats} connections");
+        log::info!("accepting up to {seats} connections");
         let incoming = connections::incoming(listener, Seats::new(seats));
         router.serve_with_incoming_shutdown(incoming, async move { ended.wait().await })
     }

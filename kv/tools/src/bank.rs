@@ -1,33 +1,34 @@
-//! A bank: accounts between which money moves. Whatever happens to the cluster, its sum stays, and every reader sees it.
+//! A workload of transfers between bank accounts. Every snapshot must show the same total, despite any
+//! failure.
 
 use bytes::Bytes;
 use client::Client;
 use kv::client::{Result, Transaction};
 
-/// Accounts with numbers from 0 on.
+/// A set of accounts, numbered from 0.
 #[derive(Clone, Copy, Debug)]
 pub struct Bank {
-    /// How many.
+    /// The number of accounts.
     pub accounts: u64,
-    /// What each has at first.
+    /// The initial balance of each account.
     pub balance: u64,
 }
 
 impl Bank {
-    /// The key of an account.
+    /// Returns the key that stores the balance of `account`.
     pub fn key(account: u64) -> Bytes {
         format!("account-{account:06}").into()
     }
 
-    /// What all accounts have together.
+    /// Returns the expected total of all balances.
     pub fn sum(&self) -> u64 {
         self.accounts * self.balance
     }
 
-    /// Opens all accounts, some thousand at once.
+    /// Creates all accounts with their initial balance, in transactions of up to 4096 accounts.
     ///
     /// # Errors
-    /// See [`kv::client::Error`]; so for all of these.
+    /// A transaction fails; see [`kv::client::Error`]. The other methods fail in the same way.
     pub async fn open(&self, client: &mut Client) -> Result<()> {
         const AT_ONCE: usize = 4096;
         let accounts: Vec<u64> = (0..self.accounts).collect();
@@ -41,7 +42,8 @@ impl Bank {
         Ok(())
     }
 
-    /// Moves money from one account to another, as far as there is some, and puts `receipt` down in the same transaction. Returns how much.
+    /// Transfers `amount` from one account to another, or less if the balance is lower. Writes the key-value
+    /// pair `receipt` in the same transaction. Returns the amount transferred.
     pub async fn transfer(
         client: &mut Client,
         (from, to): (u64, u64),
@@ -62,7 +64,7 @@ impl Bank {
         Ok(amount)
     }
 
-    /// Balances of all accounts at one moment.
+    /// Reads the balances of all accounts from one snapshot.
     pub async fn balances(&self, client: &mut Client) -> Result<Vec<u64>> {
         let mut txn = Transaction::begin(client).await?;
         let (first, last) = (Bank::key(0), Bank::key(self.accounts));
@@ -71,7 +73,7 @@ impl Bank {
     }
 }
 
-/// What the value of an account says. An account that is not there has nothing.
+/// Parses the balance in an account's value. A missing account has the balance 0.
 fn balance(value: Option<Bytes>) -> u64 {
     value.and_then(|value| std::str::from_utf8(&value).ok()?.parse().ok()).unwrap_or(0)
 }

@@ -21,13 +21,14 @@ use crate::show::Printer;
 use crate::tuning;
 use region::RegionCommand;
 
-/// Uses a cluster by hand, and looks into stopped stores.
+/// Reads, writes and administers a cluster, and inspects stopped stores.
 ///
-/// Keys and values are text; `\xff` stands for a byte that is none. Exit status 0: done, 1: not there, or not as expected, 2: failed.
+/// Keys and values are text; write other bytes as escapes such as `\xff`. Exit status: 0 for success, 1 if a
+/// key is missing or has an unexpected value, 2 for an error.
 #[derive(Parser)]
 #[command(name = "tinykv-ctl", max_term_width = 108)]
 struct Flags {
-    /// Address of the scheduler; of several, with commas between
+    /// Address of the scheduler, or a comma-separated list of addresses
     #[arg(long, env = "TINYKV_SCHEDULER", default_value = DEFAULT_SCHEDULER, global = true, help_heading = ASKING)]
     scheduler: String,
     /// Column family: default, lock or write
@@ -39,7 +40,7 @@ struct Flags {
         allow_hyphen_values = true, value_parser = Unit::Seconds.parser(1..=u64::MAX)
     )]
     timeout: u64,
-    /// Print JSON, an object a line
+    /// Print JSON, one object per line
     #[arg(long, global = true, help_heading = ASKING)]
     json: bool,
     #[command(subcommand)]
@@ -48,8 +49,8 @@ struct Flags {
 
 /// The scheduler's address if neither `--scheduler` nor `TINYKV_SCHEDULER` gives one.
 pub(crate) const DEFAULT_SCHEDULER: &str = "127.0.0.1:2379";
-/// Heading of options that `inspect` has no use for.
-const ASKING: &str = "For commands that ask a cluster";
+/// The help heading of the options that offline commands such as `inspect` ignore.
+const ASKING: &str = "For commands that connect to a cluster";
 
 #[derive(Subcommand)]
 enum Command {
@@ -57,7 +58,7 @@ enum Command {
     Playground(crate::playground::Args),
     #[command(flatten)]
     Key(keys::Command),
-    /// Use transactions, on a prompt
+    /// Run transactions at an interactive prompt
     Txn,
     #[command(flatten)]
     Store(stores::Command),
@@ -78,7 +79,7 @@ enum Command {
         /// The format to set
         format: Option<crate::key_format::Choice>,
     },
-    /// Look at regions, and change them
+    /// List, split and move regions
     Region {
         /// Short for `show KEY`
         #[arg(default_value = "")]
@@ -92,9 +93,9 @@ enum Command {
     Backup(crate::backup::Command),
     /// Describe the directory of a stopped store: regions, Raft logs, data, snapshots
     Inspect {
-        /// The directory
+        /// The store's directory
         path: PathBuf,
-        /// Entries to list of each Raft log, from its end
+        /// Number of most recent entries to print from each Raft log
         #[arg(long, default_value_t = 10)]
         entries: u64,
     },
@@ -117,7 +118,7 @@ pub fn main() -> ExitCode {
         .and_then(|runtime| runtime.block_on(run(flags)));
     match outcome {
         Ok(code) => code,
-        // Whoever reads, `head` for one, has enough.
+        // The reader of the output, such as `head`, has closed the pipe.
         Err(error)
             if error
                 .downcast_ref::<io::Error>()

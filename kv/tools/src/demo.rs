@@ -14,25 +14,25 @@ use tokio::signal::unix::SignalKind;
 use cluster::Demo;
 use tour::Part;
 
-/// Starts a cluster on this machine that splits its data, loses a store and gets a new one, and loses nothing else. Then it is yours
-/// until Ctrl-C.
+/// Starts a cluster on this machine, and shows that it loses no data through splits, crashes and the
+/// replacement of a store. The cluster then keeps running until Ctrl-C.
 #[derive(Parser)]
 #[command(name = "tinykv-demo", max_term_width = 108)]
 struct Flags {
-    /// End after the demonstration, with status 0 only if everything held
+    /// Exit after the demonstration, with status 0 only if all checks passed
     #[arg(long, env, value_parser = FalseyValueParser::new())]
     once: bool,
-    /// Kill one store after the other while COMMAND runs, and start it again
+    /// Kill and restart the stores in turn while COMMAND runs
     #[arg(long, env, value_parser = FalseyValueParser::new())]
     kills: bool,
-    /// Have three schedulers on an etcd, and kill the one that leads
+    /// Run three schedulers on etcd, and kill their leader
     #[arg(long, env, value_parser = FalseyValueParser::new())]
     etcd: bool,
-    /// Show only what needs no later part of the course than this one
+    /// Run only the steps that need no later part of the course than this one
     #[arg(long, env, value_enum, default_value_t = Part::Transactions)]
     part: Part,
-    /// Run this program against the cluster, instead of the demonstration. It finds the scheduler in TINYKV_SCHEDULER, and tinykv-ctl
-    /// in TINYKV_CTL
+    /// Run this program against the cluster instead of the demonstration. TINYKV_SCHEDULER is set to the
+    /// scheduler's address, and TINYKV_CTL to the path of tinykv-ctl
     #[arg(trailing_var_arg = true)]
     command: Vec<String>,
 }
@@ -50,7 +50,7 @@ async fn run(Flags { once, kills, etcd, part, command }: Flags) -> Result<()> {
         return demo.run_command(&command, kills).await;
     }
     demo.show_cluster();
-    // Whoever stops this program, stops the cluster: it must not outlive its directory.
+    // A signal must stop the cluster too, so that it does not outlive its directory.
     tokio::select! {
         outcome = demo.run(part) => outcome?,
         signal = signal() => bail!("stopped by {}", signal?),
@@ -60,11 +60,11 @@ async fn run(Flags { once, kills, etcd, part, command }: Flags) -> Result<()> {
     }
     demo.say_how_to_play();
     signal().await?;
-    println!("\nThe cluster is gone, and its directory too.");
+    println!("\nThe cluster has stopped, and its directory is deleted.");
     Ok(())
 }
 
-/// Returns when somebody wants this program to end.
+/// Waits for Ctrl-C or SIGTERM, and returns the signal's name.
 async fn signal() -> Result<&'static str> {
     let mut terminate = tokio::signal::unix::signal(SignalKind::terminate())?;
     tokio::select! {

@@ -1,5 +1,5 @@
-//! A stopped store's directory, in words: identity, regions, Raft logs, data, snapshot files. Also clears the
-//! corruption mark that `inspect` shows for a halted replica.
+//! Describes a stopped store's directory: identity, regions, Raft logs, data and snapshot files. Also clears
+//! the corruption mark that `inspect` shows for a halted replica.
 
 use std::fmt::{self, Write};
 use std::fs;
@@ -19,9 +19,9 @@ use proto::raft_serverpb::RegionLocalState;
 use runtime::disk::{KV_DIR, RAFT_DIR, SNAP_DIR, check_format};
 use runtime::text::readable;
 
-/// What is said of a log that is not whole.
+/// The marker printed for a Raft log with a missing or corrupt entry.
 const BROKEN: &str = "BROKEN";
-/// What can be done about it.
+/// The advice printed if any Raft log is broken.
 const WHEN_BROKEN: &str = "\
 This store cannot start: it may have voted, or confirmed, what it does not remember.
   keep this directory   it holds what may be the only copy of some data
@@ -29,10 +29,10 @@ This store cannot start: it may have voted, or confirmed, what it does not remem
   start a new store     with an empty directory: half an hour later, replicas of what is here are made anew there
 See \"A store that is lost\" in docs/src/operating.md.";
 
-/// Describes the store in `path`. Of each log, the last `entries` are listed. Changes nothing.
+/// Describes the store in `path`, including the last `entries` entries of each Raft log. Changes nothing.
 ///
 /// # Errors
-/// A directory that is no store's, is in use, or is corrupt: the message says where.
+/// The directory holds no store, is in use, or is corrupt.
 pub fn inspect(path: &Path, entries: u64) -> Result<String> {
     check_format(path)?;
     let (raft_path, kv_path) = (path.join(RAFT_DIR), path.join(KV_DIR));
@@ -57,7 +57,7 @@ pub fn inspect(path: &Path, entries: u64) -> Result<String> {
         write_region(&mut text, &*raft, &*kv, state, own, entries)?;
     }
     write_snapshots(&mut text, &path.join(SNAP_DIR))?;
-    // What users have written may say anything, further on in its line.
+    // Match only at the start of a line, because keys and values may contain the marker.
     if text.lines().any(|line| {
         line.trim_start().strip_prefix("log").is_some_and(|rest| rest.trim_start().starts_with(BROKEN))
     }) {
@@ -86,7 +86,7 @@ pub fn clear_corruption_mark(path: &Path, region_id: u64) -> Result<()> {
 
 fn open(path: &Path, cfs: &[Cf]) -> Result<Arc<dyn Engine>> {
     let engine =
-        FjallEngine::open(path, cfs).with_context(|| format!("cannot look into {}", path.display()))?;
+        FjallEngine::open(path, cfs).with_context(|| format!("cannot open {}", path.display()))?;
     Ok(Arc::new(engine))
 }
 
@@ -100,7 +100,7 @@ fn write_identity(text: &mut String, raft: &dyn Read, kv: &dyn Read) -> Result<(
                 "{name:<10} store {} of cluster {}, format {format}",
                 ident.store_id, ident.cluster_id
             )?,
-            None => writeln!(text, "{name:<10} no identity: the store has never been started to its end")?,
+            None => writeln!(text, "{name:<10} no identity: the store has never completed its first start")?,
         }
     }
     if let Some(region) = states::load_prepare_bootstrap(kv)? {
@@ -152,7 +152,8 @@ fn write_region(
     write_data(text, kv, &region)
 }
 
-/// The log from `first` to `last`: its size, whether it is whole, and its end in words.
+/// Describes the log from index `first` to `last`: its size, any broken entry, and its last `entries`
+/// entries.
 fn write_log(
     text: &mut String,
     raft: &dyn Read,
@@ -190,7 +191,7 @@ fn write_log(
     Ok(())
 }
 
-/// An entry in words.
+/// Describes a log entry in one line.
 fn describe(entry: &Entry) -> String {
     if entry.entry_type() != EntryType::EntryNormal {
         return match ConfChange::decode(&entry.data[..]) {
@@ -202,7 +203,7 @@ fn describe(entry: &Entry) -> String {
         return "empty: a leader began its term".to_owned();
     }
     let Ok(command) = RaftCmdRequest::decode(&entry.data[..]) else {
-        return format!("{} that are no command", size(entry.data.len() as u64));
+        return format!("{} that cannot be decoded as a command", size(entry.data.len() as u64));
     };
     if let Some(admin) = &command.admin_request {
         return match &admin.compact_log {
@@ -270,10 +271,10 @@ fn range(region: &Region) -> String {
     format!("{start} .. {end}")
 }
 
-/// Bytes as a person can read them; long ones are cut.
+/// Formats a key or value as quoted text, truncated to 48 characters.
 pub(crate) fn key(bytes: &[u8]) -> impl fmt::Display {
     const SHOWN: usize = 48;
-    // A letter has four bytes at the most.
+    // A UTF-8 character has at most four bytes.
     let first = readable(&bytes[..bytes.len().min(4 * SHOWN)]);
     let text: String = first.chars().take(SHOWN).collect();
     match text.len() == first.len() && bytes.len() <= 4 * SHOWN {
@@ -282,7 +283,7 @@ pub(crate) fn key(bytes: &[u8]) -> impl fmt::Display {
     }
 }
 
-/// A number of bytes as a person can read it.
+/// Formats a size in bytes, KiB, MiB or GiB.
 fn size(bytes: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
     match UNITS.iter().find(|(unit, _)| bytes >= *unit) {

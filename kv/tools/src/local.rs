@@ -1,4 +1,4 @@
-//! A cluster of processes on this machine, to be looked at and to be killed: for the demo, the playground and tests.
+//! A cluster of processes on this machine, which the demo, the playground and tests can inspect and kill.
 
 mod programs;
 mod schedulers;
@@ -24,7 +24,7 @@ pub(crate) use supervised::Exit;
 pub struct LocalCluster {
     programs: Programs,
     dir: PathBuf,
-    /// Address of the scheduler; of several, with commas between.
+    /// The scheduler's address, or a comma-separated list if there are several.
     pub scheduler: String,
     schedulers: Schedulers,
     stores: Vec<LocalStore>,
@@ -32,10 +32,11 @@ pub struct LocalCluster {
 }
 
 impl LocalCluster {
-    /// Starts a scheduler and `count` stores in `dir`, on free ports, each store with `flags` besides. Returns when all serve.
+    /// Starts a scheduler and `count` stores in `dir` on free ports, and passes `flags` to each store.
+    /// Returns when all stores serve requests.
     ///
     /// # Errors
-    /// A program that cannot be started, or does not serve.
+    /// A program cannot be started, or does not begin to serve in time.
     pub fn start(programs: Programs, dir: &Path, count: usize, flags: &[&str]) -> Result<LocalCluster> {
         let ports = free_addresses(2 * count)?;
         let stores = ports.chunks(2).enumerate().map(|(place, ports)| LocalStore::new(dir, place, ports));
@@ -50,7 +51,8 @@ impl LocalCluster {
         };
         for place in 0..count {
             cluster.spawn_store(place)?;
-            // Registered, and waiting for as many as the first region needs.
+            // The store has registered once it reports that it is waiting for the first region's other
+            // stores.
             let waiting = format!("{} of ", place + 1);
             cluster.wait_for_health(place, |health| health.contains(&waiting) || is_serving(health))?;
         }
@@ -60,12 +62,12 @@ impl LocalCluster {
         Ok(cluster)
     }
 
-    /// Its stores.
+    /// Returns the cluster's stores. A store's index in this slice is its `place` in other methods.
     pub fn stores(&self) -> &[LocalStore] {
         &self.stores
     }
 
-    /// Place of the store that listens there.
+    /// Returns the index of the store that listens on `addr`.
     pub fn place_of(&self, addr: &str) -> Option<usize> {
         self.stores.iter().position(|store| store.addr.to_string() == addr)
     }
@@ -73,15 +75,15 @@ impl LocalCluster {
     /// Kills the scheduler at `address` with SIGKILL.
     ///
     /// # Errors
-    /// One that does not run, or is none of ours.
+    /// No scheduler of this cluster is running at that address.
     pub fn kill_scheduler(&mut self, address: &str) -> Result<()> {
         self.schedulers.kill(address)
     }
 
-    /// One more store joins. Returns its place.
+    /// Starts an additional store, and returns its index.
     ///
     /// # Errors
-    /// A program that cannot be started, or does not serve.
+    /// The store cannot be started, or does not begin to serve in time.
     pub fn add_store(&mut self) -> Result<usize> {
         let (place, ports) = (self.stores.len(), free_addresses(2)?);
         self.stores.push(LocalStore::new(&self.dir, place, &ports));
@@ -92,7 +94,7 @@ impl LocalCluster {
     /// Starts the store at `place`, and returns how long it took until it served.
     ///
     /// # Errors
-    /// A store that does not serve within half a minute.
+    /// The store does not begin to serve in time.
     pub fn start_store(&mut self, place: usize) -> Result<Duration> {
         let started = Instant::now();
         self.spawn_store(place)?;
@@ -103,24 +105,24 @@ impl LocalCluster {
     /// Kills the store at `place` with SIGKILL.
     ///
     /// # Errors
-    /// One that does not run.
+    /// The store is not running.
     pub fn kill_store(&mut self, place: usize) -> Result<()> {
         self.take_process(place).map(drop)
     }
 
-    /// Asks the store at `place` to end (SIGTERM), and returns how it ended.
+    /// Sends SIGTERM to the store at `place`, and returns its exit status.
     ///
     /// # Errors
-    /// One that does not run, or does not end within half a minute.
+    /// The store is not running, or does not exit in time.
     pub fn stop_store(&mut self, place: usize) -> Result<ExitStatus> {
         let process = self.stores[place].process.as_mut();
         process.with_context(|| format!("store {} does not run", place + 1))?.terminate()
     }
 
-    /// How the store at `place` ended, if it was started and has ended by itself.
+    /// Returns the exit status of the store at `place`, if it was started and has exited by itself.
     ///
     /// # Errors
-    /// The operating system's.
+    /// The process's status cannot be queried.
     pub fn end_of_store(&mut self, place: usize) -> Result<Option<ExitStatus>> {
         let process = self.stores[place].process.as_mut();
         Ok(process.map(|process| process.child.try_wait()).transpose()?.flatten())

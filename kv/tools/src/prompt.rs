@@ -1,4 +1,4 @@
-//! Transactions by hand: a prompt that takes one command a line.
+//! `tinykv-ctl txn`: an interactive prompt for transactions, which reads one command per line.
 
 use std::io::{BufRead, Write};
 
@@ -7,22 +7,22 @@ use client::Client;
 use kv::client::Transaction;
 use runtime::text::{parse, readable};
 
-/// Pairs that one scan prints.
+/// The maximum number of pairs that one scan prints.
 const PAIRS: usize = 100;
 
-const HELP: &str = "begin             begins a transaction: it sees the cluster as it is now
-get KEY           the value of a key
-put KEY VALUE     sets a key, for this transaction alone as long as it is not committed
-delete KEY        removes one
-scan START END    keys of a range, in order; `scan` alone: all
-commit            makes everything visible to others, at once
-rollback          gives it up
-quit              ends";
+const HELP: &str = "begin             starts a transaction, which reads a snapshot of this moment
+get KEY           prints the value of a key
+put KEY VALUE     sets a key; other transactions see it only after the commit
+delete KEY        deletes a key
+scan START END    prints the pairs of a range in order; both bounds are optional
+commit            makes all writes visible atomically
+rollback          discards the transaction
+quit              exits";
 
-/// Reads commands until there are none.
+/// Reads and runs commands until `quit` or the end of the input.
 ///
 /// # Errors
-/// A terminal that is gone. What goes wrong with a transaction is printed.
+/// Reading `input` or writing `out` fails. Errors of a transaction are printed instead of returned.
 pub async fn run(client: &mut Client, input: &mut impl BufRead, out: &mut impl Write) -> Result<()> {
     writeln!(out, "begin, get, put, delete, scan, commit, rollback, quit: `help` tells more")?;
     while let Some(line) = read(input, out, "")? {
@@ -73,7 +73,7 @@ async fn in_transaction(
                             writeln!(out, "{}\t{}", readable(&key), readable(&value))?;
                         }
                         if has_more {
-                            writeln!(out, "… and more: `scan` from the last key on")?;
+                            writeln!(out, "… and more: `scan` from the last key to continue")?;
                         }
                     }
                     Err(error) => writeln!(out, "{error}")?,
@@ -96,7 +96,7 @@ async fn in_transaction(
     Ok(())
 }
 
-/// The next line, without blanks around it; `None` behind the last.
+/// Prints the prompt, and returns the next line, trimmed. Returns `None` at the end of the input.
 fn read(input: &mut impl BufRead, out: &mut impl Write, prompt: &str) -> Result<Option<String>> {
     write!(out, "{prompt}> ")?;
     out.flush()?;

@@ -1,7 +1,7 @@
-//! Changing regions by hand: what `tinykv-ctl region` does, and the demo.
+//! Manual splits, membership changes and leader transfers, for `tinykv-ctl region` and the demo.
 //!
-//! Each change goes to the region's leader, again and again while the region is busy or has just changed: the scheduler hears of
-//! leaders and members a moment later than they know themselves.
+//! Each change is sent to the region's leader. It is retried while the region is busy or has just changed,
+//! because the scheduler's view of leaders and members lags slightly.
 
 use std::time::{Duration, Instant};
 
@@ -21,67 +21,67 @@ use tonic::transport::{Channel, Endpoint};
 
 /// Wait between two attempts.
 const AGAIN: Duration = Duration::from_millis(100);
-/// Longest wait for a connection.
+/// The timeout for connecting to a store.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why a region has not changed.
+/// An error from changing a region.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The scheduler does not help.
+    /// A request to the scheduler failed.
     #[error(transparent)]
     Scheduler(#[from] pd::Error),
-    /// It cannot change like that.
+    /// The change is invalid, so retrying does not help.
     #[error("{0}")]
     Refused(String),
-    /// It does not come to it. It may have changed nevertheless: look at it.
+    /// The change was not confirmed in time. It may still have taken effect, so check the region.
     #[error("not within {0:?}: {1}")]
     Timeout(Duration, String),
 }
 
-/// Changes regions. Patient for so long each time.
+/// A client for changing regions. It retries each change until its timeout.
 pub struct Regions {
     pd: Pd,
     patience: Duration,
 }
 
-/// Why one attempt came to nothing.
+/// The reason why one attempt failed, and whether to retry.
 enum Failure {
     Again(String),
     Refused(String),
 }
 
 impl Regions {
-    /// Those of the cluster that `pd` serves.
+    /// Creates a client for the cluster of the scheduler `pd`. Each change is retried for at most `patience`.
     pub fn new(pd: Pd, patience: Duration) -> Regions {
         Regions { pd, patience }
     }
 
-    /// All regions, by their keys.
+    /// Returns all regions in key order.
     ///
     /// # Errors
-    /// A scheduler that does not answer.
+    /// The scheduler is unavailable.
     pub async fn list(&mut self) -> Result<Vec<RegionInfo>, Error> {
         Ok(self.pd.all_regions().await?)
     }
 
-    /// The region that holds `key`.
+    /// Returns the region that holds `key`.
     ///
     /// # Errors
-    /// A scheduler that does not answer.
+    /// The scheduler is unavailable.
     pub async fn at(&mut self, key: &[u8]) -> Result<RegionInfo, Error> {
         Ok(self.pd.region_at(key).await?)
     }
 
-    /// Cuts a region at `keys`, which all lie in it, and returns its parts.
+    /// Splits a region at `keys`, which must all lie in it, and returns the resulting regions.
     ///
     /// # Errors
-    /// See [`Error`]; so for all changes.
+    /// See [`Error`].
     pub async fn split(&mut self, keys: &[Bytes]) -> Result<Vec<Region>, Error> {
         let Some(first) = keys.first() else { return Ok(Vec::new()) };
         let began = Instant::now();
         let mut whole: Option<Region> = None;
         loop {
-            // The answer may have been lost, and not the request.
+            // An earlier attempt may have succeeded even though its response was lost.
             if let Some(whole) = &whole
                 && let Some(parts) = self.parts(whole, keys).await?
             {
@@ -102,7 +102,7 @@ impl Regions {
         }
     }
 
-    /// What has become of `whole`, if it has been cut at all `keys` since.
+    /// Returns the regions that have replaced `whole`, if it has already been split at all `keys`.
     async fn parts(&mut self, whole: &Region, keys: &[Bytes]) -> Result<Option<Vec<Region>>, Error> {
         let mut parts = vec![self.pd.region_at(&whole.start_key).await?.region];
         for key in keys.iter().filter(|key| **key != whole.start_key) {
@@ -115,7 +115,7 @@ impl Regions {
         Ok((parts.len() > keys.len()).then_some(parts))
     }
 
-    /// Has the region's peer on a store lead it.
+    /// Transfers the region's leadership to its peer on the store `store_id`.
     ///
     /// # Errors
     /// See [`Error`].
@@ -133,14 +133,14 @@ impl Regions {
                 transfer_leader,
                 ..AdminRequest::default()
             };
-            // That it was asked says little: leadership moves when Raft sees fit.
+            // An accepted request does not mean that the transfer has happened, so check again.
             let asked = self.command(&info, admin).await;
-            let failure = asked.err().unwrap_or_else(|| Failure::Again("it leads not yet".to_owned()));
+            let failure = asked.err().unwrap_or_else(|| Failure::Again("the peer is not leader yet".to_owned()));
             self.wait(began, failure).await?;
         }
     }
 
-    /// Gives the region a peer on another store; a learner gets all data, and has no vote.
+    /// Adds a peer of the region on the store `store_id`. A learner replicates all data but does not vote.
     ///
     /// # Errors
     /// See [`Error`].
@@ -150,7 +150,8 @@ impl Regions {
         let peer = match known {
             Some(known) => Peer::voter(known.id, store_id),
             None => {
-                // A peer that nobody has still counts for the majority.
+                // Check the store first, because a peer that is never created still counts towards the
+                // quorum.
                 let store = self.pd.store(store_id).await?;
                 if store.state() != StoreState::Up {
                     return Err(Error::Refused(format!("store {store_id} is about to leave, or has left")));
@@ -163,7 +164,7 @@ impl Regions {
         self.change(region_id, kind, peer, |region| region.peers.contains(&Peer { role, ..peer })).await
     }
 
-    /// Takes the region's peer on a store away, with its data.
+    /// Removes the region's peer on the store `store_id`, which then deletes its data.
     ///
     /// # Errors
     /// See [`Error`].
@@ -203,8 +204,9 @@ impl Regions {
         }
     }
 
-    /// A change of `before` is made: waits until the scheduler knows this region as of that, for the next command begins with what it
-    /// knows. If patience ends first, the change is made all the same.
+    /// Waits until the scheduler reports another epoch for the region than that of `before`, since the next
+    /// command starts from the scheduler's view. A timeout is not an error, because the change has already
+    /// been made.
     async fn until_heard(&mut self, began: Instant, region_id: u64, before: &Region) {
         let is_newer = |known: RegionInfo| known.region.region_epoch != before.region_epoch;
         while began.elapsed() < self.patience && !self.pd.region(region_id).await.is_ok_and(is_newer) {
@@ -280,7 +282,8 @@ fn peer_on(region: &Region, store_id: u64) -> Result<Peer, Error> {
         .ok_or_else(|| Error::Refused(format!("region {} has no peer on store {store_id}", region.id)))
 }
 
-/// Region errors of leaders, epochs and too much work pass; all others stay.
+/// Classifies a region error. Errors about the leader, the epoch, overload, a missing region or a stale
+/// command are retried. All others are final.
 fn check(error: Option<errorpb::Error>) -> Result<(), Failure> {
     let Some(error) = error else { return Ok(()) };
     let passes = error.not_leader.is_some()

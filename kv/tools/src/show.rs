@@ -1,5 +1,5 @@
-//! What `tinykv-ctl` prints: a line for people, or a JSON object for programs, for each thing. Keys and values are text with escapes
-//! ([`runtime::text`]) in both.
+//! The output of `tinykv-ctl`: one line of text or one JSON object per item. In both, keys and values are
+//! text with escapes ([`runtime::text`]).
 
 use std::io::{Result, Write};
 use std::time::Duration;
@@ -11,23 +11,23 @@ use runtime::page::age;
 use runtime::text::readable;
 use serde_json::{Value, json};
 
-/// Prints things to `out`.
+/// Prints results to `out`, as text or as JSON.
 pub struct Printer<W> {
     out: W,
     is_json: bool,
 }
 
-/// What is known of a store's regions.
+/// The numbers of peers and leaders on one store.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Share {
-    /// Peers there.
+    /// The number of regions with a peer on the store.
     pub regions: usize,
-    /// Regions that are led from there.
+    /// The number of regions that the store leads.
     pub leads: usize,
 }
 
 impl Share {
-    /// The share that store `id` has of `regions`.
+    /// Counts the peers and leaders that the store `id` has among `regions`.
     pub fn of(id: u64, regions: &[RegionInfo]) -> Share {
         let has = |info: &&RegionInfo| info.region.peers.iter().any(|peer| peer.store_id == id);
         let leads = |info: &&RegionInfo| info.leader.is_some_and(|leader| leader.store_id == id);
@@ -36,12 +36,12 @@ impl Share {
 }
 
 impl<W: Write> Printer<W> {
-    /// One that writes lines, or JSON.
+    /// Creates a printer that writes JSON if `is_json` is set, and text otherwise.
     pub fn new(out: W, is_json: bool) -> Printer<W> {
         Printer { out, is_json }
     }
 
-    /// Where it prints to.
+    /// Returns the underlying writer.
     pub fn out(&mut self) -> &mut W {
         &mut self.out
     }
@@ -51,16 +51,16 @@ impl<W: Write> Printer<W> {
         if self.is_json { writeln!(self.out, "{object}") } else { writeln!(self.out, "{line}") }
     }
 
-    /// The value that was asked for.
+    /// Prints the value of a key.
     ///
     /// # Errors
-    /// A terminal that is gone; so for all others.
+    /// Writing to the output fails.
     pub fn value(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         let object = json!({ "key": readable(key), "value": readable(value) });
         self.print(readable(value), object)
     }
 
-    /// A pair of a range.
+    /// Prints one key-value pair of a scan.
     ///
     /// # Errors
     /// As [`Printer::value`].
@@ -69,7 +69,7 @@ impl<W: Write> Printer<W> {
         self.print(format!("{key}\t{value}"), json!({ "key": key, "value": value }))
     }
 
-    /// Something that was done.
+    /// Prints the confirmation of a completed command.
     ///
     /// # Errors
     /// As [`Printer::value`].
@@ -77,7 +77,7 @@ impl<W: Write> Printer<W> {
         self.print(what.to_owned(), json!({ "done": what }))
     }
 
-    /// A store, as the scheduler knows it at `now_ms` by its own clock.
+    /// Prints a store. The age of its last heartbeat is relative to `now_ms`, the scheduler's current time.
     ///
     /// # Errors
     /// As [`Printer::value`].
@@ -102,7 +102,7 @@ impl<W: Write> Printer<W> {
         self.print(line, object)
     }
 
-    /// Something that the scheduler moves, or has moved.
+    /// Prints a running or finished operator of the scheduler.
     ///
     /// # Errors
     /// As [`Printer::value`].
@@ -113,7 +113,7 @@ impl<W: Write> Printer<W> {
         self.print(format!("region {region_id}   {kind}   {steps}   {outcome}"), object)
     }
 
-    /// An option of the scheduler.
+    /// Prints a run-time option of the scheduler.
     ///
     /// # Errors
     /// As [`Printer::value`].
@@ -123,7 +123,7 @@ impl<W: Write> Printer<W> {
         self.print(format!("{name:<18} {value:>9}   {what}{origin}"), object)
     }
 
-    /// A region with its peers.
+    /// Prints a region with its peers.
     ///
     /// # Errors
     /// As [`Printer::value`].

@@ -92,10 +92,10 @@ impl Commands {
         }
         let (requests, max) = (message.requests, self.service.commands.requests_max.max(TOGETHER_MAX));
         if requests.len() != message.request_ids.len() {
-            return Err(Status::invalid_argument("a message has as many request_ids as requests"));
+            return Err(Status::invalid_argument("a message must have as many request_ids as requests"));
         }
         if requests.len() > max {
-            return Err(Status::invalid_argument(format!("a message has at most {max} requests")));
+            return Err(Status::invalid_argument(format!("a message may have at most {max} requests")));
         }
         let open = self.counting.as_ref().map(|counting| Arc::new(counting.begin()));
         for (id, command) in message.request_ids.into_iter().zip(requests) {
@@ -108,7 +108,7 @@ impl Commands {
 async fn answer(service: Service, id: u64, command: Command, open: Option<Arc<Open>>) -> Answered {
     let answered = match command.cmd {
         Some(command) => service.command(command).await,
-        None => Err(Status::unimplemented("a request of this kind is not known here, or not on a stream")),
+        None => Err(Status::unimplemented("this kind of request is not supported on a BatchCommands stream")),
     };
     match answered {
         Ok(mut response) => {

@@ -144,6 +144,6 @@ where
 }
 
 fn too_late(timeout: Duration) -> http::Response<Body> {
-    let why = format!("the request did not come and was not answered within {} ms", timeout.as_millis());
+    let why = format!("the request was not received and served within {} ms", timeout.as_millis());
     Status::deadline_exceeded(why + ": whether a write takes effect is unknown").into_http()
 }

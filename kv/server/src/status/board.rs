@@ -211,7 +211,7 @@ fn in_words(event: &StoreEvent) -> String {
             format!("region {region_id}: peer {peer_id} is {role} in term {term}{follows}")
         }
         StoreEvent::PeerDestroyed { region_id, peer_id } => {
-            format!("region {region_id}: peer {peer_id} is gone from this store")
+            format!("region {region_id}: peer {peer_id} was destroyed on this store")
         }
         StoreEvent::ReplicaDiffers { region_id, peer_id, index } => {
             format!("region {region_id}: peer {peer_id} differs from the majority at entry {index} and halts")

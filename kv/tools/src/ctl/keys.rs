@@ -13,43 +13,43 @@ use crate::show::Printer;
 pub(super) enum Command {
     /// Print the value of a key; exit status 1 if there is none
     Get {
-        /// Its name
+        /// The key to read
         key: String,
-        /// Print the bytes as they are, and nothing else
+        /// Print only the value's bytes, without escapes or a newline
         #[arg(long, conflicts_with = "json")]
         raw: bool,
     },
     /// Set a key
     Put {
-        /// Its name
+        /// The key to write
         key: String,
-        /// Its value; without this: all of standard input, as it is
+        /// The value; if omitted, it is read from standard input without processing escapes
         value: Option<String>,
     },
-    /// Remove a key, if it is there
+    /// Delete a key if it exists
     Delete {
-        /// Its name
+        /// The key to delete
         key: String,
     },
-    /// Set a key if it has the value that is expected; exit status 1 if not
+    /// Compare and swap: set a key only if it has the expected value; exit status 1 otherwise
     Cas {
-        /// Its name
+        /// The key to write
         key: String,
-        /// Its new value
+        /// The new value
         value: String,
-        /// The value that is expected; without this: none
+        /// The expected current value; if omitted, the key must not exist
         #[arg(long)]
         expect: Option<String>,
     },
-    /// Print the pairs of a range in order, a line each
+    /// Print the key-value pairs of a range in key order, one per line
     Scan {
-        /// First key
+        /// Start key (inclusive)
         #[arg(default_value = "")]
         start: String,
-        /// Key behind the last; empty: to the end
+        /// End key (exclusive); empty means no upper bound
         #[arg(default_value = "")]
         end: String,
-        /// Most pairs
+        /// Maximum number of pairs
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_240))]
         limit: u32,
     },
@@ -79,7 +79,7 @@ pub(super) async fn run<W: Write>(
                 client.compare_and_swap(cf, &parse(&key)?, expected.as_deref(), &parse(&value)?).await?;
             if !done {
                 let found = found.map_or("no value".to_owned(), |value| readable(&value));
-                eprintln!("not changed: it has {found}");
+                eprintln!("not changed: the key has {found}");
                 return Ok(ExitCode::FAILURE);
             }
         }
@@ -96,7 +96,7 @@ pub(super) async fn run<W: Write>(
     Ok(ExitCode::SUCCESS)
 }
 
-/// What a key is set to: an argument, or else all of standard input, as it is.
+/// Returns the value for `put`: the parsed `argument`, or else the raw bytes of standard input.
 fn value_of(argument: Option<String>) -> Result<Vec<u8>> {
     if let Some(value) = argument {
         return parse(&value);

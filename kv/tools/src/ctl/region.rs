@@ -12,7 +12,7 @@ use crate::show::Printer;
 
 #[derive(Subcommand)]
 pub(super) enum RegionCommand {
-    /// Print all regions, by their keys
+    /// Print all regions in key order
     List,
     /// Print the region that holds a key
     Show {
@@ -22,37 +22,37 @@ pub(super) enum RegionCommand {
         #[command(flatten)]
         kind: KeyKind,
     },
-    /// Cut a region into parts
+    /// Split a region at one or more keys
     Split {
-        /// First key of each part but the first
+        /// The split keys; each becomes the start key of a region
         #[arg(required = true)]
         keys: Vec<String>,
         #[command(flatten)]
         kind: KeyKind,
     },
-    /// Have another store lead a region
+    /// Transfer the leadership of a region to another store
     Transfer {
         /// The region's id
         region: u64,
-        /// Id of a store that has a peer of it
+        /// Id of the target store, which must have a peer of the region
         store: u64,
     },
-    /// Move a region to the stores that have least
+    /// Move a region to the least loaded stores
     Scatter {
         /// The region's id
         region: u64,
     },
-    /// Give a region a peer on another store
+    /// Add a peer of a region on another store
     AddPeer {
         /// The region's id
         region: u64,
         /// The store's id
         store: u64,
-        /// A peer that gets all data, and does not vote
+        /// Add a learner, which replicates all data but does not vote
         #[arg(long)]
         learner: bool,
     },
-    /// Take the peer of a region off a store, with its data
+    /// Remove a region's peer from a store, and delete its data there
     RemovePeer {
         /// The region's id
         region: u64,
@@ -69,13 +69,13 @@ impl RegionCommand {
     }
 }
 
-/// Regions know keys of transactions by their encoding.
+/// Flags that say how to interpret keys. Region boundaries hold transactional keys in encoded form.
 #[derive(clap::Args, Default)]
 pub(super) struct KeyKind {
-    /// The keys are those of raw requests
+    /// Treat the keys as raw keys
     #[arg(long, conflicts_with = "txn")]
     raw: bool,
-    /// The keys are those of transactions
+    /// Treat the keys as transactional keys
     #[arg(long)]
     txn: bool,
 }

@@ -12,17 +12,17 @@ use crate::show::{Printer, Share};
 pub(super) enum Command {
     /// Print the stores of the cluster
     Stores,
-    /// Have a store leave for good: its regions move to others, then it is buried
+    /// Decommission a store: move its regions to other stores, then mark it as a tombstone
     Leave {
         /// The store's id
         store: u64,
     },
-    /// Have a store stay that was about to leave
+    /// Cancel the decommissioning of a store
     Stay {
         /// The store's id
         store: u64,
     },
-    /// Print what the scheduler moves, and what it has moved
+    /// Print the scheduler's running and recently finished operators, which move peers and leaders
     Operators,
 }
 

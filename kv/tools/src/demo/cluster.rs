@@ -9,7 +9,7 @@ use client::{Client, Options};
 use crate::local::{LocalCluster, Programs, Scheduler};
 use crate::regions::Regions;
 
-/// A store that was away has caught up within this, or something is wrong.
+/// The timeout for a restarted store to catch up, and for other waits of the demo.
 pub(super) const CATCH_UP: Duration = Duration::from_secs(20);
 
 /// A running cluster, and the data that it must not lose.
@@ -51,11 +51,12 @@ impl Demo {
     }
 
     pub(super) async fn client(&self) -> Result<Client> {
-        // A put of this program is written by nobody else, so repeating one whose outcome is unknown does no harm.
+        // Only this program writes its keys, so retrying a put with an unknown outcome is safe.
         Ok(Client::connect(&self.cluster.scheduler, Options::default()).await?)
     }
 
-    /// Place of the store that leads the first region. Asks the cluster itself by reading: the scheduler may not have heard yet.
+    /// Returns the index of the store that leads the first region. Reads a key first, which waits for a
+    /// leader, and then waits until the scheduler knows a leader.
     pub(super) async fn leader(&self, client: &mut Client) -> Result<usize> {
         client.get("", b"any").await?;
         let began = Instant::now();
@@ -63,14 +64,14 @@ impl Demo {
             let region = client.pd().region_at(b"").await?;
             if let Some(leader) = region.leader {
                 let store = client.pd().store(leader.store_id).await?;
-                return self.cluster.place_of(&store.address).context("the leader is one of ours");
+                return self.cluster.place_of(&store.address).context("the leader is not a demo store");
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        bail!("no leader has told the scheduler")
+        bail!("timed out waiting for the scheduler to learn the leader")
     }
 
-    /// Waits until the number of regions with a peer on a store is as it should be.
+    /// Waits until `is_so` accepts the number of regions that have a peer on the store `store_id`.
     pub(super) async fn until(
         &self,
         client: &mut Client,
@@ -88,18 +89,18 @@ impl Demo {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        bail!("the regions of the store with id {store_id} are not where they should be")
+        bail!("timed out waiting for regions to move to or from the store with id {store_id}")
     }
 
     pub(super) async fn store_id(&self, client: &mut Client, place: usize) -> Result<u64> {
         let address = self.cluster.stores()[place].addr.to_string();
         let stores = client.pd().stores().await?;
         let found = stores.iter().find(|store| store.address == address);
-        Ok(found.context("all stores have registered")?.id)
+        Ok(found.context("the store has not registered with the scheduler")?.id)
     }
 
     pub(super) fn say_how_to_play(&self) {
-        println!("\nThe cluster stays until Ctrl-C. In another terminal, try:\n");
+        println!("\nThe cluster keeps running until Ctrl-C. In another terminal, try:\n");
         println!("  export TINYKV_SCHEDULER={}", self.cluster.scheduler);
         for command in ["put hello world", "scan before-02 --limit 5", "stores"] {
             println!("  target/debug/tinykv-ctl {command}");

@@ -7,9 +7,9 @@ use anyhow::{Context, Result, bail};
 
 use super::cluster::Demo;
 
-/// Wait between looks at a program that runs against the cluster.
+/// The interval between checks whether the command has exited.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
-/// Between two kills the cluster has so long to itself.
+/// The time for which the cluster runs undisturbed between two kills.
 const BETWEEN_KILLS: Duration = Duration::from_secs(3);
 
 impl Demo {
@@ -27,7 +27,7 @@ impl Demo {
         Ok(())
     }
 
-    /// Waits for a program to end, and kills stores meanwhile if told to.
+    /// Waits for `program` to exit. If `kills` is set, kills and restarts the stores in turn meanwhile.
     fn wait_for(&mut self, mut program: Child, kills: bool) -> Result<ExitStatus> {
         let (mut quiet, mut victims) = (Instant::now(), (0..self.cluster.stores().len()).cycle());
         loop {

@@ -15,28 +15,28 @@ use super::cluster::{CATCH_UP, Demo};
 use crate::bank::Bank;
 use crate::regions::Regions;
 
-/// Keys written before the kill.
+/// The number of keys written before the leader is killed.
 const KEYS: usize = 300;
-/// Keys written while the leader dies.
+/// The number of keys written around the kill of the leader.
 const KEYS_DURING: usize = 300;
-/// Accounts between which money moves in the end.
+/// The accounts for the last step, which runs transactions.
 const BANK: Bank = Bank { accounts: 50, balance: 100 };
-/// Clients that move it.
+/// The number of concurrent clients that transfer money.
 const TELLERS: u64 = 4;
 
-/// Parts of the course after which there is more to show.
+/// The parts of the course that each enable further steps of the demo.
 #[derive(Clone, Copy, PartialEq, PartialOrd, ValueEnum)]
 pub(super) enum Part {
-    /// Replicas of one region.
+    /// Replication of one region.
     #[value(name = "2b")]
     Replicas,
-    /// Many regions.
+    /// Splits and leader transfers.
     #[value(name = "3b")]
     Regions,
-    /// Stores that come and go.
+    /// Adding and decommissioning stores.
     #[value(name = "3c")]
     Placement,
-    /// Money that moves.
+    /// Transactions.
     #[value(name = "4c")]
     Transactions,
 }
@@ -92,7 +92,7 @@ impl Demo {
         Ok(began.elapsed())
     }
 
-    /// Cuts the keys in two, and has another store lead the second half.
+    /// Splits the region in two, and transfers the leadership of the second half to another store.
     async fn split_while_writing(&mut self, client: &mut Client, leader: usize) -> Result<()> {
         let mut regions = Regions::new(client.pd().clone(), CATCH_UP);
         // A boundary that is an encoded key keeps the cluster open for the transactions that follow.
@@ -129,7 +129,7 @@ impl Demo {
         Ok(())
     }
 
-    /// Kills the scheduler that leads, and takes a timestamp of the next one.
+    /// Kills the scheduler's leader, and checks that the new leader allocates a later timestamp.
     async fn kill_scheduler(&mut self, client: &mut Client) -> Result<()> {
         let (before, leader) = (client.pd().timestamp().await?, client.pd().leader());
         self.cluster.kill_scheduler(&leader)?;
@@ -144,7 +144,7 @@ impl Demo {
             }
         };
         if next <= before {
-            bail!("time has gone back from {before} to {next}");
+            bail!("the timestamp went backwards from {before} to {next}");
         }
         let (took, leader) = (seconds(began.elapsed()), client.pd().leader());
         step(
@@ -161,9 +161,9 @@ impl Demo {
             match found.get(key.as_bytes()) {
                 Some(found) if found == value.as_bytes() => {}
                 Some(found) => {
-                    bail!("{key} is {:?}, and {value:?} was acknowledged", readable(found))
+                    bail!("{key} is {:?}, but {value:?} was acknowledged", readable(found))
                 }
-                None => bail!("{key} is lost, and was acknowledged"),
+                None => bail!("{key} is missing, but its write was acknowledged"),
             }
         }
         step(
@@ -194,7 +194,7 @@ impl Demo {
         bail!("store {} has not caught up", place + 1)
     }
 
-    /// A fourth store joins, and the one at `place` leaves for good.
+    /// Adds a fourth store, and decommissions the store at index `place`.
     async fn replace(&mut self, client: &mut Client, place: usize) -> Result<()> {
         let began = Instant::now();
         let newcomer = tokio::task::block_in_place(|| self.cluster.add_store())?;
@@ -204,17 +204,17 @@ impl Demo {
         step("Join", &format!("store {} joins, and has its first region after {took}", newcomer + 1));
         let began = Instant::now();
         let leaving = self.store_id(client, place).await?;
-        step("Leave", &format!("store {} is to hand on what it has, while writes go on", place + 1));
+        step("Leave", &format!("store {} is decommissioned while writes continue", place + 1));
         client.pd().set_leaving(leaving, true).await?;
         self.write(client, "amid-moves", KEYS_DURING / 2).await?;
-        // By its id: when nothing is left there, the scheduler buries it, and lists it no more.
+        // Use the id: once the store is empty, the scheduler marks it as a tombstone and no longer lists it.
         self.until(client, leaving, |regions| regions == 0).await?;
         let took = seconds(began.elapsed());
         step("", &format!("nothing is left there after {took}"));
         self.cluster.kill_store(place)
     }
 
-    /// Moves money between accounts, in transactions, while the store that leads dies.
+    /// Transfers money between accounts in transactions, while the leader's store is killed.
     async fn transfer_money(&mut self, client: &mut Client) -> Result<()> {
         BANK.open(client).await?;
         let began = Instant::now();
@@ -255,7 +255,7 @@ impl Demo {
         for balances in [balances, BANK.balances(client).await?] {
             let sum: u64 = balances.iter().sum();
             if sum != BANK.sum() {
-                bail!("all accounts together have {sum}, and had {} at first", BANK.sum());
+                bail!("the accounts total {sum}, but totalled {} at the start", BANK.sum());
             }
         }
         step("", &format!("all accounts together have {}, as at first: amid them, and after", BANK.sum()));

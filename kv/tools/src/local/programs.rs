@@ -6,31 +6,31 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use rustix::fs::{Access, access};
 
-/// Where the programs are.
+/// The server programs that a local cluster runs.
 #[derive(Clone, Debug)]
 pub struct Programs {
-    /// `tinykv-server`.
+    /// The path of `tinykv-server`.
     pub store: PathBuf,
-    /// The scheduler.
+    /// How the cluster gets its scheduler.
     pub scheduler: Scheduler,
 }
 
 /// The scheduler of a cluster.
 #[derive(Clone, Debug)]
 pub enum Scheduler {
-    /// To be started from this program: `tinyscheduler-server`.
+    /// Starts one scheduler from this path of `tinyscheduler-server`.
     Program(PathBuf),
-    /// Three of that program, which elect one by an etcd. That is started, too.
+    /// Starts etcd and three schedulers from this path, which elect a leader through etcd.
     Elected(PathBuf),
-    /// It runs already, and waits for as many stores as will be started.
+    /// Uses a scheduler that already runs at this address. It must expect as many stores as will be started.
     At(SocketAddr),
 }
 
 impl Programs {
-    /// Those that lie beside the running program.
+    /// Finds the servers in the directory of the running program.
     ///
     /// # Errors
-    /// Programs that have not been built.
+    /// A server has not been built or installed there.
     pub fn beside() -> Result<Programs> {
         let own = std::env::current_exe()?;
         let dir = own.parent().context("a program lies in a directory")?;

@@ -9,10 +9,10 @@ use launcher::{Etcd, Process, free_addresses};
 
 use super::programs::Scheduler;
 
-/// Schedulers that share an etcd.
+/// The number of schedulers in a cluster that uses etcd.
 const ELECTED: usize = 3;
 
-/// All of them. Dropping it kills them.
+/// The scheduler processes of a local cluster. Dropping this value kills them.
 pub(super) struct Schedulers {
     addresses: Vec<SocketAddr>,
     pub(super) processes: Vec<Option<Process>>,
@@ -20,7 +20,8 @@ pub(super) struct Schedulers {
 }
 
 impl Schedulers {
-    /// Starts what `scheduler` names, for regions of so many replicas. Returns when all listen.
+    /// Starts the schedulers that `scheduler` selects, with `replicas` replicas per region. Returns when all
+    /// listen.
     pub(super) fn start(scheduler: &Scheduler, dir: &Path, replicas: usize) -> Result<Schedulers> {
         let (program, count) = match scheduler {
             Scheduler::At(address) => {
@@ -46,12 +47,12 @@ impl Schedulers {
         Schedulers { addresses: vec![address], processes: vec![Some(process)], _etcd: None }
     }
 
-    /// Where they are, as `--scheduler` wants it.
+    /// Returns the schedulers' addresses as a comma-separated list, for `--scheduler`.
     pub(super) fn addresses(&self) -> String {
         self.addresses.iter().map(SocketAddr::to_string).collect::<Vec<String>>().join(",")
     }
 
-    /// Kills the one at `address` with SIGKILL.
+    /// Kills the scheduler at `address` with SIGKILL.
     pub(super) fn kill(&mut self, address: &str) -> Result<()> {
         let place = self.addresses.iter().position(|own| own.to_string() == address);
         let process = place.and_then(|place| self.processes.get_mut(place)?.take());

@@ -13,13 +13,14 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A store of a local cluster.
 pub struct LocalStore {
-    /// Its number, from 1. That is also its id if the cluster has started with it: stores are started one after the other.
+    /// The store's number, from 1. The initial stores start one at a time, so for them it is also the store
+    /// id.
     pub number: usize,
-    /// Where it listens.
+    /// The address for clients and other stores.
     pub addr: SocketAddr,
-    /// Where its status page is.
+    /// The address of the status page and the metrics.
     pub status_addr: SocketAddr,
-    /// Its directory.
+    /// The store's data directory.
     pub path: PathBuf,
     pub(super) process: Option<Process>,
 }
@@ -31,23 +32,23 @@ impl LocalStore {
         LocalStore { number, addr: ports[0], status_addr: ports[1], path, process: None }
     }
 
-    /// Its process, unless it was killed.
+    /// Returns the store's process id, or `None` if it was killed.
     pub fn pid(&self) -> Option<u32> {
         self.process.as_ref().map(Process::id)
     }
 
-    /// Entries that its regions have applied, all together.
+    /// Returns the sum of the applied indexes of the store's peers.
     ///
     /// # Errors
-    /// A store that does not answer, or has no region yet.
+    /// The store does not respond, or has no region yet.
     pub fn applied(&self) -> Result<u64> {
         self.figure("tinykv_raft_applied")
     }
 
-    /// What its metrics say of `name`, all regions together.
+    /// Returns the sum of all samples of the store's metric `name`.
     ///
     /// # Errors
-    /// A store that does not answer, or says nothing of that.
+    /// The store does not respond, or has no such metric.
     pub fn figure(&self, name: &str) -> Result<u64> {
         let text = page(self.status_addr, "/metrics")?;
         let after = text.lines().filter_map(|line| line.strip_prefix(name));
@@ -65,13 +66,13 @@ impl LocalStore {
     }
 }
 
-/// A page of a status address.
+/// Fetches `path` over HTTP from the status address `addr`, and returns the body.
 fn page(addr: SocketAddr, path: &str) -> Result<String> {
     let mut socket = TcpStream::connect_timeout(&addr, PAGE_TIMEOUT)?;
     socket.set_read_timeout(Some(PAGE_TIMEOUT))?;
     write!(socket, "GET {path} HTTP/1.1\r\nhost: {addr}\r\nconnection: close\r\n\r\n")?;
     let mut answer = String::new();
     socket.read_to_string(&mut answer)?;
-    let (_, body) = answer.split_once("\r\n\r\n").context("it speaks no HTTP")?;
+    let (_, body) = answer.split_once("\r\n\r\n").context("the response is not valid HTTP")?;
     Ok(body.to_owned())
 }
