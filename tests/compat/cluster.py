@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 SCHEDULERS = [os.environ["TINYKV_SCHEDULER"]]
 KILLS = bool(os.environ.get("KILLS"))
-# So long clients go on while stores are killed, and so long they try one thing.
+# How long clients run while stores are killed, and how long they retry one operation.
 SECONDS = 20
 
 
@@ -28,7 +28,7 @@ def ctl(*args):
 
 
 def change_regions(kind):
-    """Splits regions, and has each half led by another store."""
+    """Splits regions, and transfers the leadership of each half to another store."""
     for n in range(4):
         ctl("region", "split", kind, f"py-move-{n}")
         region, *peers = ctl("region", "show", kind, f"py-move-{n}").splitlines()
@@ -37,7 +37,7 @@ def change_regions(kind):
 
 
 def patiently(ask):
-    """The wheel gives up sooner than an election may take."""
+    """Retries an operation, because the Python client may give up before an election has finished."""
     began = time.monotonic()
     while True:
         try:

@@ -18,7 +18,7 @@ pub fn check_call(address: &str) -> Result<(), String> {
     check_listen(address)?;
     match split(address) {
         Some((host, _)) if is_everywhere(host) => {
-            Err("a wildcard address cannot be connected to: give one specific address".to_owned())
+            Err("that means every address of a machine, and none that others can call: name one".to_owned())
         }
         Some((_, 0)) => Err("nobody can call port 0: name the port".to_owned()),
         _ => Ok(()),

@@ -1,4 +1,4 @@
-// Renews the page in place: whoever reads it keeps his place, and what he has selected.
+// Refreshes the page in place, which keeps the scroll position and the selection.
 const sections = () => [...document.querySelectorAll("section")];
 const renew = async () => {
   if (!document.hidden && getSelection().isCollapsed) {

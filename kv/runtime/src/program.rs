@@ -85,7 +85,7 @@ impl Signals {
         tokio::select! {
             closed = closing => closed,
             () = remind => unreachable!("it waits for ever"),
-            () = self.stop() => bail!("shutdown aborted by a second signal: the next start will recover"),
+            () = self.stop() => bail!("told twice to stop: what was not written yet is left to the next start"),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! What a client says of a write whose connection ended after it took effect: for every error code of HTTP/2 and every way to
-//! end, that its outcome is unknown.
+//! If a connection ends after a write took effect, the client must report the outcome as unknown. Tests every
+//! HTTP/2 error code and every way of ending a connection.
 
 #![allow(clippy::unwrap_used)]
 
@@ -22,13 +22,13 @@ const CODES: u32 = 14;
 /// How the connection ends.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum End {
-    /// Without a word.
+    /// The socket is closed without any frame.
     Close,
     /// RST_STREAM with this code.
     Reset(u32),
-    /// GOAWAY with this code, which says that the stream was taken.
+    /// GOAWAY with this code, stating that the stream was processed.
     GoAway(u32),
-    /// GOAWAY with this code, which says that no stream was taken. It lies.
+    /// GOAWAY with this code, falsely stating that no stream was processed.
     GoAwayFromAll(u32),
 }
 
@@ -37,8 +37,8 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// Takes one request, and then ends as it is told to. `effects` counts the requests that were read to their end. The first stream is the
-/// one that requests share, and is opened in good order: most of them come there.
+/// Reads one request, counts it in `effects`, and ends the connection as `end` says. The first stream is the
+/// `BatchCommands` stream, which carries most requests, so it gets valid response headers.
 async fn serve(mut socket: TcpStream, end: End, effects: &AtomicUsize) -> std::io::Result<()> {
     const DATA: u8 = 0;
     const HEADERS: u8 = 1;
@@ -79,7 +79,8 @@ async fn serve(mut socket: TcpStream, end: End, effects: &AtomicUsize) -> std::i
         })
         .await?;
     socket.shutdown().await?;
-    // What the client still sends is read, as a reset of the connection could overtake our last words.
+    // Drain the socket, because closing it with unread data sends a TCP reset that could discard the last
+    // frame.
     socket.read_to_end(&mut Vec::new()).await?;
     Ok(())
 }
@@ -116,11 +117,11 @@ async fn a_connection_that_ends_after_a_write_leaves_its_outcome_unknown() {
         loop {
             let (socket, _) = listener.accept().await.unwrap();
             let (end, counted) = (*end.borrow(), counted.clone());
-            // An error means that the client was the first to go.
+            // An error means that the client disconnected first.
             tokio::spawn(async move { serve(socket, end, &counted).await });
         }
     });
-    // Long enough for any machine: the end of the connection must be what is told.
+    // A long timeout ensures that the reported error is the closed connection, even on a slow machine.
     let wait = Duration::from_secs(120);
     let options = Options { timeout: wait, attempt_timeout: wait, repeat_unknown: false };
     let codes = (0..CODES).flat_map(|code| [End::Reset(code), End::GoAway(code), End::GoAwayFromAll(code)]);
@@ -130,7 +131,8 @@ async fn a_connection_that_ends_after_a_write_leaves_its_outcome_unknown() {
         let told = client.put("", b"k", b"v").await;
         assert_eq!(effects.load(Ordering::SeqCst), number + 1, "{end:?}");
         assert!(matches!(told, Err(Error::Unknown(_))), "{end:?}: {told:?}");
-        // A compare-and-swap is never repeated, whatever the options say: a second answer would be about the first attempt.
+        // A compare-and-swap is never retried, whatever the options say: the retry would see the first
+        // attempt's effect.
         let options = Options { repeat_unknown: true, ..options };
         let mut client = Client::connect(&scheduler.addr.to_string(), options).await.unwrap();
         let told = client.compare_and_swap("", b"k", None, b"v").await;

@@ -1,4 +1,5 @@
-//! A whole cluster in one process, over real gRPC: serving, restarts, moves, stragglers, and what strangers send.
+//! Tests a cluster in one process over real gRPC: requests, restarts, address changes, lagging followers, and
+//! foreign or malformed messages.
 
 #![allow(clippy::unwrap_used)]
 
@@ -22,7 +23,7 @@ use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 use tools::inspect::inspect;
 
-/// Nothing here takes longer than this, unless it never happens.
+/// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Waits for `is_so` to become true.
@@ -34,7 +35,7 @@ async fn eventually(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// A connection to the store at `place`, and what its only region looks like from there.
+/// Returns a connection to the store at index `place`, and the request context of its only region.
 async fn connect(cluster: &Cluster, place: usize) -> (TikvClient<Channel>, Context) {
     let running = cluster.stores[place].as_ref().unwrap();
     let client = TikvClient::connect(format!("http://{}", running.addr)).await.unwrap();
@@ -48,7 +49,7 @@ fn put(context: &Context, key: &str) -> RawPutRequest {
     RawPutRequest { context, key, value: "v".into(), ..RawPutRequest::default() }
 }
 
-/// Place of the leader, once there is one.
+/// Waits for a leader, and returns the index of its store.
 async fn leader(cluster: &Cluster) -> usize {
     let mut found = None;
     eventually("a store leads", async || {
@@ -86,7 +87,7 @@ async fn a_cluster_comes_back_whole_and_a_store_may_move() {
     for place in 0..3 {
         cluster.stop_store(place).await;
     }
-    // Each gets another port, which the others have to find out.
+    // Each store restarts on a new port, which the others must discover.
     for place in 0..3 {
         cluster.start_store(place).await;
     }
@@ -107,7 +108,7 @@ async fn the_scheduler_may_be_away_for_those_who_know_their_way() {
         cluster.start_scheduler(3).await
     })
     .await;
-    // It has forgotten who leads, and is told.
+    // The restarted scheduler knows no leader until it receives a heartbeat.
     let mut newcomer = cluster.client().await;
     assert_eq!(newcomer.get("", b"k").await.unwrap().as_deref(), Some(&b"2"[..]));
     cluster.stop().await;
@@ -138,7 +139,7 @@ async fn a_minority_may_be_away_and_a_straggler_gets_a_snapshot() {
         events.iter().any(|event| event.text.contains("snapshot installed"))
     })
     .await;
-    // It is needed now: only two are left.
+    // With another store stopped, the quorum needs the store that has caught up.
     let other = 3 - away - leader;
     cluster.stop_store(other).await;
     client.put("", b"last", b"1").await.unwrap();
@@ -192,7 +193,7 @@ fn cluster_id(cluster: &Cluster) -> u64 {
     cluster.stores[0].as_ref().unwrap().board.identity().cluster_id
 }
 
-/// A stream as another store of this cluster would begin it.
+/// Wraps `stream` with the metadata that a store of the cluster `cluster_id` would send.
 fn stream_of<S>(cluster_id: u64, stream: S) -> tonic::Request<S> {
     let mut request = tonic::Request::new(stream);
     request.metadata_mut().insert("tinykv-cluster-id", cluster_id.into());
@@ -244,7 +245,7 @@ async fn streams_of_another_cluster_are_refused_before_their_first_message() {
     client.raw_put(put(&context, "k")).await.unwrap();
     let term = cluster.stores[0].as_ref().unwrap().board.peers()[0].raft.term;
     assert!(term < 1_000_000, "no message of a stranger has reached Raft");
-    // The same of the own cluster does.
+    // The same messages with this cluster's id do reach Raft.
     client.raft(stream_of(ours, messages())).await.unwrap();
     eventually("the message is heard", async || {
         cluster.stores[0].as_ref().unwrap().board.peers()[0].raft.term >= 1_000_000
@@ -273,7 +274,7 @@ async fn senseless_raft_messages_end_the_stream_and_nothing_else() {
     let refused = client.raft(stream_of(ours, tokio_stream::once(message(own + 1)))).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
     assert_eq!(refused.message(), format!("this is store {own}, and the message is for store {}", own + 1));
-    // A region that is not here, a term from the future, numbers at their ends: the store must only survive them.
+    // An unknown region, a future term and extreme numbers: the store only has to survive them.
     let ends = eraftpb::Message {
         term: u64::MAX,
         index: u64::MAX,
@@ -305,7 +306,7 @@ async fn garbage_on_the_streams_ends_them_and_nothing_else() {
         for length in [1, 10, 1000, 100_000] {
             let channel = Endpoint::from_shared(format!("http://{addr}")).unwrap().connect().await.unwrap();
             let garbage: Vec<u8> = (0..length).map(|_| draws.below(256) as u8).collect();
-            // Whatever it is called, it is an error: no garbage is taken for a message that makes sense.
+            // Any error code is acceptable, as long as garbage is not accepted as a message.
             let refused = send_bytes(channel, path, garbage.into(), cluster_id(&cluster)).await;
             assert_ne!(refused.code(), Code::FailedPrecondition, "{refused}");
         }

@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Code, Status, Streaming};
 
-/// Nothing here takes longer than this, unless it never happens.
+/// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 struct Stream {
@@ -57,7 +57,7 @@ impl Stream {
         tokio::time::timeout(PATIENCE, self.answers.message()).await.expect("no answer comes")
     }
 
-    /// The next `count` answers, and the codes of those that are refused, by their requests' numbers.
+    /// Returns the next `count` responses by request id, with the status code for each rejected request.
     async fn answers(&mut self, count: usize) -> BTreeMap<u64, Result<Answer, Code>> {
         let mut answered = BTreeMap::new();
         while answered.len() < count {
@@ -122,7 +122,7 @@ async fn a_message_that_makes_no_sense_ends_the_stream() {
     stream.running.stop().await.unwrap();
 }
 
-/// A storage whose writes are answered when the test says so.
+/// A storage whose writes complete only when the test releases them.
 #[derive(Default)]
 struct Late(Mutex<Vec<Callback<()>>>);
 

@@ -1,4 +1,4 @@
-//! Connections that do nothing, too many of them, and requests that never come whole.
+//! Tests idle connections, the connection limit, and requests that never arrive completely.
 
 #![allow(clippy::unwrap_used)]
 
@@ -26,9 +26,9 @@ use tonic::transport::{Channel, Endpoint};
 use support::raw_codec::{never_end, stall};
 use support::{ANY_PORT, standalone};
 
-/// Nothing here takes longer than this, unless it never happens.
+/// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// First words of HTTP/2, and a SETTINGS frame without settings.
+/// The HTTP/2 connection preface, followed by an empty SETTINGS frame.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 async fn in_time<T>(what: &str, step: impl Future<Output = T>) -> T {
@@ -47,7 +47,7 @@ fn put(key: &str, bytes: usize) -> RawPutRequest {
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connections_take_no_descriptor_that_is_needed() {
     let dir = tempfile::tempdir().unwrap();
-    // Both limits, so that the store cannot raise one.
+    // Lower both the soft and the hard limit, so that the store cannot raise its limit.
     let mut command = Command::new("sh");
     command
         .args(["-c", "ulimit -n 256 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_tinykv-server")])
@@ -55,17 +55,17 @@ async fn idle_connections_take_no_descriptor_that_is_needed() {
         .arg(dir.path().join("store"));
     let mut server = Process::spawn(&mut command, &dir.path().join("log")).unwrap();
     let addr = server.wait_for_line("store listens on ").unwrap();
-    // These answer whoever asks whether they are there; …
+    // These connections respond to keep-alive pings.
     let mut alive = Vec::new();
     for _ in 0..260 {
         alive.push(client(&addr).await);
     }
-    // … these have said nothing yet.
+    // These connections have not sent anything yet.
     let mut silent = Vec::new();
     for _ in 0..20 {
         silent.push(TcpStream::connect(&addr).await.unwrap());
     }
-    // Whoever has something to say is heard, and what he says makes the engine open files.
+    // An active client is still served, and its writes make the engine open files.
     for number in 0..14 {
         let mut client = in_time("a connection is accepted", client(&addr)).await;
         let write = client.raw_put(put(&format!("k{number}"), 7 << 20));
@@ -86,11 +86,11 @@ async fn those_who_fall_silent_are_let_go() {
     config.server.request_timeout_ms = 100;
     let running = server::server::start(config).await.unwrap();
     let (addr, status_addr) = (running.addr, running.status_addr.unwrap());
-    // Says nothing at all; has vanished after the first words; stops in the middle of a request.
+    // Three clients: one sends nothing, one vanishes after the preface, and one stalls in mid-request.
     let ends = async |words: &[u8]| {
         let mut socket = TcpStream::connect(addr).await.unwrap();
         socket.write_all(words).await.unwrap();
-        // An error means the same as an end.
+        // A read error also means that the server has closed the connection.
         drop(socket.read_to_end(&mut Vec::new()).await);
     };
     let channel = Endpoint::from_shared(format!("http://{addr}")).unwrap().connect().await.unwrap();
@@ -104,7 +104,7 @@ async fn those_who_fall_silent_are_let_go() {
         in_time("a connection that answers no ping ends", ends(GREETING)),
         in_time("half a request ends", stalled),
     );
-    // The status page has few seats, and gives them to whoever comes last.
+    // The status page allows few connections, and evicts idle ones for new clients.
     let idle: Vec<_> = (0..100).map(|_| TcpStream::connect(status_addr)).collect();
     let mut open = Vec::new();
     for socket in idle {
@@ -129,7 +129,7 @@ async fn requests_that_come_and_never_end_take_so_much_memory_together() {
         let channel = Endpoint::from_shared(format!("http://{addr}")).unwrap().connect().await.unwrap();
         clients.spawn(async move { told.send(never_end(channel, "/tikvpb.Tikv/RawPut", long).await) });
     }
-    // Four of them fit, and keep their places for as long as they may.
+    // Four of these requests fit into the memory limit, and hold their memory until they time out.
     for _ in 0..6 {
         let refused = in_time("one is refused", refused.recv()).await.unwrap();
         assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
@@ -146,7 +146,7 @@ async fn requests_that_come_and_never_end_take_so_much_memory_together() {
     running.stop().await.unwrap();
 }
 
-/// A storage whose scans wait until they are let go.
+/// A storage whose scans block until the test releases them.
 #[derive(Clone, Default)]
 struct Slow(Arc<(Mutex<Progress>, Condvar)>);
 
@@ -189,7 +189,7 @@ impl Reader for Slow {
     }
 }
 
-/// The server has two threads, and as many scans as fit read for as long as they like.
+/// The server has only two worker threads, and the maximum number of scans block indefinitely.
 #[tokio::test(flavor = "multi_thread")]
 async fn scans_leave_the_threads_that_carry_connections_free() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();

@@ -1,4 +1,4 @@
-//! Databases that fail while nobody writes to them, and starts that cannot go on: the process ends, and says why.
+//! If a database fails in the background, or start-up cannot continue, the process must exit and say why.
 
 #![allow(clippy::unwrap_used)]
 
@@ -24,14 +24,14 @@ fn expect_database_failure(mut store: Process) {
     }
 }
 
-/// Directories of the column families of the engine at `path`.
+/// Returns the directories of the column families of the engine at `path`.
 fn keyspaces(path: &Path) -> Vec<PathBuf> {
     let keyspaces = fs::read_dir(path.join("data/db/keyspaces")).unwrap();
     // Number 0 is fjall's own.
     keyspaces.map(|entry| entry.unwrap().path()).filter(|path| !path.ends_with("0")).collect()
 }
 
-/// An empty directory in which nobody can make a file, whoever he is: where the kernel shows what there is none of.
+/// Returns an empty directory in `/proc` or `/sys`, in which not even root can create a file.
 fn barren() -> Option<&'static Path> {
     let candidates = ["/proc/driver", "/proc/fs/nfsd", "/sys/fs/pstore", "/sys/kernel/software_nodes"];
     let is_empty = |path: &&Path| fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none());
@@ -39,8 +39,9 @@ fn barren() -> Option<&'static Path> {
     candidates.into_iter().map(Path::new).filter(is_empty).find(is_barren)
 }
 
-/// Leaves at `path` what a killed process may leave: full memory that had not reached a file, in journals, so that the next start
-/// writes it at once; and a disk that takes no more files. `None` if this system has no such disk.
+/// Creates a database at `path` whose journals hold unflushed memtables, as after a crash, so that the next
+/// start flushes at once. That flush will fail, because the table directories accept no files. Returns `None`
+/// if this system has no such directory.
 fn unwritten_memory(path: &Path) -> Option<()> {
     let barren = barren()?;
     let engine = FjallEngine::open(path, &Cf::ALL).unwrap();
@@ -51,7 +52,7 @@ fn unwritten_memory(path: &Path) -> Option<()> {
     drop(engine);
     let journals = path.join("data/db");
     for next in 1..6 {
-        // All but the last journal are full ones to fjall.
+        // fjall treats every journal but the last as a full memtable.
         fs::copy(journals.join("0.jnl"), journals.join(format!("{next}.jnl"))).unwrap();
     }
     for keyspace in keyspaces(path) {
@@ -71,7 +72,7 @@ fn a_database_that_fails_at_the_start_ends_a_store_that_serves_nobody() {
         return launcher::skip("this system has no empty directory in which even root cannot create a file");
     }
     expect_database_failure(spawn_store(&path, &["--standalone"]));
-    // It waits for its scheduler, and would wait for ever.
+    // The store is waiting for a scheduler that does not exist, so only the failure can end it.
     expect_database_failure(spawn_store(&path, &["--scheduler", "127.0.0.1:1"]));
 }
 
@@ -89,7 +90,7 @@ async fn a_database_that_fails_in_the_background_ends_a_store_that_is_idle() {
     for _ in 0..FjallOptions::default().memtable_bytes / put.value.len() as u64 {
         assert_eq!(client.raw_put(put.clone()).await.unwrap().into_inner(), RawPutResponse::default());
     }
-    // This one fills the memory. What follows from that follows behind its back, and may overtake its answer.
+    // This write fills the memtable. The background flush may fail before the response arrives.
     drop(client.raw_put(put).await);
     expect_database_failure(store);
 }
@@ -99,7 +100,7 @@ fn a_start_that_waits_for_its_disk_hears_signals() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("store");
     drop(FjallEngine::open(path.join("kv"), &Cf::ALL).unwrap());
-    // Opening a pipe waits for somebody who writes into it: a disk that does not answer.
+    // Opening a named pipe blocks until it has a writer, which simulates a hanging disk.
     let pipe = keyspaces(&path.join("kv"))[0].join("current");
     fs::remove_file(&pipe).unwrap();
     assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
@@ -111,7 +112,7 @@ fn a_start_that_waits_for_its_disk_hears_signals() {
     }
 }
 
-/// The pipe, if somebody has it open for reading. Kept open, it has nothing to read, and no end.
+/// Opens the pipe for writing, if it has a reader. While it stays open, the reader gets neither data nor EOF.
 fn open_for_writing(pipe: &Path) -> Option<fs::File> {
     use rustix::fs::{Mode, OFlags, open};
     open(pipe, OFlags::WRONLY | OFlags::NONBLOCK, Mode::empty()).ok().map(fs::File::from)

@@ -1,12 +1,14 @@
-//! Stores as processes that are killed with SIGKILL under load, and clients that remember what they were told.
+//! Kills store processes with SIGKILL under load, and checks the clients' histories.
 //!
-//! `make kill9` kills a hundred times (see `support/killing.rs`). The cluster must go on answering, and in the end:
+//! `make kill9` kills a hundred times (see `support/killing.rs`). The cluster must keep responding, and at
+//! the end:
 //!
-//! - the history of all raw clients must be linearizable: so nothing that was acknowledged is lost, nothing is done twice, and no read is
-//!   stale;
-//! - with `GONE=1`, one store of five never comes back: all of 100 regions must have three replicas again, and the same holds;
-//! - with `TXN=1`, money that transactions move must be neither made nor lost, at any moment; what was acknowledged is there, and no lock is
-//!   left.
+//! - The history of all raw clients must be linearizable: no acknowledged write is lost, no write is applied
+//!   twice, and no read is stale.
+//! - With `GONE=1`, one of five stores never returns. All 100 regions must regain three replicas, and the
+//!   history must still be linearizable.
+//! - With `TXN=1`, transfers must keep the total of all accounts constant in every snapshot. Every
+//!   acknowledged transfer must be present, and no lock may remain.
 
 #![allow(clippy::unwrap_used)]
 
@@ -29,13 +31,13 @@ use support::killing::{Fight, Shared, variable, wait_for};
 use tools::bank::Bank;
 use tools::regions::Regions;
 
-/// Clients at work at the same time.
+/// The number of concurrent clients.
 const CLIENTS: u64 = 4;
-/// Keys that they share between two kills.
+/// The number of keys that the clients share between two kills.
 const KEYS: u64 = 6;
-/// Nothing takes longer than this, unless it never happens.
+/// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(300);
-/// Steps of the checker for each key.
+/// The linearizability checker's step budget per key.
 const BUDGET: u64 = 10_000_000;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,9 +62,9 @@ async fn killed_stores_lose_nothing_that_was_acknowledged() {
     fight.stop().await;
 }
 
-/// Regions of the cluster that loses a store.
+/// The number of regions in the test that loses a store.
 const REGIONS: u64 = 100;
-/// Silence after which a store is given up there, in milliseconds.
+/// The time without heartbeats after which the scheduler replaces a store's replicas, in milliseconds.
 const GONE_MS: u64 = 5000;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,7 +72,7 @@ async fn a_store_that_never_comes_back_is_replaced() {
     let placement = Placement { down_ms: GONE_MS, disconnected_ms: GONE_MS / 2, ..Placement::default() };
     let mut fight = Fight::start_quiet(placement).await;
     let mut regions = Regions::new(fight.client().await.pd().clone(), PATIENCE);
-    // One for the keys of each round.
+    // One region for the keys of each round.
     let cuts: Vec<Bytes> = (1..REGIONS).map(|round| key(round, 0).key).collect();
     regions.split(&cuts).await.unwrap();
     let began = Instant::now();
@@ -147,12 +149,13 @@ async fn killed_stores_neither_make_nor_lose_money() {
     fight.stop().await;
 }
 
-/// Where a teller keeps the number of its last transfer.
+/// Returns the key under which the client `teller` stores the number of its last transfer.
 fn receipt(teller: u64) -> Bytes {
     format!("receipt-{teller}").into()
 }
 
-/// Moves money until it is told to stop. Returns the number of the last transfer that was acknowledged, and that of the last one.
+/// Transfers money until the test ends. Returns the numbers of the last acknowledged and the last attempted
+/// transfer.
 async fn move_money(id: u64, mut client: Client, shared: Arc<Shared>) -> (u64, u64) {
     let (mut draws, mut acknowledged, mut attempted) = (Draws(id), 0, 0);
     while !shared.done.load(Ordering::SeqCst) {
@@ -171,7 +174,8 @@ async fn move_money(id: u64, mut client: Client, shared: Arc<Shared>) -> (u64, u
     (acknowledged, attempted)
 }
 
-/// Looks at all accounts at once until it is told to stop. Returns how often.
+/// Checks the total of all accounts in a snapshot, repeatedly until the test ends. Returns the number of
+/// checks.
 async fn audit(mut client: Client, shared: Arc<Shared>) -> u64 {
     let mut audits = 0;
     while !shared.done.load(Ordering::SeqCst) {
@@ -231,7 +235,8 @@ async fn execute(client: &mut Client, call: &Call) -> Outcome {
     }
 }
 
-/// All keys of all rounds, once everything is quiet: what was acknowledged last is there.
+/// Reads all keys of all rounds after the clients have stopped, so that a lost final write shows in the
+/// history.
 async fn read_everything(client: &mut Client, kills: u64, began: Instant) -> Vec<Operation> {
     let mut operations = Vec::new();
     for (round, number) in (0..=kills).flat_map(|round| (0..KEYS).map(move |number| (round, number))) {

@@ -1,4 +1,4 @@
-//! The scheduler moves regions of a real cluster: a store joins, one leaves, one dies for good.
+//! The scheduler moves regions of a real cluster when a store joins, is decommissioned, or fails permanently.
 
 #![allow(clippy::unwrap_used)]
 
@@ -13,9 +13,9 @@ use scheduler_server::server::placement;
 use support::cluster::Cluster;
 use tools::regions::Regions;
 
-/// Nothing here takes longer than this, unless it never happens.
+/// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Regions of the cluster.
+/// The number of regions in the cluster.
 const REGIONS: usize = 8;
 
 async fn until(pd: &mut Pd, what: &str, is_so: impl Fn(&[RegionInfo]) -> bool) {
@@ -60,7 +60,7 @@ async fn a_store_joins_one_leaves_and_one_dies_for_good() {
         client.put("", format!("n{n}").as_bytes(), b"1").await.unwrap();
     }
 
-    // From now on the scheduler decides.
+    // Turn on automatic scheduling.
     cluster.placement = placement::Options { down_ms: 5000, ..placement::Options::default() };
     cluster.stop_scheduler().await;
     while !cluster.start_scheduler(3).await {

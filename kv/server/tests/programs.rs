@@ -1,4 +1,4 @@
-//! The programs as people meet them: flags, configuration files, exit statuses, words.
+//! Tests the programs' command lines: flags, configuration files, exit statuses and messages.
 
 #![allow(clippy::unwrap_used)]
 
@@ -17,7 +17,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-/// Runs a program to its end, where backtraces are wanted: of panics, not of what an operator has to mend.
+/// Runs a program to completion with backtraces enabled. Only panics may print one, never a usage error.
 fn run(program: &str, args: &[&str]) -> Output {
     tokio::task::block_in_place(|| {
         Command::new(program).args(args).env("RUST_BACKTRACE", "1").output().unwrap()
@@ -98,7 +98,7 @@ fn options_change_at_run_time(ctl: &dyn Fn(&[&str]) -> (i32, String)) {
     }
 }
 
-/// A value is read from standard input, and written to standard output, as it is.
+/// Checks that a value is read from standard input and written to standard output unchanged.
 fn bytes_go_through_pipes(scheduler: &str) {
     let value = b"\x00\xff\r\n\\ \n";
     let mut put = Command::new(CTL);
@@ -110,7 +110,7 @@ fn bytes_go_through_pipes(scheduler: &str) {
     assert_eq!(get.stdout, value);
 }
 
-/// A store that is left alone looks for the others and for the scheduler all the time, and says so in few lines.
+/// An isolated store keeps retrying the other stores and the scheduler, but logs only a few lines.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_does_not_fill_the_log() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Regions of a real cluster: split, moved to another store, led from there, while a client reads and writes.
+//! Splits, moves and leader transfers on a real cluster, while a client reads and writes.
 
 #![allow(clippy::unwrap_used)]
 
@@ -15,14 +15,14 @@ use tokio::net::{TcpListener, TcpStream};
 use tonic::Code;
 use tools::regions::{Error, Regions};
 
-/// Nothing here takes longer than this, unless it never happens.
+/// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 async fn regions(cluster: &Cluster) -> Regions {
     Regions::new(cluster.client().await.pd().clone(), PATIENCE)
 }
 
-/// The scheduler hears of changes from the leaders: waits until it shows what is so.
+/// Waits until the scheduler's list of regions, which lags behind the leaders, satisfies `is_so`.
 async fn until(regions: &mut Regions, what: &str, is_so: impl Fn(&[client::pd::RegionInfo]) -> bool) {
     let began = Instant::now();
     while !is_so(&regions.list().await.unwrap()) {
@@ -43,7 +43,7 @@ async fn regions_are_split_and_moved_under_a_client() {
     let first = regions.list().await.unwrap().remove(0).region;
     let parts = regions.split(&["n050".into()]).await.unwrap();
     assert_eq!(parts.len(), 2);
-    // The client knows the old region.
+    // The client's region cache still holds the old region.
     client.put("", b"n000", b"2").await.unwrap();
     client.put("", b"n099", b"2").await.unwrap();
     assert_eq!(client.scan("", b"n", b"o", 1000).await.unwrap().len(), 100);
@@ -70,7 +70,8 @@ async fn regions_are_split_and_moved_under_a_client() {
     cluster.stop().await;
 }
 
-/// Passes on what one client sends to `store`, and nothing that it answers. Hangs up when `heard` of the effect.
+/// Forwards one client's requests to `store`, and drops all responses. Disconnects once `heard` shows the
+/// split.
 async fn lose_answers(relay: TcpListener, store: SocketAddr, mut heard: Regions) {
     let (mut client, _) = relay.accept().await.unwrap();
     let (mut answers, mut requests) = TcpStream::connect(store).await.unwrap().into_split();
@@ -125,7 +126,7 @@ async fn a_split_that_makes_no_sense_says_so() {
     let answer = client.split_region(split(elsewhere, &["m"])).await.unwrap().into_inner();
     assert!(answer.region_error.unwrap().region_not_found.is_some());
 
-    // Keys in disorder, and twice.
+    // The split keys are unsorted and contain a duplicate.
     let answer = client.split_region(split(context, &["m", "d", "m"])).await.unwrap().into_inner();
     assert_eq!(answer.regions.len(), 3, "{answer:?}");
     let late = client.split_region(split(context, &["x"])).await.unwrap().into_inner();

@@ -1,4 +1,5 @@
-//! Stores and their scheduler: who hears of leaders when, and who may be which store.
+//! Tests stores with their scheduler: when the scheduler learns of leaders, and which process may use a store
+//! id.
 
 #![allow(clippy::unwrap_used)]
 
@@ -15,9 +16,9 @@ use server::config::Config;
 use support::ANY_PORT;
 use support::cluster::Cluster;
 
-/// Nothing here takes longer than this, unless it never happens.
+/// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// So long that it does not happen while tests run.
+/// A duration that never elapses during a test.
 const NEVER: Duration = Duration::from_secs(24 * 3600);
 
 /// Waits for `is_so` to become true.
@@ -29,13 +30,13 @@ async fn eventually(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// Nothing is told because it is time.
+/// Turns off periodic heartbeats, so that only events trigger them.
 fn without_intervals(config: &mut Config) {
     config.raftstore.store_heartbeat_ticks = u32::MAX / 1000;
     config.raftstore.region_heartbeat_ticks = u32::MAX / 1000;
 }
 
-/// Stops the scheduler, and starts it again with another idea of when stores are dead.
+/// Restarts the scheduler with a different `store_dead_after`.
 async fn restart_scheduler(cluster: &mut Cluster, stores: usize, store_dead_after: Duration) {
     cluster.stop_scheduler().await;
     cluster.store_dead_after = store_dead_after;
@@ -157,7 +158,7 @@ async fn a_store_that_has_stopped_comes_back_where_it_was_at_once() {
     cluster.stop().await;
 }
 
-/// A scheduler among others.
+/// Starts one of several schedulers that elect a leader through `etcd`.
 async fn candidate(etcd: &Etcd) -> Running {
     let options = scheduler::Options {
         addr: ANY_PORT.to_owned(),
@@ -178,7 +179,7 @@ async fn stores_and_clients_follow_the_scheduler_that_leads() {
     let dir = tempfile::tempdir().unwrap();
     let etcd = Etcd::start(dir.path()).unwrap();
     let mut schedulers = vec![candidate(&etcd).await, candidate(&etcd).await, candidate(&etcd).await];
-    // The third one is found by what the others say.
+    // The third scheduler is discovered through the other two.
     let addresses = format!("{},{}", schedulers[0].addr, schedulers[1].addr);
     let mut config = Config::default();
     config.server.addr = ANY_PORT.to_owned();

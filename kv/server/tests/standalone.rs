@@ -1,4 +1,4 @@
-//! One store without Raft over real gRPC: what clients may send, and what they are told when it makes no sense.
+//! Tests a standalone store over real gRPC: valid requests, and the errors for invalid ones.
 
 #![allow(clippy::unwrap_used)]
 
@@ -135,7 +135,7 @@ async fn too_long_requests_are_refused_before_they_are_read() {
     running.stop().await.unwrap();
 }
 
-/// A storage that never answers, as one whose region has lost its quorum.
+/// A storage that never responds, like a region that has lost its quorum.
 #[derive(Default)]
 struct Silent(Mutex<Vec<Callback<Box<dyn Reader>>>>);
 
@@ -144,7 +144,7 @@ impl Storage for Silent {
         self.0.lock().unwrap().push(callback);
     }
 
-    // A callback that is dropped is an answer, too.
+    // Dropping the callback also completes the request.
     fn async_write(&self, _: &Context, _: u64, _: Vec<Modify>, _: Callback<()>) {}
 
     fn writable_range(&self, _: &Context) -> kv::storage::Result<KeyRange> {
@@ -169,7 +169,7 @@ async fn requests_without_an_answer_are_given_up() {
     let refused = client.raw_put(put("k", "v")).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable);
     assert!(refused.message().contains("unknown"), "{}", refused.message());
-    // The client is less patient than the server.
+    // The client's deadline is shorter than the server's timeout.
     let mut request = Request::new(get("k"));
     request.set_timeout(Duration::from_millis(20));
     let refused = client.raw_get(request).await.unwrap_err();
@@ -186,7 +186,7 @@ async fn garbage_on_the_port_harms_nobody() {
     for preface in [&b""[..], b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"] {
         let mut socket = tokio::net::TcpStream::connect(running.addr).await.unwrap();
         socket.write_all(preface).await.unwrap();
-        // The server may hang up while this is on its way.
+        // The server may close the connection during this write.
         drop(socket.write_all(&garbage).await);
         drop(socket.shutdown().await);
         drop(socket.read_to_end(&mut Vec::new()).await);

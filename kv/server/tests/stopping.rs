@@ -1,6 +1,7 @@
-//! SIGTERM for leaders under load: nobody is left without an answer.
+//! Sends SIGTERM to leaders under load, and checks that every write gets a definite response.
 //!
-//! `STOPS=n` sets the number of stops. Each time the leader is told to stop, and is started again once the others have gone on.
+//! `STOPS=n` sets the number of stops. Each time, the leader is stopped, and restarted after the other stores
+//! have made progress.
 
 #![allow(clippy::unwrap_used)]
 
@@ -15,28 +16,29 @@ use scheduler_server::server as scheduler;
 use support::ANY_PORT;
 use tools::local::LocalCluster;
 
-/// Clients that write all the time.
+/// The number of clients that write continuously.
 const WRITERS: u64 = 16;
-/// Writes that must be answered between two stops.
+/// The number of writes that must be acknowledged between two stops.
 const PROGRESS: u64 = 200;
-/// Nothing here takes longer than this, unless it never happens.
+/// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct Shared {
     done: AtomicBool,
     written: AtomicU64,
-    /// When the last write was answered, and the longest wait for one, in microseconds of the test.
+    /// The time of the last acknowledgement and the longest gap between two, in microseconds since the test
+    /// began.
     last: AtomicU64,
     longest: AtomicU64,
 }
 
-/// Writes to keys of its own until it is told to stop. Returns how often.
+/// Writes to this client's own keys until the test ends. Returns the number of writes.
 async fn write(id: u64, scheduler: String, shared: Arc<Shared>, began: Instant) -> u64 {
     let mut client = client(&scheduler).await;
     let mut number = 0;
     while !shared.done.load(Ordering::SeqCst) {
-        // Any outcome but *done* ends the test: a leader that stops leaves nobody in doubt.
+        // Any error fails the test, because a graceful shutdown must leave no outcome unknown.
         client.put("", format!("w{id:02}").as_bytes(), number.to_string().as_bytes()).await.unwrap();
         number += 1;
         let now = began.elapsed().as_micros() as u64;
@@ -47,7 +49,7 @@ async fn write(id: u64, scheduler: String, shared: Arc<Shared>, began: Instant) 
     number
 }
 
-/// A client that tells what it does not know, and is patient otherwise.
+/// Returns a client that reports unknown outcomes as errors, and retries all other failures.
 async fn client(scheduler: &str) -> Client {
     let options = Options { repeat_unknown: false, timeout: PATIENCE, attempt_timeout: PATIENCE };
     Client::connect(scheduler, options).await.unwrap()
@@ -61,7 +63,7 @@ async fn progress(shared: &Shared) {
     }
 }
 
-/// Place of the leader, as the scheduler knows it.
+/// Returns the index of the leader's store, according to the scheduler.
 async fn leader(client: &mut Client, cluster: &LocalCluster) -> usize {
     let leader = client.pd().region_at(b"").await.unwrap().leader.unwrap();
     let store = client.pd().store(leader.store_id).await.unwrap();

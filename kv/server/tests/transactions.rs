@@ -61,7 +61,7 @@ async fn money_is_neither_made_nor_lost() {
             let (mut draws, mut moved) = (Draws(teller), 0);
             while !stop.load(Ordering::Relaxed) {
                 let (from, to) = (draws.below(BANK.accounts), draws.below(BANK.accounts));
-                // Whether one took effect that failed in the end is nobody's business here: the sum is the same.
+                // A failed transfer may still have committed. Either way, the total is the same.
                 moved += Bank::transfer(&mut client, (from, to), draws.below(50), None).await.unwrap_or(0);
             }
             moved
@@ -93,7 +93,7 @@ async fn check(client: &mut client::Client) {
     assert_eq!(balances.iter().sum::<u64>(), BANK.sum(), "{balances:?}");
 }
 
-/// Longest wait for something that comes by itself.
+/// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -110,7 +110,8 @@ async fn old_versions_go_and_old_transactions_are_told() {
         txn.put("c", "");
         txn.commit().await.unwrap().tidy(&mut client).await;
     }
-    // Its client is gone before the end. Nothing that it has locked may be lost, and the rest has to wait for it.
+    // This transaction's client disappears before it finishes. Garbage collection must wait for its locks to
+    // be resolved, and must not lose the locked data.
     let mut left = Transaction::begin(&mut client).await.unwrap();
     ["a", "b", "c"].into_iter().for_each(|key| left.put(key, "last"));
     left.commit().await.unwrap();

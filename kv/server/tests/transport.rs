@@ -1,4 +1,4 @@
-//! Messages between two stores over real gRPC, with somebody in the place of the raftstore who takes his time.
+//! Tests Raft messages between two stores over real gRPC, with a slow mock in place of the raftstore.
 
 #![allow(clippy::unwrap_used)]
 
@@ -37,7 +37,7 @@ use tokio_stream::wrappers::{TcpListenerStream, UnboundedReceiverStream};
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Code, Status};
 
-/// Nothing here takes longer than this, unless it never happens.
+/// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(30);
 const MIB: usize = 1 << 20;
 
@@ -49,19 +49,19 @@ async fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
     }
 }
 
-/// A region that has no room for messages.
+/// The id of a region whose mailbox is always full.
 const FULL: u64 = 99;
 
-/// In the place of the raftstore. Appends wait at its door until it is opened, and hold up whoever brings them.
+/// A mock raftstore. Delivering an append blocks the caller until the test opens the door.
 #[derive(Default)]
 struct Inbox {
     is_open: Mutex<bool>,
     opened: Condvar,
-    /// Messages by kind.
+    /// The number of received messages of each type.
     came: Mutex<BTreeMap<i32, usize>>,
     /// The sender of the last message.
     last_sender: Mutex<Option<Peer>>,
-    /// Messages for [`FULL`] that were offered.
+    /// The number of messages for [`FULL`] that were rejected.
     refused: AtomicUsize,
     unreachable: AtomicUsize,
     snapshots: Mutex<Vec<SnapshotStatus>>,
@@ -107,7 +107,7 @@ impl RaftInbox for Inbox {
     }
 }
 
-/// Nobody asks for data here.
+/// A placeholder storage, since these tests read and write no data.
 struct NoStorage;
 
 impl Storage for NoStorage {
@@ -120,7 +120,7 @@ impl Storage for NoStorage {
     fn async_write(&self, _: &Context, _: u64, _: Vec<Modify>, _: Callback<()>) {}
 }
 
-/// A store that sends to another one.
+/// A sending store and a receiving store.
 struct Pair {
     _dir: TempDir,
     scheduler: Option<scheduler::Running>,
@@ -140,7 +140,7 @@ struct Pair {
 }
 
 impl Drop for Pair {
-    /// Whoever waits at the door would keep the runtime of a test that has failed.
+    /// Unblocks pending deliveries, which would keep the runtime of a failed test from shutting down.
     fn drop(&mut self) {
         self.receiver.open();
     }
@@ -233,7 +233,7 @@ impl Pair {
         }
     }
 
-    /// A stream as a store of the cluster sends it.
+    /// Wraps `stream` with the metadata that a store of this cluster sends.
     fn stream_of<S>(&self, stream: S) -> tonic::Request<S> {
         let mut request = tonic::Request::new(stream);
         request.metadata_mut().insert("tinykv-cluster-id", self.cluster_id.into());
@@ -281,7 +281,7 @@ async fn entries_that_wait_are_bounded_in_bytes_and_their_loss_is_no_storm() {
         pair.transport.send(pair.message(MessageType::MsgAppend, MIB));
     }
     let (took, taken) = (began.elapsed(), pair.metrics.raft_sent.get());
-    // The queue, and what HTTP/2 and the kernel take in.
+    // The bound covers the queue, and the buffers of HTTP/2 and the kernel.
     assert!(taken < 64, "{taken} MiB wait");
     assert_eq!(pair.metrics.raft_dropped.get(), 1001 - taken);
     let told = pair.sender.unreachable.load(Ordering::SeqCst) as u128;
@@ -306,7 +306,7 @@ async fn a_receiver_that_is_busy_says_so_before_the_file_comes() {
     let pair = Pair::start(|_| {}).await;
     let mut client = TikvClient::connect(format!("http://{}", pair.addr)).await.unwrap();
     let first = |message| SnapshotChunk { message: Some(message), data: Bytes::new() };
-    // One takes the only place, and stays in the middle.
+    // One snapshot takes the only slot, and stalls in mid-transfer.
     let busy = pair.stream_of(tokio_stream::iter([first(pair.snapshot(7))]).chain(tokio_stream::pending()));
     let mut other = client.clone();
     let holding = tokio::spawn(async move { other.snapshot(busy).await });
@@ -332,7 +332,7 @@ async fn stores_find_each_other_again_while_the_scheduler_is_away() {
     pair.transport.send(pair.message(MessageType::MsgHeartbeat, 0));
     eventually("a heartbeat comes", || pair.receiver.came(MessageType::MsgHeartbeat) == 1).await;
     pair.scheduler.take().unwrap().stop().await.unwrap();
-    // The other store ends the stream for a message that makes no sense, as it would by ending itself.
+    // A malformed message makes the receiver close the stream, as its shutdown would.
     let senseless = RaftMessage { region_epoch: None, ..pair.message(MessageType::MsgHeartbeat, 0) };
     pair.transport.send(senseless);
     eventually("the connection breaks", || pair.metrics.raft_breaks.get() > 0).await;
@@ -343,7 +343,7 @@ async fn stores_find_each_other_again_while_the_scheduler_is_away() {
     .await;
 }
 
-/// The stream is that of all regions.
+/// All regions share the stream, so one full mailbox must not block it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_region_without_room_loses_its_messages_and_holds_up_no_other() {
     let pair = Pair::start(|_| {}).await;

@@ -15,47 +15,47 @@ use crate::direct::Direct;
 use crate::figures::megabytes;
 use crate::logs::{Logs, Saved};
 
-/// Stores of a cluster.
+/// The number of stores in a cluster.
 pub const STORES: usize = 3;
-/// Most scenarios are about what one region can bear.
+/// A configuration that turns off splits, since most scenarios test the limits of one region.
 const ONE_REGION: &str = "[raftstore]\nregion_bytes_max = 0\n";
-/// Longest wait for a leader, and for a store that catches up while nothing else happens.
+/// The timeout for electing a leader, and for a store to catch up in an idle cluster.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Time between two looks.
+/// The polling interval.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// What all scenarios are given.
+/// The settings and services that every scenario receives.
 pub struct Bench {
-    /// The servers.
+    /// The server programs.
     pub programs: Programs,
-    /// Where directories of clusters are made.
+    /// The parent of the clusters' directories.
     pub data: PathBuf,
-    /// Data and times are so many times as large as they should be.
+    /// The factor by which data sizes and durations are scaled. The full size is 1.
     pub scale: f64,
-    /// What is going on.
+    /// The progress display.
     pub progress: Progress,
-    /// Of the servers of this scenario.
+    /// Collects the server logs of the current scenario.
     pub logs: Logs,
 }
 
 impl Bench {
-    /// A number of keys at this scale.
+    /// Scales the count `whole`, to at least 1.
     pub fn count(&self, whole: u64) -> u64 {
         ((whole as f64 * self.scale) as u64).max(1)
     }
 
-    /// A time at this scale, but never below `least`.
+    /// Scales the duration `whole`, to at least `least`.
     pub fn time(&self, whole: Duration, least: Duration) -> Duration {
         whole.mul_f64(self.scale).max(least)
     }
 
-    /// An empty directory.
+    /// Creates an empty temporary directory.
     pub fn directory(&self) -> Result<TempDir> {
         let made = tempfile::Builder::new().prefix("limits-").tempdir_in(&self.data);
         made.with_context(|| format!("no directory can be made in {}", self.data.display()))
     }
 
-    /// A new cluster with default settings.
+    /// Starts a new cluster with default settings and one region.
     pub fn cluster(&self) -> Result<Cluster> {
         let directory = self.directory()?;
         let cluster = Cluster::start(self, self.programs.clone(), directory.path())?;
@@ -63,23 +63,23 @@ impl Bench {
     }
 }
 
-/// A running cluster. Dropping it kills its processes, and removes their data if that is its own.
+/// A running cluster. Dropping it kills its processes, and deletes their directory if the cluster created it.
 pub struct Cluster {
     processes: LocalCluster,
-    /// What is going on.
+    /// The progress display.
     pub progress: Progress,
-    // After the processes, and before their data.
+    // Dropped after the processes, and before their directory.
     _logs: Saved,
     _directory: Option<TempDir>,
 }
 
 impl Cluster {
-    /// Starts a cluster of `programs` in `directory`, with one region that stays one however large it is.
+    /// Starts a cluster of `programs` in `directory`, with one region that never splits.
     pub fn start(bench: &Bench, programs: Programs, directory: &Path) -> Result<Cluster> {
         Cluster::start_with(bench, programs, directory, ONE_REGION)
     }
 
-    /// The same, with this configuration file.
+    /// Starts a cluster of `programs` in `directory`, with `config` as the stores' configuration file.
     pub fn start_with(bench: &Bench, programs: Programs, directory: &Path, config: &str) -> Result<Cluster> {
         let file = directory.join("store.toml");
         std::fs::write(&file, config).with_context(|| format!("cannot write {}", file.display()))?;
@@ -101,7 +101,7 @@ impl Cluster {
         self.processes.scheduler.to_string()
     }
 
-    /// Process of the store at `place`.
+    /// Returns the process id of the store at `place`.
     pub fn pid(&self, place: usize) -> Result<u32> {
         self.store(place).pid().with_context(|| format!("store {} does not run", place + 1))
     }
@@ -111,12 +111,13 @@ impl Cluster {
         &self.store(place).path
     }
 
-    /// SIGKILL.
+    /// Kills the store at `place` with SIGKILL.
     pub fn kill(&mut self, place: usize) -> Result<()> {
         self.processes.kill_store(place)
     }
 
-    /// SIGTERM. Returns whether it ended as one should, and how long that took.
+    /// Stops the store at `place` with SIGTERM. Returns whether it exited successfully, and how long that
+    /// took.
     pub fn stop(&mut self, place: usize) -> Result<(bool, Duration)> {
         let asked = Instant::now();
         let status = self.processes.stop_store(place)?;
@@ -128,7 +129,7 @@ impl Cluster {
         self.processes.start_store(place)
     }
 
-    /// Stores that have ended by themselves, in words; empty if none has.
+    /// Describes the stores that have exited by themselves. Returns an empty string if none has.
     pub fn ended(&mut self) -> Result<String> {
         let mut ended = Vec::new();
         for place in 0..STORES {
@@ -144,12 +145,13 @@ impl Cluster {
         Ok(Client::connect(&self.scheduler(), options).await?)
     }
 
-    /// Place of the leader. The stores' own pages are asked: the scheduler hears of a new leader later.
+    /// Returns the index of the leader's store. Queries the stores' metrics, because the scheduler's view
+    /// lags.
     pub async fn leader(&self) -> Result<usize> {
         let began = Instant::now();
         while began.elapsed() < PATIENCE {
             let leads = |place: &usize| self.store(*place).figure("tinykv_leaders").is_ok_and(|n| n == 1);
-            // One that was deposed and does not know yet has a lower term.
+            // A deposed leader that has not noticed yet has a lower term.
             let leader = (0..STORES).filter(leads).max_by_key(|place| self.term(*place).unwrap_or(0));
             if let Some(leader) = leader {
                 return Ok(leader);
@@ -159,7 +161,7 @@ impl Cluster {
         bail!("no leader within {PATIENCE:?}")
     }
 
-    /// Raft's term at a store.
+    /// Returns the Raft term of the store at `place`.
     pub fn term(&self, place: usize) -> Result<u64> {
         self.store(place).figure("tinykv_raft_term")
     }
@@ -175,7 +177,8 @@ impl Cluster {
         self.direct(self.leader().await?).await
     }
 
-    /// Waits until all stores have applied what the leader has applied by now. Nothing else may keep them busy.
+    /// Waits until all stores have reached the leader's current applied index. The cluster must be otherwise
+    /// idle.
     pub async fn level(&self) -> Result<()> {
         self.progress.step("waiting until all stores are level");
         let goal = self.store(self.leader().await?).applied()?;
@@ -190,19 +193,19 @@ impl Cluster {
         Ok(())
     }
 
-    /// Watches the memory of all stores.
+    /// Starts measuring the memory growth of all stores.
     pub fn growth(&self) -> Result<Vec<Growth>> {
         (0..STORES).map(|place| Growth::begin(self.pid(place)?)).collect()
     }
 }
 
-/// The store that grew most, in MB.
+/// Returns the largest memory growth of any store, in MB.
 pub fn most_grown(growth: &[Growth]) -> Result<f64> {
     let bytes = growth.iter().map(Growth::bytes).collect::<Result<Vec<_>>>()?;
     Ok(megabytes(bytes.into_iter().max().unwrap_or(0)))
 }
 
-/// Waits, and says how long.
+/// Sleeps for `time`, and shows that in the progress display.
 pub async fn pause(progress: &Progress, why: &str, time: Duration) {
     progress.step(format!("{why}, {} s", time.as_secs_f64().round()));
     tokio::time::sleep(time).await;

@@ -1,4 +1,4 @@
-//! Requests to one store, sent once: what it answers is what is measured.
+//! Sends requests directly to one store, without retries, so that the store's own responses are measured.
 
 use std::time::Duration;
 
@@ -12,24 +12,24 @@ use tonic::{Request, Status};
 
 /// Longest wait for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longest answer: what is measured is the store's limit, not ours.
+/// The maximum response size. It is large, so that the store's limit is measured and not the client's.
 const ANSWER_BYTES_MAX: usize = 2 << 30;
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// Without effect: another leader, or a store that takes nothing now.
+    /// A region error, such as a different leader or an overloaded store. The request had no effect.
     #[error("{}: {}", kind(.0), .0.message)]
     Region(Box<errorpb::Error>),
-    /// The request itself is refused.
+    /// The store rejected the request itself.
     #[error("refused: {0}")]
     Refused(String),
-    /// A status of gRPC: no answer in time, a broken connection, an answer that is too long.
+    /// A gRPC error: a timeout, a broken connection, or a response that is too large.
     #[error("{:?}: {}", .0.code(), .0.message())]
     Status(#[from] Status),
 }
 
-/// Its name in the protocol, for those that matter here.
+/// Returns the protocol's name for the region errors that these scenarios distinguish.
 fn kind(error: &errorpb::Error) -> &'static str {
     match error {
         errorpb::Error { disk_full: Some(_), .. } => "DiskFull",
@@ -40,13 +40,13 @@ fn kind(error: &errorpb::Error) -> &'static str {
 }
 
 impl Failure {
-    /// Whether the store says that it takes nothing now.
+    /// Returns whether the store reported a full disk or overload.
     pub fn is_full_or_busy(&self) -> bool {
         matches!(self, Failure::Region(error) if error.disk_full.is_some() || error.server_is_busy.is_some())
     }
 }
 
-/// A connection to one store, and what requests to its peer must say. Cheap to clone.
+/// A connection to one store, and the request context of its peer. Cheap to clone.
 #[derive(Clone)]
 pub struct Direct {
     tikv: TikvClient<Channel>,
@@ -68,17 +68,17 @@ impl Direct {
         Ok(Direct { tikv, context })
     }
 
-    /// The client below, for what has no method here.
+    /// Returns the underlying gRPC client, for RPCs that have no method here.
     pub fn tikv(&mut self) -> &mut TikvClient<Channel> {
         &mut self.tikv
     }
 
-    /// What a request must say.
+    /// Returns the context that a request to this peer must carry.
     pub fn context(&self) -> Option<Context> {
         Some(self.context)
     }
 
-    /// Sets `key`, and waits at most so long for the answer.
+    /// Sets `key`, and waits at most `patience` for the response.
     pub async fn put(&mut self, key: Bytes, value: Bytes, patience: Duration) -> Result<(), Failure> {
         let request = RawPutRequest { context: self.context(), key, value, ..Default::default() };
         let answer = self.tikv.raw_put(within(request, patience)).await?.into_inner();
@@ -100,7 +100,7 @@ impl Direct {
         verdict(answer.region_error, answer.error)
     }
 
-    /// Many keys at once.
+    /// Reads many keys in one request.
     pub async fn batch_get(&mut self, keys: Vec<Bytes>, patience: Duration) -> Result<Vec<KvPair>, Failure> {
         let request = RawBatchGetRequest { context: self.context(), keys, ..Default::default() };
         let answer = self.tikv.raw_batch_get(within(request, patience)).await?.into_inner();
@@ -108,7 +108,7 @@ impl Direct {
         Ok(answer.pairs)
     }
 
-    /// Pairs as `request` asks for them.
+    /// Returns the pairs of the scan `request`.
     pub async fn scan(
         &mut self,
         request: RawScanRequest,

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-/// Under this stays the share `q` of all values: the nearest rank. Zero if there are none.
+/// Returns the quantile `q` of `values` by the nearest-rank method, or zero if there are none.
 pub fn quantile(mut values: Vec<Duration>, q: f64) -> Duration {
     values.sort_unstable();
     let rank = (values.len() as f64 * q).ceil() as usize;
     values.get(rank.saturating_sub(1)).copied().unwrap_or_default()
 }
 
-/// Longest time between `from` and `to` in which none of `times` lies.
+/// Returns the longest interval between `from` and `to` that contains none of `times`.
 pub fn longest_gap(times: &[Duration], from: Duration, to: Duration) -> Duration {
     let mut inside: Vec<Duration> = times.iter().copied().filter(|time| (from..to).contains(time)).collect();
     inside.sort_unstable();
@@ -19,12 +19,12 @@ pub fn longest_gap(times: &[Duration], from: Duration, to: Duration) -> Duration
     gaps.max().unwrap_or_default()
 }
 
-/// Bytes in millions.
+/// Converts bytes to MB (millions of bytes).
 pub fn megabytes(bytes: u64) -> f64 {
     bytes as f64 / 1e6
 }
 
-/// Milliseconds, with their fraction.
+/// Converts a duration to fractional milliseconds.
 pub fn milliseconds(time: Duration) -> f64 {
     time.as_secs_f64() * 1000.0
 }

@@ -1,4 +1,4 @@
-//! Keys and values, and many of them at once.
+//! Generates keys and values, and loads and counts them in bulk.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,20 +14,21 @@ use crate::bench::Cluster;
 use crate::direct::{Direct, Failure};
 use crate::figures::megabytes;
 
-/// Bytes of values in one request of the filling.
+/// The value bytes per request while loading data.
 const BATCH_BYTES: u64 = 1 << 20;
-/// Requests of the filling under way. More would try the limits of the store before they are to be tried.
+/// The number of concurrent requests while loading. More would hit the store's limits before the scenario
+/// does.
 const FILLERS: u64 = 4;
-/// Longest wait for an answer while filling.
+/// The timeout of one request while loading.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// A store that takes nothing for so long while it is filled is not waited for any longer.
+/// How long loading retries a store that rejects all writes.
 const GIVE_UP: Duration = Duration::from_secs(120);
 /// Pause after a request that failed.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Keys that one scan asks for while keys are counted.
+/// The number of keys per scan while counting keys.
 const COUNTED_AT_ONCE: u32 = 10_000;
 
-/// The key of this number below `prefix`.
+/// Returns the key with this `number` under `prefix`.
 pub fn key(prefix: &str, number: u64) -> Bytes {
     format!("{prefix}{number:09}").into()
 }
@@ -37,7 +38,7 @@ pub fn end(prefix: &str) -> Bytes {
     prefix.replace('/', "0").into()
 }
 
-/// Different for each seed, and nothing that compresses.
+/// Returns an incompressible value of `bytes` bytes, which is different for each seed.
 pub fn value(seed: u64, bytes: usize) -> Bytes {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut value = Vec::with_capacity(bytes + 8);
@@ -58,7 +59,7 @@ pub async fn fill(cluster: &Cluster, prefix: &'static str, count: u64, bytes: us
     fill_through(&direct, &cluster.progress, prefix, count, bytes).await
 }
 
-/// The same, over a connection to the leader that is there already.
+/// Writes keys like `fill`, over an existing connection to the leader.
 pub async fn fill_through(
     direct: &Direct,
     progress: &Progress,
@@ -92,7 +93,7 @@ pub async fn fill_through(
     Ok(())
 }
 
-/// Repeats what fails. That it may take effect twice does no harm; that the leader changes is not expected.
+/// Writes `pairs`, retrying failures. The write is idempotent. A change of leader is not handled.
 async fn put_patiently(direct: &mut Direct, pairs: Vec<KvPair>) -> Result<()> {
     let began = Instant::now();
     loop {
@@ -124,7 +125,7 @@ fn keys_only(start_key: Bytes, prefix: &str, limit: u32) -> RawScanRequest {
     RawScanRequest { start_key, end_key: end(prefix), limit, key_only: true, ..Default::default() }
 }
 
-/// The next possible key.
+/// Returns the smallest key after `key`.
 pub fn after(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }

@@ -1,4 +1,5 @@
-//! What the servers of a scenario had to say: kept if a row of it does not hold, as their directories go.
+//! Saves the server logs of a scenario if one of its checks fails, since the clusters' directories are
+//! deleted.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,28 +7,28 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use tempfile::TempDir;
 
-/// Where the logs of one scenario are collected. Dropped, it is gone.
+/// A temporary directory that collects the logs of one scenario. Dropping it deletes them.
 pub struct Logs(TempDir);
 
-/// Copies the logs of a cluster when it is dropped, which has to be after the cluster's processes, and before its directory.
+/// Copies a cluster's logs when dropped. Drop it after the cluster's processes and before their directory.
 pub struct Saved {
     from: PathBuf,
     to: PathBuf,
 }
 
 impl Logs {
-    /// An empty place in `data`.
+    /// Creates an empty log directory in `data`.
     pub fn begin(data: &Path, scenario: &str) -> Result<Logs> {
         Ok(Logs(tempfile::Builder::new().prefix(&format!("limits-logs-{scenario}-")).tempdir_in(data)?))
     }
 
-    /// Will collect the logs in `directory`.
+    /// Returns a guard that collects the logs in `directory` when it is dropped.
     pub fn of(&self, directory: &Path) -> Saved {
         let name = directory.file_name().unwrap_or_default();
         Saved { from: directory.to_owned(), to: self.0.path().join(name) }
     }
 
-    /// Keeps them for good. Returns where.
+    /// Keeps the logs permanently, and returns their directory.
     pub fn keep(self) -> PathBuf {
         self.0.keep()
     }

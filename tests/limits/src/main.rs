@@ -1,43 +1,48 @@
-//! What a store promises about memory, disks and outages, shown on processes: a scheduler and three stores on this machine.
+//! Checks a store's guarantees about memory, disk space and outages, on a scheduler and three store
+//! processes.
 //!
-//! `make limits` runs nine scenarios, says every few seconds what it is doing, and ends with a table: *scenario, what must
-//! hold, what was measured, ok?* The exit status is 1 if a row does not hold.
+//! `make limits` runs nine scenarios, and reports its progress every few seconds. It ends with a table that
+//! has a row for each check: scenario, requirement, measurement and result. The exit status is 1 if a check
+//! fails.
 //!
 //! | scenario | what happens |
 //! |---|---|
-//! | `catch-up` | a follower of a region of 2 GB is away for half a minute under steady writes: killed, then stopped and continued |
-//! | `delete-range` | one request deletes two million keys; then again, and the leader is killed meanwhile |
-//! | `scan` | one request asks for a gigabyte, in every way that the protocol has |
-//! | `big-writes` | 48 clients write 7 MB each, again and again |
-//! | `sigterm` | the leader is told to end under 16 writers, eight times |
+//! | `catch-up` | a follower of a 2 GB region is down for 30 s under steady writes: first killed, then paused |
+//! | `delete-range` | one request deletes two million keys; a second deletion has its leader killed |
+//! | `scan` | one request asks for a gigabyte, in every way that the protocol allows |
+//! | `big-writes` | 48 clients repeatedly write 7 MB each |
+//! | `sigterm` | the leader gets SIGTERM under 16 writers, eight times |
 //! | `full-disk` | the disks of both followers fill up |
-//! | `idle-connections` | more clients than the process may have descriptors, and all of them idle |
-//! | `absent-client` | clients vanish without a word amid what they were doing |
-//! | `regions` | one region becomes ten thousand, at work and idle |
+//! | `idle-connections` | more idle clients connect than the process has file descriptors |
+//! | `absent-client` | clients vanish in mid-request without closing their connections |
+//! | `regions` | one region is split into ten thousand; measured under load and idle |
 //! | `backup` | only with `ONLY=backup`: `tinykv-ctl` backs up 1 GB and restores it into a new cluster |
 //!
 //! # How it measures
 //!
-//! Everything is seen from outside. Memory is the kernel's: the mark of the highest resident size (`VmHWM`) is taken back when a
-//! scenario begins its critical part, so that no peak is missed between two samples. The size of a directory is what it
-//! occupies, without the holes of its files. Roles, terms and log positions come from `/metrics` of the stores. Clients that probe
-//! send by the clock and count from the moment a request was due: a store that stops for a second spoils all requests
-//! of that second, not one.
+//! Everything is measured from outside the servers.
 //!
-//! The limits are those of a machine with two cores and a solid-state disk, nearly quiet, and of the whole size. `--scale`
-//! makes data and times smaller and leaves the limits as they are: good for a first look, and no proof.
+//! - Memory is the kernel's peak resident size (`VmHWM`). It is reset when the critical part of a scenario
+//!   begins, so no peak is missed between samples.
+//! - The size of a directory is its allocated space, without the holes of sparse files.
+//! - Roles, terms and log positions come from the stores' `/metrics`.
+//! - Probing clients send at a fixed rate, and measure latency from the time at which a request was due. A
+//!   stall of one second therefore affects all requests of that second, not just one.
 //!
-//! | file | what |
+//! The limits assume the full size, and a mostly idle machine with two cores and an SSD. `--scale` shrinks
+//! data and durations but not the limits, so a scaled run is only a smoke test.
+//!
+//! | file | purpose |
 //! |---|---|
-//! | `scenario/*.rs` | one scenario each, with its figures at the top |
-//! | `bench.rs` | a cluster for one scenario, its figures and its processes |
-//! | `direct.rs` | requests to one store, whose answers are not repeated |
-//! | `load.rs` | keys and values, and many of them at once |
-//! | `paced.rs` | clients that send by the clock |
-//! | `writers.rs` | clients that write as fast as they are answered, and keep account of every outcome |
-//! | `logs.rs` | the servers' own words, kept if a row does not hold |
+//! | `scenario/*.rs` | one scenario each, with its parameters and limits at the top |
+//! | `bench.rs` | the cluster of one scenario: its processes and their metrics |
+//! | `direct.rs` | requests to one store, without retries |
+//! | `load.rs` | generates and loads keys and values |
+//! | `paced.rs` | open-loop clients, which send at a fixed rate |
+//! | `writers.rs` | closed-loop writers, which record every outcome |
+//! | `logs.rs` | saves the server logs if a check fails |
 //! | `figures.rs` | quantiles and gaps |
-//! | `table.rs` | rows, and how they are printed |
+//! | `table.rs` | the table of results |
 
 mod bench;
 mod direct;
@@ -63,20 +68,20 @@ use logs::Logs;
 use scenario::Scenario;
 use table::Rows;
 
-/// The clients share processors with the servers, and are to take as little of them as they can.
+/// A fast allocator, because the clients share the CPUs with the servers and should use little of them.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// What a store promises about memory, disks and outages, shown on processes.
+/// Checks a store's guarantees about memory, disk space and outages, on real processes.
 #[derive(Parser)]
 struct Flags {
     /// Run only these scenarios
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Scenario>,
-    /// Make data and times so many times as large; the limits stay
+    /// Scale data sizes and durations by this factor; the limits stay the same
     #[arg(long, default_value_t = 1.0)]
     scale: f64,
-    /// Where the data goes: a directory with 20 GB of room; the temporary directory unless given
+    /// Directory for the data, with 20 GB of free space; by default the temporary directory
     #[arg(long)]
     data: Option<PathBuf>,
 }
@@ -84,7 +89,7 @@ struct Flags {
 #[tokio::main]
 async fn main() -> ExitCode {
     let flags = cli::parse::<Flags>();
-    // Whoever stops this program, stops its cluster: that must not outlive it, and neither may a disk stay mounted.
+    // A signal must also stop the cluster and unmount its disks.
     let outcome = tokio::select! {
         outcome = run(flags) => outcome,
         error = stopped() => Err(error),
@@ -99,7 +104,7 @@ async fn main() -> ExitCode {
     }
 }
 
-/// Returns when somebody wants this program to end.
+/// Waits for a signal that stops this program.
 async fn stopped() -> anyhow::Error {
     let Ok(mut terminate) = signal(SignalKind::terminate()) else { return std::future::pending().await };
     tokio::select! {
@@ -108,7 +113,7 @@ async fn stopped() -> anyhow::Error {
     }
 }
 
-/// Runs what was asked for. Returns whether all rows hold.
+/// Runs the selected scenarios. Returns whether all checks passed.
 async fn run(flags: Flags) -> Result<bool> {
     ensure!(flags.scale > 0.0 && flags.scale <= 1.0, "--scale is above 0, and at most 1");
     let data = flags.data.unwrap_or_else(std::env::temp_dir);

@@ -1,5 +1,5 @@
-//! Clients that send by the clock. A request counts from the moment it was due, so that a store that stops for a second
-//! spoils all requests of that second, as it does in life, and not only the one that was under way.
+//! Open-loop clients, which send at a fixed rate. Latency counts from the time at which a request was due, so
+//! a stall of one second affects all requests of that second, not only the one in flight.
 
 use std::sync::Arc;
 use std::sync::Mutex;
@@ -14,31 +14,31 @@ use crate::bench::Cluster;
 use crate::figures::{milliseconds, quantile};
 use crate::load::{key, value};
 
-/// What such clients do.
+/// The workload of a group of open-loop clients.
 #[derive(Clone, Copy)]
 pub struct Pace {
-    /// How many of them there are.
+    /// The number of clients.
     pub clients: u64,
-    /// Each sends so often.
+    /// The interval between one client's requests.
     pub every: Duration,
-    /// Write, or read.
+    /// Whether the clients write instead of read.
     pub is_put: bool,
-    /// Where their keys are.
+    /// The prefix of the clients' keys.
     pub prefix: &'static str,
-    /// How many keys.
+    /// The number of distinct keys.
     pub keys: u64,
     /// Length of a value.
     pub value_bytes: usize,
 }
 
-/// Small requests that tell how others fare.
+/// Small puts and gets that measure how a scenario affects other clients.
 pub const PROBES: [Pace; 2] = [probe(true), probe(false)];
-/// Where the keys of [`PROBES`] are, …
+/// The key prefix of [`PROBES`].
 pub const PROBE_PREFIX: &str = "probe/";
-/// … and how many.
+/// The number of keys that [`PROBES`] use.
 pub const PROBE_KEYS: u64 = 1000;
 
-/// What was due when the clients were stopped is sent for so long.
+/// How long stopped clients keep sending the requests that were already due.
 const FINISH: Duration = Duration::from_secs(30);
 
 const fn probe(is_put: bool) -> Pace {
@@ -52,16 +52,16 @@ const fn probe(is_put: bool) -> Pace {
     }
 }
 
-/// One request.
+/// The measurement of one request.
 #[derive(Clone, Copy, Debug)]
 pub struct Sample {
-    /// When it was due, counted from the beginning.
+    /// When the request was due, relative to the start of the clients.
     pub due: Duration,
-    /// From then to its answer.
+    /// The time from `due` until the response.
     pub took: Duration,
-    /// Whether it was answered with success.
+    /// Whether the request succeeded.
     pub is_ok: bool,
-    /// Bytes of its value.
+    /// The size of the request's value, in bytes.
     pub bytes: usize,
 }
 
@@ -74,7 +74,7 @@ pub struct Paced {
 }
 
 impl Paced {
-    /// Starts them.
+    /// Starts a group of clients for each of `paces`.
     pub async fn start(cluster: &Cluster, paces: &[Pace]) -> Result<Paced> {
         let mut clients = Vec::new();
         for pace in paces {
@@ -92,12 +92,13 @@ impl Paced {
         Ok(paced)
     }
 
-    /// Time since the beginning.
+    /// Returns the time since the clients started.
     pub fn now(&self) -> Duration {
         self.began.elapsed()
     }
 
-    /// Ends them: what was due by now is still sent for half a minute, and has failed after that. Returns all requests.
+    /// Stops the clients, and returns all samples. Requests that are already due get 30 more seconds, then
+    /// fail.
     pub async fn stop(self) -> Samples {
         self.stop_micros.store(self.now().as_micros() as u64, Ordering::SeqCst);
         self.clients.join_all().await;
@@ -139,26 +140,26 @@ async fn work(
     }
 }
 
-/// Requests of such clients.
+/// The samples of all requests of open-loop clients.
 pub struct Samples(Vec<Sample>);
 
 impl Samples {
-    /// Those that were due in this time.
+    /// Returns the samples whose requests were due between `from` and `to`.
     pub fn between(&self, from: Duration, to: Duration) -> Samples {
         Samples(self.0.iter().copied().filter(|sample| (from..to).contains(&sample.due)).collect())
     }
 
-    /// How many there are.
+    /// Returns the number of requests.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// How many failed.
+    /// Returns the number of failed requests.
     pub fn failed(&self) -> usize {
         self.0.iter().filter(|sample| !sample.is_ok).count()
     }
 
-    /// Under this stay 99 of 100, in milliseconds; failures took as long as they took.
+    /// Returns the 99th percentile of the latency in milliseconds, including failed requests.
     pub fn p99_ms(&self) -> f64 {
         milliseconds(quantile(self.0.iter().map(|sample| sample.took).collect(), 0.99))
     }

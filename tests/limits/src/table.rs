@@ -1,28 +1,28 @@
-//! What must hold, what was measured, and whether that is enough.
+//! The table of results: each requirement, its measurement, and whether it holds.
 
 use std::fmt;
 
-/// One promise, tried once.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// Where it was tried.
+    /// The scenario that made the check.
     pub scenario: &'static str,
-    /// The promise.
+    /// The requirement.
     pub must: String,
-    /// What was seen.
+    /// The measurement.
     pub measured: String,
-    /// What to make of it.
+    /// Whether the requirement holds.
     pub verdict: Verdict,
 }
 
-/// What to make of a measurement.
+/// The outcome of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// As promised.
+    /// The requirement holds.
     Holds,
-    /// Not as promised.
+    /// The requirement is violated.
     Fails,
-    /// It could not be tried on this machine. The reason stands where the measurement would.
+    /// The check cannot run on this machine. The reason is shown in place of the measurement.
     Skipped,
 }
 
@@ -39,29 +39,29 @@ impl Rows {
         self.scenario = scenario;
     }
 
-    /// Something that is true or not.
+    /// Records a check that passes if `holds` is true.
     pub fn check(&mut self, must: impl Into<String>, measured: impl Into<String>, holds: bool) {
         self.push(must.into(), measured.into(), if holds { Verdict::Holds } else { Verdict::Fails });
     }
 
-    /// Something that holds as long as there is nothing to say against it.
+    /// Records a check that passes if `against`, the description of any violations, is empty.
     pub fn nothing(&mut self, must: impl Into<String>, against: &str) {
         self.check(must, if against.is_empty() { "so it is" } else { against }, against.is_empty());
     }
 
-    /// A figure that has an upper limit, in `unit`.
+    /// Records a check that `measured` is at most `limit`, both in `unit`.
     pub fn at_most(&mut self, what: &str, limit: f64, measured: f64, unit: &str) {
         let must = format!("{what}: at most {} {unit}", figure(limit));
         self.check(must, format!("{} {unit}", figure(measured)), measured <= limit);
     }
 
-    /// A figure that has a lower limit, in `unit`.
+    /// Records a check that `measured` is at least `limit`, both in `unit`.
     pub fn at_least(&mut self, what: &str, limit: f64, measured: f64, unit: &str) {
         let must = format!("{what}: at least {} {unit}", figure(limit));
         self.check(must, format!("{} {unit}", figure(measured)), measured >= limit);
     }
 
-    /// Something that cannot be tried here.
+    /// Records a check that cannot run on this machine.
     pub fn skip(&mut self, must: impl Into<String>, reason: impl Into<String>) {
         self.push(must.into(), reason.into(), Verdict::Skipped);
     }
@@ -83,7 +83,7 @@ impl Rows {
     }
 }
 
-/// Whole numbers are enough from ten on; below that, two digits behind the point.
+/// Formats a value as a whole number from ten upwards, and with two decimals below ten.
 fn figure(value: f64) -> String {
     if value.fract() == 0.0 || value >= 10.0 { format!("{value:.0}") } else { format!("{value:.2}") }
 }
@@ -98,7 +98,7 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// The table. What was measured may be an error message of many lines: its first one is shown.
+/// Formats the table. Of a measurement with several lines, such as an error, only the first is shown.
 impl fmt::Display for Rows {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let head = ["scenario", "what must hold", "measured", "ok?"].map(str::to_owned);

@@ -1,5 +1,4 @@
-//! Clients that write as fast as they are answered, and keep account of every outcome. None repeats a write whose outcome it
-//! does not know.
+//! Closed-loop writers that record every outcome. They never retry a write whose outcome is unknown.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,18 +13,18 @@ use tokio::task::JoinSet;
 use crate::bench::Cluster;
 use crate::load::value;
 
-/// What was written, and what came of it.
+/// The outcomes of all writes.
 #[derive(Clone, Debug, Default)]
 pub struct Account {
     /// When writes were acknowledged, counted from the beginning.
     pub acknowledged: Vec<Duration>,
     /// The last acknowledged key of each writer, and the seed of its value.
     pub last: BTreeMap<usize, (Bytes, u64)>,
-    /// Writes of which nobody knows whether they took effect, with the reason.
+    /// The errors of writes whose outcome is unknown.
     pub unknown: Vec<String>,
-    /// Writes that were refused, without effect, with the reason.
+    /// The errors of writes that were rejected and had no effect.
     pub refused: Vec<String>,
-    /// Writes that every attempt failed, without effect, with the reason of the last one.
+    /// The last errors of writes that failed on every attempt and had no effect.
     pub failed: Vec<String>,
 }
 
@@ -54,7 +53,7 @@ impl Writers {
         Ok(running)
     }
 
-    /// Time since the beginning.
+    /// Returns the time since the writers started.
     pub fn now(&self) -> Duration {
         self.began.elapsed()
     }
@@ -65,7 +64,7 @@ impl Writers {
         (account.acknowledged.len(), account.unknown.len() + account.refused.len() + account.failed.len())
     }
 
-    /// Ends them, when their last writes have their outcome.
+    /// Stops the writers after their current writes, and returns all outcomes.
     pub async fn stop(self) -> Account {
         self.stop.store(true, Ordering::SeqCst);
         self.writers.join_all().await;
@@ -105,7 +104,8 @@ fn seed(number: usize, turn: u64) -> u64 {
 }
 
 impl Account {
-    /// Writers whose last acknowledged write cannot be read any more, in words; empty if all can.
+    /// Describes the writers whose last acknowledged write cannot be read. Returns an empty string if there
+    /// are none.
     pub async fn lost(&self, client: &mut Client, bytes: usize) -> Result<String> {
         let mut lost = Vec::new();
         for (number, (key, seed)) in &self.last {
@@ -117,7 +117,7 @@ impl Account {
     }
 }
 
-/// The most frequent of `reasons`, and how often it was given. Figures in them are taken for the same.
+/// Returns the most frequent of `reasons`, and its count. Reasons that differ only in numbers count as equal.
 pub fn most_frequent(reasons: &[String]) -> Option<(String, usize)> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for reason in reasons {

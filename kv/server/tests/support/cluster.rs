@@ -16,21 +16,21 @@ pub struct Cluster {
     dir: TempDir,
     scheduler: Option<scheduler::Running>,
     scheduler_addr: String,
-    /// What the scheduler is started with. No time at all: stores that come back get other ports.
+    /// The scheduler's `store_dead_after`. It is zero by default, because restarted stores get new ports.
     pub store_dead_after: Duration,
-    /// How eagerly regions are moved; not at all at first.
+    /// The scheduler's placement options. By default, it moves no regions.
     pub placement: scheduler::placement::Options,
-    /// By place, from 0; `None` while stopped.
+    /// The stores by index (`place`), each `None` while stopped.
     pub stores: Vec<Option<Running>>,
 }
 
 impl Cluster {
-    /// A cluster of `count` stores that serves.
+    /// Starts a cluster of `count` stores, and returns when it serves.
     pub async fn start(count: usize) -> Cluster {
         Cluster::start_with(count, |_| {}).await
     }
 
-    /// The same with other options.
+    /// Starts a cluster of `count` stores, and applies `change` to each store's configuration.
     pub async fn start_with(count: usize, change: impl Fn(&mut Config)) -> Cluster {
         let dir = tempfile::tempdir().unwrap();
         let scheduler_addr = ANY_PORT.to_owned();
@@ -55,7 +55,7 @@ impl Cluster {
         cluster
     }
 
-    /// Configuration of the store at `place`: quick elections, since nothing else runs.
+    /// Returns the configuration of the store at `place`, with short election timeouts.
     pub fn config(&self, place: usize) -> Config {
         let mut config = Config::default();
         config.server.addr = ANY_PORT.to_owned();
@@ -100,7 +100,7 @@ impl Cluster {
         self.scheduler_addr.clone()
     }
 
-    /// A client.
+    /// Returns a new client of the cluster.
     pub async fn client(&self) -> Client {
         Client::connect(&self.scheduler_addr(), Options::default()).await.unwrap()
     }
@@ -110,7 +110,7 @@ impl Cluster {
         self.stores[place].take().unwrap().stop().await.unwrap();
     }
 
-    /// Starts it again.
+    /// Restarts the stopped store at `place`.
     pub async fn start_store(&mut self, place: usize) {
         self.stores[place] = Some(server::server::start(self.config(place)).await.unwrap());
     }

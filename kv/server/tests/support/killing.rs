@@ -1,12 +1,12 @@
-//! A cluster whose stores are killed with SIGKILL one after the other, while others work, and while somebody splits regions, has others lead
-//! them, and moves them.
+//! A cluster whose stores are killed with SIGKILL one at a time, while clients run and a background task
+//! splits regions, transfers their leadership and moves them.
 //!
-//! | variable | what |
+//! | variable | meaning |
 //! |---|---|
-//! | `KILLS` | kills; every other time the leader of the first region |
-//! | `CHANGES` | how many splits, and how many changes of members, there must have been |
-//! | `RESTART_MS` | a store that is started again must serve within this |
-//! | `REPAIR_MS` | if it never is, all regions must have all their replicas within this |
+//! | `KILLS` | the number of kills; every second one hits the leader of the first region |
+//! | `CHANGES` | the minimum number of splits, and of membership changes |
+//! | `RESTART_MS` | the time within which a restarted store must serve |
+//! | `REPAIR_MS` | the time within which all regions must regain their replicas after a permanent loss |
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,29 +23,29 @@ use tools::regions::Regions;
 
 use super::{ANY_PORT, Draws};
 
-/// A region has three of them.
+/// The number of stores. Each region has replicas on three of them.
 const STORES: usize = 5;
-/// Most regions, so that each is split and moved more than once.
+/// The maximum number of regions. It is small, so that each region is split and moved more than once.
 const REGIONS_MAX: usize = 40;
 /// Clients must make progress within this, or the cluster hangs.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
-/// A store that is started again serves within so many milliseconds; generous, for machines that have more to do.
+/// The default time for a restarted store to serve, in milliseconds. It is generous, for loaded machines.
 const RESTART_MS: u64 = 30_000;
 
-/// What clients and killer share.
+/// The state that the clients share with the task that kills stores.
 #[derive(Default)]
 pub struct Shared {
-    /// Everybody is to stop.
+    /// Set when all clients must stop.
     pub done: AtomicBool,
     /// Kills so far.
     pub round: AtomicU64,
-    /// Operations that were answered.
+    /// The number of operations that have received a response.
     pub answered: AtomicU64,
 }
 
-/// The cluster, and whoever changes its regions.
+/// A cluster under test, and the task that splits and moves its regions.
 pub struct Fight {
-    /// What it shares with clients.
+    /// The state shared with the clients.
     pub shared: Arc<Shared>,
     dir: TempDir,
     scheduler: scheduler::Running,
@@ -54,9 +54,9 @@ pub struct Fight {
 }
 
 impl Fight {
-    /// Starts it. Regions are split where `cut` says, which is told the round.
+    /// Starts the cluster and the task that changes regions. `cut` returns a split key for the given round.
     pub async fn start(cut: fn(u64, &mut Draws) -> Bytes) -> Fight {
-        // Somebody else moves regions here.
+        // The test moves the regions, so the scheduler must not.
         let placement = scheduler::placement::Options { is_manual: true, ..Default::default() };
         let mut fight = Fight::start_quiet(placement).await;
         let mover = move_regions(fight.scheduler.addr.to_string(), fight.shared.clone(), cut);
@@ -64,7 +64,7 @@ impl Fight {
         fight
     }
 
-    /// Starts it. Nobody changes regions but the scheduler.
+    /// Starts the cluster without that task, so that only the scheduler moves regions.
     pub async fn start_quiet(placement: scheduler::placement::Options) -> Fight {
         let dir = tempfile::tempdir().unwrap();
         let scheduler = start_scheduler(dir.path(), placement).await;
@@ -73,7 +73,7 @@ impl Fight {
         Fight { shared, dir, scheduler, cluster, mover: None }
     }
 
-    /// Kills the store that leads the first region for good. Returns its id.
+    /// Permanently kills the store that leads the first region. Returns its id.
     pub async fn lose_a_store(&mut self) -> u64 {
         let mut client = self.client().await;
         let victim = victim(&mut client, &self.cluster, 0, &mut Draws(7)).await;
@@ -83,12 +83,14 @@ impl Fight {
         stores.into_iter().find(|store| store.address == address).unwrap().id
     }
 
-    /// A client that never repeats a write whose outcome it does not know: a checker would have to know of both.
+    /// Returns a client that never retries a write with an unknown outcome, since the history must show each
+    /// attempt.
     pub async fn client(&self) -> Client {
         client(&self.scheduler.addr.to_string()).await
     }
 
-    /// Kills one store after the other, with so much `progress` of the clients between them, then tells everybody to stop. Returns how often.
+    /// Kills and restarts stores one at a time, waiting for `progress` operations between kills. Then stops
+    /// the clients, and returns the number of kills.
     pub async fn kill(&mut self, progress: u64) -> u64 {
         let (kills, restart_ms) = (variable("KILLS", 3), variable("RESTART_MS", RESTART_MS));
         let mut pd = self.client().await;
@@ -126,12 +128,12 @@ impl Fight {
     }
 }
 
-/// What the environment says, or else `default`.
+/// Returns the value of the environment variable `name`, or `default` if it is not set.
 pub fn variable(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |value| value.parse().unwrap())
 }
 
-/// A scheduler for three stores at least.
+/// Starts a scheduler for a cluster of at least three stores.
 pub async fn start_scheduler(dir: &Path, placement: scheduler::placement::Options) -> scheduler::Running {
     let path = dir.join("scheduler");
     let options = scheduler::Options {
@@ -150,7 +152,7 @@ async fn client(scheduler: &str) -> Client {
     Client::connect(scheduler, options).await.unwrap()
 }
 
-/// Waits until some more operations have been answered: a cluster that hangs fails here.
+/// Waits until `progress` more operations have completed. Panics if the cluster hangs.
 pub async fn wait_for(shared: &Shared, progress: u64) {
     let (goal, began) = (shared.answered.load(Ordering::SeqCst) + progress, Instant::now());
     while shared.answered.load(Ordering::SeqCst) < goal {
@@ -163,7 +165,8 @@ pub async fn wait_for(shared: &Shared, progress: u64) {
     }
 }
 
-/// Every other time the leader, as far as the scheduler knows; any store otherwise.
+/// Chooses the store to kill: every second time the leader according to the scheduler, otherwise a random
+/// one.
 async fn victim(pd: &mut Client, cluster: &LocalCluster, kill: u64, draws: &mut Draws) -> usize {
     let any = draws.below(cluster.stores().len() as u64) as usize;
     if kill % 2 == 1 {
@@ -174,8 +177,8 @@ async fn victim(pd: &mut Client, cluster: &LocalCluster, kill: u64, draws: &mut 
     cluster.place_of(&store.address).unwrap_or(any)
 }
 
-/// Splits and moves regions until everybody is done. Returns how many splits, and how many changes of members, there were. One that
-/// comes to nothing, as its store has just been killed, is no fault.
+/// Splits and moves regions until the test ends. Returns the numbers of splits and of membership changes. A
+/// change may fail because its store was just killed, which is not an error.
 async fn move_regions(
     scheduler: String,
     shared: Arc<Shared>,

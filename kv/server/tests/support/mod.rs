@@ -1,4 +1,4 @@
-//! What the tests of the server share.
+//! Helpers that the server's tests share.
 
 #![allow(dead_code)]
 
@@ -49,18 +49,18 @@ pub fn spawn_store(path: &Path, flags: &[&str]) -> Process {
     Process::spawn(&mut command, &path.with_extension("log")).unwrap()
 }
 
-/// Ways to some storage.
+/// Returns the execution paths of a service on top of `storage`.
 pub fn ways(storage: Arc<dyn Storage>) -> Ways {
     Ways::new(&KvService::new(storage.clone()), storage)
 }
 
-/// For a service whose clients have no streams.
+/// Returns `BatchCommands` settings for a test whose clients do not use that stream.
 pub fn no_streams() -> CommandStreams {
     let (_, stopping) = server::stopping::channel();
     CommandStreams { requests_max: 1, stopping }
 }
 
-/// Status and body of a page.
+/// Fetches `path` over HTTP, and returns the status code and the body.
 pub async fn http(addr: SocketAddr, path: &str) -> (u16, String) {
     let mut socket = tokio::net::TcpStream::connect(addr).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: {addr}\r\nconnection: close\r\n\r\n");
@@ -71,11 +71,11 @@ pub async fn http(addr: SocketAddr, path: &str) -> (u16, String) {
     (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
 }
 
-/// Numbers that look random and are always the same: a linear congruential generator.
+/// A deterministic RNG: a linear congruential generator.
 pub struct Draws(pub u64);
 
 impl Draws {
-    /// A number below `end`.
+    /// Returns a random number below `end`.
     pub fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % end

@@ -11,7 +11,7 @@ use tools::local::LocalCluster;
 
 use super::killing::start_scheduler;
 
-/// Nothing takes longer than this, unless it never happens.
+/// A generous timeout that only a hanging test reaches.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A cluster with one region. Stores are named by their ids, from 1.

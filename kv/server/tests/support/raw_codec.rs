@@ -1,4 +1,4 @@
-//! Bytes instead of messages: what a broken or hostile program might send.
+//! A gRPC codec that sends raw bytes, as a broken or hostile client might.
 
 use bytes::{Buf, BufMut, Bytes};
 use tokio_stream::StreamExt;
@@ -7,7 +7,8 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 
-/// Sends `bytes` as one message of a stream of this cluster to the method at `path`, and returns how that ended.
+/// Sends `bytes` as one message to the streaming method `path`, with this cluster's id. Returns the final
+/// status.
 pub async fn send_bytes(channel: Channel, path: &'static str, bytes: Bytes, cluster_id: u64) -> Status {
     let mut client = tonic::client::Grpc::new(channel);
     client.ready().await.unwrap();
@@ -17,7 +18,7 @@ pub async fn send_bytes(channel: Channel, path: &'static str, bytes: Bytes, clus
     client.client_streaming(stream, path, RawCodec).await.map(|_| ()).unwrap_err()
 }
 
-/// Calls the method at `path`, and sends nothing for ever. Returns how that ended.
+/// Calls the method `path`, and never sends a message. Returns the final status.
 pub async fn stall(channel: Channel, path: &'static str) -> Status {
     let mut client = tonic::client::Grpc::new(channel);
     client.ready().await.unwrap();
@@ -26,7 +27,7 @@ pub async fn stall(channel: Channel, path: &'static str) -> Status {
     client.client_streaming(stream, path, RawCodec).await.map(|_: tonic::Response<Bytes>| ()).unwrap_err()
 }
 
-/// Calls the method at `path` with `bytes` as its message, and never ends the request. Returns how that ended.
+/// Sends `bytes` as a message to the method `path`, and never closes the request. Returns the final status.
 pub async fn never_end(channel: Channel, path: &'static str, bytes: Bytes) -> Status {
     let mut client = tonic::client::Grpc::new(channel).max_encoding_message_size(usize::MAX);
     client.ready().await.unwrap();

@@ -15,7 +15,7 @@ use rustix::process::{Pid, kill_process_group};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// Nothing takes longer than this unless it never happens.
+/// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The ports in the guide's commands. Each stands for a free port.
 const PORTS: [u16; 14] =
@@ -24,7 +24,8 @@ const PORTS: [u16; 14] =
 const CONFIG: &str =
     "[server]\nreserve_bytes = 0\n[raftstore]\nstore_heartbeat_ticks = 5\nregion_heartbeat_ticks = 10\n";
 
-/// Dropping it kills every process, and prints their logs if the test has failed.
+/// A directory with a cluster's processes. Dropping it kills them, and prints their logs if the test has
+/// failed.
 pub struct Site {
     dir: TempDir,
     /// The folder from which programs are started.
@@ -57,7 +58,7 @@ pub fn until<T>(what: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
 }
 
 impl Site {
-    /// An empty directory, and free ports.
+    /// Creates an empty directory, and picks free ports.
     pub fn new() -> Site {
         let free = free_addresses(PORTS.len()).unwrap();
         let addresses = PORTS.into_iter().zip(free.iter().map(ToString::to_string));
@@ -72,7 +73,7 @@ impl Site {
         }
     }
 
-    /// A cluster of stores 1 to `stores`, which is also the number of replicas.
+    /// Starts a cluster of stores 1 to `stores`, which is also the number of replicas.
     pub fn start(stores: u16, scheduler_flags: &str) -> Site {
         let mut site = Site::new();
         site.start_scheduler(&format!("--replicas {stores} {scheduler_flags}"));
@@ -92,12 +93,12 @@ impl Site {
         self.dir.path().join(name)
     }
 
-    /// The address that stands for a port of the guide.
+    /// Returns the address that replaces `port` in the guide's commands.
     pub fn address(&self, port: u16) -> &str {
         &self.addresses[&port]
     }
 
-    /// Lets a port of the guide stand for `address`.
+    /// Sets the address that replaces `port` in the guide's commands.
     pub fn set_address(&mut self, port: u16, address: &str) {
         self.addresses.insert(port, address.to_owned());
     }

@@ -1,8 +1,9 @@
-//! Clients vanish without a word, amid what they were doing.
+//! Clients vanish in mid-request without closing their connections, as after a power loss or a network
+//! failure.
 //!
-//! Nothing arrives any more, and nothing says so: their machine lost its power, or its cable. The connection looks open for
-//! ever, unless the store asks. It must ask, and let go of what they held: descriptors, answers that nobody reads, and
-//! places among the snapshots that may arrive at once. Here they are clients of a runtime that nobody drives any more.
+//! Such a connection looks open forever unless the store pings it. The store must detect the dead clients and
+//! release what they held: file descriptors, unread responses, and slots for incoming snapshots. The scenario
+//! simulates them with a Tokio runtime that is no longer polled.
 
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -25,24 +26,24 @@ use crate::load;
 use crate::paced::{PROBES, Paced};
 use crate::table::Rows;
 
-/// Clients of each kind: idle, and with an answer that they do not read.
+/// The number of clients of each kind: idle ones, and ones with an unread response.
 const CLIENTS: usize = 40;
-/// Snapshots on their way, as many as a store takes at once by default.
+/// The number of stalled snapshot transfers. It equals a store's default limit.
 const SNAPSHOTS: u64 = 16;
-/// What is asked for, and not read.
+/// The number of pairs in each unread response.
 const PAIRS: u64 = 80;
 const VALUE_BYTES: usize = 50_000;
 const PREFIX: &str = "unread/";
 
-/// The limit.
+/// The time within which the store must release the resources, in seconds.
 const LET_GO_SECONDS: f64 = 60.0;
-/// Descriptors that a store may have more than before: files of the engine come and go.
+/// The number of extra descriptors that are tolerated, since the engine opens and closes files.
 const SLACK: usize = 20;
-/// It is not waited for longer than this.
+/// The maximum time to wait for the release.
 const GIVE_UP: Duration = Duration::from_secs(90);
-/// Time between two looks.
+/// The polling interval.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
-/// A snapshot that is not sent away within this was let in.
+/// A snapshot that is not rejected within this time counts as accepted.
 const LET_IN: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -100,7 +101,8 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the store has let go. Returns how long that took for descriptors, and for places among snapshots.
+/// Waits until the store has released the resources. Returns the times for descriptors and for snapshot
+/// slots.
 async fn wait(
     cluster: &Cluster,
     leader: usize,
@@ -128,7 +130,7 @@ async fn wait(
     Ok((freed, let_in))
 }
 
-/// Whom they turn to.
+/// The store that the clients connect to.
 #[derive(Clone)]
 struct Target {
     address: String,
@@ -139,21 +141,21 @@ struct Target {
 
 /// Clients that have vanished. Dropping it closes their connections.
 struct Absent {
-    /// Snapshots that were let in.
+    /// The number of snapshots that the store accepted.
     snapshots: u64,
     // The thread ends when this is dropped, and takes its runtime along.
     _end: mpsc::Sender<()>,
 }
 
 impl Absent {
-    /// Connects them, lets them begin, and never drives them again.
+    /// Connects the clients, starts their requests, and then stops polling them.
     fn start(target: Target) -> Result<Absent> {
         let ((ready, is_ready), (end, is_end)) = (mpsc::channel(), mpsc::channel());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         std::thread::spawn(move || {
             let begun = runtime.block_on(begin(&target));
             drop(ready.send(begun.as_ref().map(|begun| begun.snapshots).map_err(ToString::to_string)));
-            // Until the sender is gone: nothing is ever sent.
+            // Nothing is ever sent, so this blocks until the sender is dropped.
             let _ = is_end.recv();
             drop(begun);
         });
@@ -163,7 +165,7 @@ impl Absent {
     }
 }
 
-/// What must be kept, so that the connections stay open.
+/// The values that must stay alive to keep the connections open.
 struct Begun {
     snapshots: u64,
     _clients: Vec<Direct>,
@@ -181,7 +183,7 @@ async fn begin(target: &Target) -> Result<Begun> {
         direct.get(Bytes::from_static(b"any"), PATIENCE).await?;
         clients.push(direct);
     }
-    // Half of them ask for four megabytes. The requests leave, and then nobody is there to read the answers.
+    // Half of the clients request four megabytes, and never read the response.
     for direct in clients.iter().rev().take(CLIENTS) {
         let (mut direct, request) = (direct.clone(), unread());
         tokio::spawn(async move { direct.scan(request, PATIENCE).await });
@@ -197,18 +199,18 @@ fn unread() -> RawScanRequest {
     RawScanRequest { start_key, end_key, limit: PAIRS as u32, ..Default::default() }
 }
 
-/// Begins to send a snapshot, and nothing more. Returns whether it was let in: the stream then goes on for as long as the
-/// runtime is driven, or the caller's does.
+/// Starts a snapshot transfer that sends only its first message. Returns whether the store accepted it. If
+/// so, the stream stays open for as long as its runtime exists.
 async fn begin_snapshot(mut direct: Direct, target: &Target, number: u64) -> bool {
     let (chunks, receiver) = tokio::sync::mpsc::channel(1);
     let first = SnapshotChunk { message: Some(snapshot_message(target, number)), data: Bytes::new() };
-    // The stream has room for one.
+    // The channel has capacity for one chunk.
     drop(chunks.try_send(first));
     let stream = stream_of(target.cluster_id, ReceiverStream::new(receiver));
     let call = tokio::spawn(async move { direct.tikv().snapshot(stream).await.is_ok() });
     tokio::time::sleep(LET_IN).await;
     let is_let_in = !call.is_finished();
-    // The stream stays open while its sender is held by somebody.
+    // The stream stays open as long as this task holds its sender.
     tokio::spawn(async move {
         tokio::time::sleep(GIVE_UP).await;
         drop(chunks);
@@ -216,7 +218,7 @@ async fn begin_snapshot(mut direct: Direct, target: &Target, number: u64) -> boo
     is_let_in
 }
 
-/// A message as a leader sends it ahead of its file. The file would be long, and never comes.
+/// Builds the Raft message that precedes a snapshot file. It announces a large file, which is never sent.
 fn snapshot_message(target: &Target, number: u64) -> RaftMessage {
     let peer = |is_target: bool| -> Option<Peer> {
         target.region.peers.iter().copied().find(|peer| (peer.store_id == target.store) == is_target)
@@ -227,7 +229,7 @@ fn snapshot_message(target: &Target, number: u64) -> RaftMessage {
         meta: Some(Default::default()),
         ..Default::default()
     };
-    // Far ahead of the log, so that each is one of its own.
+    // The index is far ahead of the log, and differs for each snapshot.
     let metadata = SnapshotMetadata { index: 1_000_000_000 + number, term: 6, ..Default::default() };
     let snapshot = Snapshot { data: data.encode_to_vec().into(), metadata: Some(metadata) };
     let id = |is_target| peer(is_target).unwrap_or_default().id;

@@ -1,7 +1,7 @@
-//! Many clients write large values, again and again.
+//! Many clients repeatedly write large values, and overload the stores.
 //!
-//! More is under way than the stores can take in, and that is theirs to say: they may be slow and may refuse, but heartbeats
-//! never wait behind bulk, so nobody is elected; and some of it gets done all the time.
+//! The stores may be slow and may reject writes. But heartbeats must not queue behind entries, so no election
+//! may happen, and some writes must succeed throughout.
 
 use std::time::Duration;
 
@@ -17,13 +17,13 @@ use crate::writers::Writers;
 const WRITERS: usize = 48;
 const VALUE_BYTES: usize = 7_000_000;
 const TIME: Duration = Duration::from_secs(20);
-/// At any scale they write for so long.
+/// The minimum duration of the writes at any scale.
 const TIME_MIN: Duration = Duration::from_secs(5);
-/// Writes are looked for in each of so many parts of the time.
+/// The run is divided into this many periods, and each must have a successful write.
 const PARTS: u32 = 4;
 /// Time to settle, before and after.
 const SETTLE: Duration = Duration::from_secs(3);
-/// A client gives a write up after so long.
+/// The client's timeout for a write.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {

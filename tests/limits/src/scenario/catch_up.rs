@@ -1,9 +1,9 @@
-//! A follower that was away comes back, while the others go on writing.
+//! A follower returns after an outage, while writes continue.
 //!
-//! The log that the leader keeps is shorter than what is written meanwhile, so the follower needs a snapshot of the whole
-//! region, and the log moves on while that travels. It must get there all the same, and neither its memory nor its
-//! directory may grow with the time that this takes. It is tried twice: with a follower that was killed, and with one that
-//! was stopped and continued, whose connections never broke.
+//! The leader retains less log than is written during the outage, so the follower needs a snapshot of the
+//! whole region, and the log keeps growing during the transfer. The follower must still catch up, and neither
+//! its memory nor its directory may grow with the time that this takes. The scenario runs twice: with a
+//! killed follower, and with a paused one whose connections never broke.
 
 use std::time::{Duration, Instant};
 
@@ -22,25 +22,25 @@ use crate::table::Rows;
 const REGION_BYTES: u64 = 2_000_000_000;
 const VALUE_BYTES: usize = 16_000;
 const PREFIX: &str = "region/";
-/// Steady writes, all together.
+/// The total rate of the steady writes, in MB per second.
 const WRITTEN_MB_PER_SECOND: f64 = 5.0;
 const WRITERS: u64 = 4;
 /// How long the follower is away. Not scaled: 150 MB are written meanwhile, and the leader's log keeps 64 MiB.
 const AWAY: Duration = Duration::from_secs(30);
 
-/// The limits.
+/// The limits that the checks enforce.
 const CAUGHT_UP_SECONDS: f64 = 120.0;
 const MEMORY_MB: f64 = 600.0;
 const DIRECTORY_TIMES_DATA: f64 = 3.0;
-/// The writers are clients like others: some requests may come late, but this share of them comes.
+/// The share of the planned writes that must succeed, although some may be late.
 const WRITTEN_SHARE: f64 = 0.9;
 
-/// It is not waited for longer than this.
+/// The maximum time to wait for the follower to catch up.
 const GIVE_UP: Duration = Duration::from_secs(180);
-/// Time between two looks.
+/// The polling interval.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
-/// How the follower goes away.
+/// The kind of the follower's outage.
 #[derive(Clone, Copy, PartialEq)]
 enum Absence {
     Killed,
@@ -117,8 +117,8 @@ async fn come_back(cluster: &mut Cluster, absence: Absence, data: u64, rows: &mu
     Ok(())
 }
 
-/// Waits until the follower has applied what the leader had applied a look ago. Returns how long that took, and the
-/// largest size of its directory.
+/// Waits until the follower reaches the applied index that the leader had at the previous poll. Returns how
+/// long that took, and the peak size of the follower's directory.
 async fn catch_up(cluster: &mut Cluster, follower: usize, began: Instant) -> Result<(Duration, u64)> {
     cluster.progress.step("the follower is back");
     let (mut goal, mut largest) = (u64::MAX, 0);
@@ -126,7 +126,7 @@ async fn catch_up(cluster: &mut Cluster, follower: usize, began: Instant) -> Res
         largest = largest.max(disk::used(cluster.path(follower)));
         let ended = cluster.ended()?;
         ensure!(ended.is_empty(), "{ended}");
-        // A store that is busy may be slow to tell.
+        // A busy store may not return its metrics in time.
         let has = cluster.store(follower).applied().unwrap_or(0);
         let took = began.elapsed();
         if has >= goal || took > GIVE_UP {

@@ -1,7 +1,7 @@
 //! One request deletes two million keys.
 //!
-//! Everybody else goes on meanwhile, as if it were not there, and no store needs memory for all those keys. Then again,
-//! with fewer keys, and the leader is killed amid the work: the keys go all the same, and nothing else does.
+//! Other clients must not be held up, and no store may need memory for all the keys. A second deletion, of
+//! fewer keys, has its leader killed halfway. It must still delete its whole range and nothing else.
 
 use std::time::{Duration, Instant};
 
@@ -14,33 +14,33 @@ use crate::load;
 use crate::paced::{PROBE_KEYS, PROBE_PREFIX, PROBES, Paced};
 use crate::table::Rows;
 
-/// Keys to be deleted, …
+/// The number of keys in the first deletion.
 const KEYS: u64 = 2_000_000;
-/// … and the share of them that is there for the second time.
+/// The second deletion has `KEYS / AGAIN` keys.
 const AGAIN: u64 = 4;
 const VALUE_BYTES: usize = 1000;
 const FIRST: &str = "range/";
 const SECOND: &str = "second/";
-/// Keys beside them, which stay.
+/// The prefix of neighbouring keys that must not be deleted.
 const KEPT: &str = "kept/";
 const KEPT_KEYS: u64 = 10_000;
 
-/// The leader is killed when this share of them is gone.
+/// The leader is killed after one in this many keys has been deleted.
 const BEFORE_KILL: u64 = 8;
 
-/// The limits.
+/// The limits that the checks enforce.
 const P99_MS: f64 = 200.0;
 const MEMORY_MB: f64 = 100.0;
 
-/// How others fare without it is looked at for so long.
+/// How long the baseline latency is measured before the deletion.
 const BEFORE: Duration = Duration::from_secs(5);
-/// Longest wait for the answer.
+/// The timeout of the delete request.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The keys are not waited for longer than this.
+/// The maximum time to wait for the deletion.
 const GIVE_UP: Duration = Duration::from_secs(240);
 /// Time between a failure and the next attempt.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Time between two looks for the moment to kill.
+/// The interval between checks whether it is time to kill the leader.
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
@@ -56,7 +56,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     under_kill(&mut cluster, load::key(SECOND, keys / AGAIN / BEFORE_KILL), rows).await
 }
 
-/// Deletes the first range while others work.
+/// Deletes the first range while other clients measure their latency.
 async fn under_probes(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
     let probes = Paced::start(cluster, &PROBES).await?;
     pause(&cluster.progress, "other requests alone", BEFORE).await;
@@ -121,7 +121,8 @@ async fn under_kill(cluster: &mut Cluster, early: Bytes, rows: &mut Rows) -> Res
     Ok(())
 }
 
-/// What a patient client does: asks until it has an answer. Nobody else writes there, so that to ask again does no harm.
+/// Deletes the keys under `prefix`, retrying until it succeeds. No other client writes there, so retries are
+/// safe.
 async fn delete(cluster: &Cluster, prefix: &str) -> Result<()> {
     let began = Instant::now();
     while began.elapsed() < GIVE_UP {

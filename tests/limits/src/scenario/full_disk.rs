@@ -1,7 +1,8 @@
 //! The disks of both followers fill up.
 //!
-//! The leader has room, its followers do not: writes are refused, with words and in time, before a follower meets the end of
-//! its disk, where it would have to stop. Reads go on. When there is room again, writes come back.
+//! The leader has free space and its followers do not. Writes must be rejected promptly and with a clear
+//! error, before a follower's disk is completely full and forces it to stop. Reads must continue, and writes
+//! must resume once there is space again.
 
 use std::time::{Duration, Instant};
 
@@ -18,23 +19,23 @@ use crate::paced::{PROBES, Paced};
 use crate::table::Rows;
 use crate::writers::{Writers, most_frequent};
 
-/// The disks, and what they become when somebody makes room.
+/// The sizes of the followers' disks in MiB, initially and after they are enlarged.
 const DISK_MIB: u64 = 420;
 const LARGER_DISK_MIB: u64 = 1500;
 const WRITERS: usize = 8;
 const VALUE_BYTES: usize = 64_000;
-/// It is written until nothing has been acknowledged for so long, …
+/// Writing stops when no write has been acknowledged for this long.
 const REFUSED_FOR: Duration = Duration::from_secs(8);
-/// … or for so long.
+/// The maximum duration of the writing.
 const GIVE_UP: Duration = Duration::from_secs(120);
-/// A client tries a write for so long; each attempt is answered or not within a part of that.
+/// The client's timeout for a write, including its retries.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Reads are looked at for so long while writes are refused.
+/// How long reads are measured while writes are rejected.
 const READ_FOR: Duration = Duration::from_secs(10);
-/// Kills that it may take until the store with the large disk leads.
+/// The maximum number of kills to make the store with the large disk the leader.
 const KILLS_MAX: usize = 20;
 
-/// The limits.
+/// The limits that the checks enforce.
 const REFUSED_MS: f64 = 1000.0;
 const REFUSALS: u64 = 20;
 const READ_P99_MS: f64 = 200.0;
@@ -53,7 +54,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
             }
         }
     }
-    // Dropped before the disks, as those before their directory.
+    // The cluster is dropped before the disks, and the disks before their directory.
     let mut cluster = Cluster::start(bench, bench.programs.clone(), directory.path())?;
     fill_up(&mut cluster, &disks, rows).await
 }
@@ -86,7 +87,8 @@ async fn fill_up(cluster: &mut Cluster, disks: &[SmallDisk], rows: &mut Rows) ->
     Ok(())
 }
 
-/// The store with the large disk must lead; who leads is chance, and gentle stops would not change that for long.
+/// Kills leaders until the store with the large disk leads. Elections are random, and graceful stops would
+/// not change the leader for long.
 async fn make_first_lead(cluster: &mut Cluster) -> Result<()> {
     for _ in 0..KILLS_MAX {
         let leader = cluster.leader().await?;
@@ -139,11 +141,11 @@ async fn write_until_refused(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
 
 async fn refusals_and_reads(cluster: &mut Cluster, rows: &mut Rows) -> Result<()> {
     cluster.progress.step("writes one by one");
-    // Whoever leads now: this one should, and nobody else has room.
+    // This store should be the leader, and it is the only one with free space.
     let mut direct = cluster.direct(0).await?;
     let (mut refused, mut slowest, mut others) = (0, Duration::ZERO, Vec::new());
     for number in 0..REFUSALS {
-        // Three of another kind are enough to know.
+        // Three errors of another kind are enough for the report.
         if others.len() >= 3 {
             break;
         }

@@ -1,8 +1,9 @@
-//! More clients than the process may have descriptors, and all of them idle.
+//! More idle clients connect than the process has file descriptors.
 //!
-//! Connections and the engine's files come from one purse. A store that lets strangers take all of it cannot open its next
-//! table, and stops. So it keeps what the engine needs, and still serves whoever comes. Tried with clients that have said
-//! something once, with connections that never say anything, and with those of the status page.
+//! Connections and the engine's files share one limit. If connections used all descriptors, the engine could
+//! not open its next table, and the store would stop. The store must reserve enough for the engine, and still
+//! serve new clients. The scenario runs with clients that have sent one request, with connections that never
+//! send anything, and with connections to the status page.
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
@@ -24,29 +25,29 @@ use crate::table::Rows;
 
 const DESCRIPTORS: usize = 256;
 const CONNECTIONS: usize = 280;
-/// New clients that come meanwhile.
+/// The number of new clients that connect while the idle connections are open.
 const NEW_CLIENTS: usize = 40;
-/// What is written meanwhile: enough for the engine to open new files.
+/// The number of pairs written during the test, which is enough to make the engine open new files.
 const WRITTEN_PAIRS: u64 = 15_000;
 const VALUE_BYTES: usize = 10_000;
 
-/// A new client is served within this.
+/// The time within which a new client must be served, in milliseconds.
 const SERVED_MS: f64 = 2000.0;
-/// No longer is waited for a connection, or an answer.
+/// The timeout for a connection or a response.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Who is connected and idle.
+/// The kinds of idle connections.
 #[derive(Clone, Copy)]
 enum Idlers {
-    /// Clients that have asked for something once.
+    /// Clients that have sent one request.
     Clients,
-    /// Connections on which nothing was ever said.
+    /// Connections that have never sent any data.
     Silent,
-    /// The same, to the status page.
+    /// Connections to the status page that have never sent any data.
     StatusPage,
 }
 
-/// They are closed when this is dropped; the store may have closed them before.
+/// The idle connections, which close when this is dropped. The store may have closed them earlier.
 #[derive(Default)]
 struct Held {
     clients: Vec<Direct>,
@@ -95,7 +96,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// A program that starts the store with few descriptors.
+/// Writes a wrapper that starts the store with a low descriptor limit, and returns its path.
 fn with_few_descriptors(store: &Path, directory: &Path) -> Result<std::path::PathBuf> {
     let path = directory.join("few-descriptors");
     fs::write(&path, format!("#!/bin/sh\nulimit -n {DESCRIPTORS}\nexec '{}' \"$@\"\n", store.display()))?;
@@ -103,7 +104,7 @@ fn with_few_descriptors(store: &Path, directory: &Path) -> Result<std::path::Pat
     Ok(path)
 }
 
-/// Opens as many as it can: a store may send some of them away.
+/// Opens as many idle connections as possible. The store may reject some.
 async fn hold(cluster: &Cluster, leader: usize, idlers: Idlers) -> Held {
     let store = cluster.store(leader);
     let mut held = Held::default();
@@ -112,7 +113,7 @@ async fn hold(cluster: &Cluster, leader: usize, idlers: Idlers) -> Held {
         match idlers {
             Idlers::Clients => {
                 let Ok(Ok(mut direct)) = tokio::time::timeout(PATIENCE, cluster.direct(leader)).await else {
-                    // The next one would wait as long.
+                    // The next connection would time out too.
                     return held;
                 };
                 let answer = direct.get(Bytes::from_static(b"any"), PATIENCE).await;
@@ -146,7 +147,7 @@ async fn new_clients(cluster: &Cluster, leader: usize) -> Vec<Option<Duration>> 
         };
         let is_served = tokio::time::timeout(PATIENCE, service).await.is_ok_and(|value| value.is_some());
         served.push(is_served.then(|| began.elapsed()));
-        // Three that were sent away are enough to know: the others would only wait.
+        // Stop after three failures, since the remaining clients would only time out too.
         if served.iter().filter(|took| took.is_none()).count() >= 3 {
             return served;
         }

@@ -1,4 +1,4 @@
-//! The scenarios, each in a file that reads like the note of a trial: what is promised, what is done, what is looked at.
+//! The scenarios. Each file states a guarantee, what the scenario does, and what it measures.
 
 mod absent_client;
 mod backup;
@@ -17,7 +17,7 @@ use clap::ValueEnum;
 use crate::bench::Bench;
 use crate::table::Rows;
 
-/// Which one.
+/// The scenarios that can be run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Scenario {
     /// A follower that was away comes back.
@@ -28,7 +28,7 @@ pub enum Scenario {
     Scan,
     /// Many large values are written.
     BigWrites,
-    /// The leader is told to end.
+    /// The leader gets SIGTERM.
     Sigterm,
     /// Disks of followers fill up.
     FullDisk,
@@ -48,7 +48,7 @@ impl Scenario {
         Scenario::value_variants().iter().copied().filter(|scenario| *scenario != Scenario::Backup).collect()
     }
 
-    /// As it is written on the command line.
+    /// Returns the scenario's name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Scenario::CatchUp => "catch-up",
@@ -64,7 +64,7 @@ impl Scenario {
         }
     }
 
-    /// Runs it, and writes down what it saw.
+    /// Runs the scenario, and adds its results to `rows`.
     pub async fn run(self, bench: &Bench, rows: &mut Rows) -> Result<()> {
         match self {
             Scenario::CatchUp => catch_up::run(bench, rows).await,

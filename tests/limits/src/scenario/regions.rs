@@ -1,9 +1,10 @@
-//! Many regions on three stores: what a request costs among them, what idle ones cost, and what a split costs those who are at work.
+//! Measures many regions on three stores: the cost of a request, the cost of idle regions, and the effect of
+//! splits on other clients.
 //!
-//! Two things may make a request dearer: that other regions are there, and that requests are spread over them, so that they share no
-//! message. Both are measured.
+//! A request may cost more because other regions exist, or because requests are spread over regions and no
+//! longer share Raft messages. Both effects are measured.
 //!
-//! A picture of the first figures is left beside the programs, as `bench-regions.svg`.
+//! A chart of the request costs is written next to the programs, as `bench-regions.svg`.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -24,36 +25,36 @@ use crate::load::{end, key, value};
 use crate::paced::{PROBE_PREFIX, PROBES, Paced};
 use crate::table::Rows;
 
-/// Where the keys are.
+/// The prefix of the keys that are spread over many regions.
 const PREFIX: &str = "r/";
-/// As many keys that stay in one region.
+/// The prefix of an equal number of keys that stay in one region.
 const UNSPLIT: &str = "one/";
-/// How many regions there are while clients work.
+/// The numbers of regions at which request costs are measured.
 const COUNTS: [u64; 4] = [1, 10, 100, 1000];
-/// Clients that work.
+/// The number of concurrent clients.
 const CLIENTS: usize = 64;
-/// Keys that are used, of all regions together.
+/// The total number of keys in all regions.
 const KEYS: u64 = 10_000;
-/// How long they work for each figure.
+/// The duration of each measurement.
 const WORK: Duration = Duration::from_secs(6);
-/// A request among a thousand regions takes at most so many times the processor time of one in a single region.
+/// The maximum ratio of a request's CPU time with a thousand regions to that with a single region.
 const COST_MAX: f64 = 1.25;
-/// Idle regions.
+/// The numbers of idle regions that are measured.
 const IDLE: [u64; 2] = [1000, 10_000];
 /// How long idle regions are watched.
 const WATCH: Duration = Duration::from_secs(10);
-/// Share of a processor that a store with idle regions takes at most.
+/// The maximum share of one CPU that a store with idle regions may use.
 const IDLE_CPU_MAX: f64 = 0.05;
-/// A store with so many regions serves again within this.
+/// The time within which a store with that many regions must serve after a restart, in seconds.
 const START_MAX_S: f64 = 10.0;
-/// Other requests wait no longer for a split than this.
+/// The limit on the 99th percentile of request latency during splits, in milliseconds.
 const SPLIT_P99_MS: f64 = 200.0;
-/// Most regions that one request splits off.
+/// The maximum number of split keys in one request.
 const AT_ONCE: usize = 500;
-/// Longest wait for regions to be split, to elect their leaders, and to fall asleep.
+/// The timeout for regions to split, elect leaders and hibernate.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Idle regions sleep soon.
+/// A configuration in which idle regions hibernate soon.
 const CONFIG: &str = "[raftstore]\nhibernate_ticks = 20\nregion_bytes_max = 0\n";
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
@@ -90,9 +91,9 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Others write and read while their region is split, again and again.
+/// Measures the latency of reads and writes while their region is split repeatedly.
 async fn under_split(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
-    // The first election is no part of what requests usually take.
+    // Wait for the first election, so that it does not distort the baseline.
     cluster.client(Options::default()).await?.get("", PROBE_PREFIX.as_bytes()).await?;
     let probes = Paced::start(cluster, &PROBES).await?;
     pause(&cluster.progress, "requests while nothing is split", WORK).await;
@@ -131,7 +132,7 @@ async fn split_into(cluster: &Cluster, count: u64) -> Result<()> {
     let missing: Vec<Bytes> = wanted.filter(|key| !is_there(key)).collect();
     let mut left = &missing[..];
     while let Some(first) = left.first() {
-        // What lies in the region of the first one, and no more at once than it takes.
+        // Take the keys that lie in the first key's region, up to the limit for one request.
         let end = regions.at(first).await?.region.end_key;
         let inside = left.iter().take_while(|key| end.is_empty() || **key < end).count().min(AT_ONCE);
         regions.split(&left[..inside]).await?;
@@ -147,12 +148,12 @@ async fn split_into(cluster: &Cluster, count: u64) -> Result<()> {
     Ok(())
 }
 
-/// What all stores together spend.
+/// The resources that all stores together have used.
 #[derive(Clone, Copy)]
 struct Cost {
-    /// Processor time.
+    /// CPU time, in microseconds.
     micros: f64,
-    /// Messages of Raft.
+    /// The number of Raft messages.
     messages: f64,
 }
 
@@ -164,7 +165,7 @@ struct Costs {
 }
 
 impl Costs {
-    /// Of requests for the keys below `prefix`.
+    /// Measures the cost of requests for the keys under `prefix`.
     async fn measure(cluster: &Cluster, prefix: &'static str) -> Result<Costs> {
         Ok(Costs { put: cost(cluster, prefix, true).await?, get: cost(cluster, prefix, false).await? })
     }
@@ -182,7 +183,7 @@ impl Costs {
 
 async fn cost(cluster: &Cluster, prefix: &'static str, is_put: bool) -> Result<Cost> {
     let mut first = cluster.client(Options::default()).await?;
-    // It learns all regions, so that its clones know them.
+    // The scan fills the client's region cache, which its clones then use.
     first.scan("", prefix.as_bytes(), &end(prefix), 10_240).await?;
     cluster.progress.step(if is_put { "puts" } else { "gets" });
     let (stop, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
@@ -204,7 +205,7 @@ async fn cost(cluster: &Cluster, prefix: &'static str, is_put: bool) -> Result<C
     Ok(Cost { micros, messages })
 }
 
-/// Since the stores have started.
+/// Returns the resources that the stores have used since they started.
 fn spent(cluster: &Cluster) -> Result<Cost> {
     let time = (0..STORES).map(|place| cpu(cluster.pid(place)?)).sum::<Result<Duration>>()?;
     let sent = (0..STORES).map(|place| cluster.store(place).figure("tinykv_raft_messages_sent_total"));
@@ -255,7 +256,7 @@ async fn restart(cluster: &mut Cluster) -> Result<f64> {
     Ok(milliseconds(cluster.restart(0)?) / 1000.0)
 }
 
-/// Bars: microseconds of a put and a get, by the number of regions.
+/// Draws a bar chart of the microseconds per put and per get, by the number of regions.
 fn draw(costs: &[(u64, Costs)]) -> Result<()> {
     let highest =
         costs.iter().flat_map(|(_, costs)| [costs.put.micros, costs.get.micros]).fold(1.0, f64::max);

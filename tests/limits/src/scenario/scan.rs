@@ -1,8 +1,9 @@
 //! One request asks for a gigabyte.
 //!
-//! In every way that the protocol has: a scan, a scan backwards, a list of keys, several scans at once. A store may end an
-//! answer early where the client can go on behind it, and may refuse where it cannot; what it may not do is to need the
-//! memory. A client that goes on gets everything.
+//! The scenario tries every way that the protocol allows: a scan, a reverse scan, a batch get, and several
+//! scans at once. A store may truncate a response if the client can continue after it, and may reject the
+//! request otherwise. It must not hold the whole result in memory. A client that continues must receive all
+//! pairs.
 
 use std::time::{Duration, Instant};
 
@@ -17,23 +18,23 @@ use crate::figures::megabytes;
 use crate::load;
 use crate::table::Rows;
 
-/// What is asked for. The most pairs that a scan may ask for are 10,240.
+/// The number of keys requested. A scan may ask for at most 10,240 pairs.
 const KEYS: u64 = 10_000;
 const VALUE_BYTES: usize = 100_000;
 const PREFIX: &str = "large/";
-/// Pairs of an answer while everything is read once.
+/// The number of pairs per response during the warm-up read.
 const WARM_UP_PAIRS: u64 = 16;
-/// Scans at once.
+/// The number of concurrent scans.
 const SCANS: usize = 4;
 
-/// The limit of one answer; several at once may need as many times that.
+/// The limit on memory growth per concurrent response, in MB.
 const MEMORY_MB: f64 = 64.0;
 
-/// Longest wait for an answer.
+/// The timeout of one request.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Reading everything takes no longer than this.
+/// The timeout for reading all pairs.
 const GIVE_UP: Duration = Duration::from_secs(180);
-/// Pause before another leader is looked for.
+/// The pause before looking for a new leader.
 const PAUSE: Duration = Duration::from_millis(200);
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
@@ -41,11 +42,12 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let keys = bench.count(KEYS);
     load::fill(&cluster, PREFIX, keys, VALUE_BYTES).await?;
     cluster.level().await?;
-    // The engine's cache fills up, which is no answer's fault.
+    // Fill the engine's cache first, so that its growth is not attributed to a response.
     cluster.progress.step("everything is read once, in small answers");
     read_all(&cluster, WARM_UP_PAIRS).await?;
 
-    // Whatever one trial leaves in the allocator, the next one would have for nothing. So all count from here.
+    // A trial could reuse memory that an earlier one left in the allocator, so all trials share this
+    // baseline.
     let growth = cluster.growth()?;
     let mut direct = cluster.direct_to_leader().await?;
     cluster.progress.step("a scan");
@@ -77,7 +79,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Writes down how much larger a store was than at the beginning, and looks anew from here on.
+/// Records the stores' peak memory growth over the baseline, and resets the peak.
 fn grown(what: &str, limit: f64, growth: &[Growth], rows: &mut Rows) -> Result<()> {
     rows.at_most(&format!("{what}: up by"), limit, most_grown(growth)?, "MB");
     growth.iter().try_for_each(Growth::again)
@@ -88,7 +90,7 @@ fn forward(limit: u64) -> RawScanRequest {
     RawScanRequest { start_key, end_key, limit: limit as u32, ..Default::default() }
 }
 
-/// A scan backwards names its bounds in the order in which it meets them.
+/// Builds a reverse scan, whose start key is the upper bound.
 fn backward(limit: u64) -> RawScanRequest {
     let forward = forward(limit);
     RawScanRequest {
@@ -99,7 +101,7 @@ fn backward(limit: u64) -> RawScanRequest {
     }
 }
 
-/// What came back. The words of a refusal are the store's, and as long as it likes.
+/// Summarizes a response. A rejection's text comes from the store, and may be long.
 fn in_words(answer: &Result<Vec<KvPair>, Failure>) -> String {
     match answer {
         Ok(pairs) => {
@@ -111,20 +113,20 @@ fn in_words(answer: &Result<Vec<KvPair>, Failure>) -> String {
     }
 }
 
-/// Returns how many of them were answered.
+/// Runs several scans concurrently, and returns how many succeeded.
 async fn at_once(cluster: &Cluster, keys: u64) -> Result<usize> {
     let direct = cluster.direct_to_leader().await?;
     let mut scans = tokio::task::JoinSet::new();
     for _ in 0..SCANS {
         let mut direct = direct.clone();
-        // Only how it went is kept: four gigabytes of answers would be ours to hold.
+        // Keep only the number of pairs, or this process would hold four gigabytes of responses.
         scans.spawn(async move { direct.scan(forward(keys), PATIENCE).await.map(|pairs| pairs.len()) });
     }
     Ok(scans.join_all().await.into_iter().filter(Result::is_ok).count())
 }
 
-/// Reads all pairs, `limit` at a time or as many as come, going on behind the last one of each answer, and asking for half as
-/// many after a refusal. Returns how many pairs came, in how many answers.
+/// Reads all pairs, at most `limit` per request. Continues after the last key of each response, and halves
+/// the limit after a rejection. Returns the numbers of pairs and of responses.
 async fn read_all(cluster: &Cluster, limit: u64) -> Result<(u64, u64)> {
     let mut direct = cluster.direct_to_leader().await?;
     let mut request = forward(limit);
@@ -136,7 +138,7 @@ async fn read_all(cluster: &Cluster, limit: u64) -> Result<(u64, u64)> {
                 (found, answers) = (found + pairs.len() as u64, answers + 1);
                 request.start_key = load::after(&last.key);
             }
-            // Another store leads: it is asked for the rest.
+            // The leader has changed, so request the rest from the new one.
             Err(why @ Failure::Region(_)) => {
                 ensure!(began.elapsed() < GIVE_UP, "not everything can be read within {GIVE_UP:?}: {why}");
                 tokio::time::sleep(PAUSE).await;

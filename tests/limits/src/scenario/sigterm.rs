@@ -1,7 +1,8 @@
-//! The leader is told to end while clients write.
+//! The leader gets SIGTERM while clients write.
 //!
-//! It has time to do that well: hand leadership over, finish what is open, send everybody else away. No client is left
-//! without knowing what became of its write, and another store goes on at once. After a crash it takes a second or two.
+//! It must shut down gracefully: transfer leadership, finish requests in flight, and redirect new ones. No
+//! write may have an unknown outcome, and another store must take over at once. After a crash, the failover
+//! takes a second or two.
 
 use std::time::Duration;
 
@@ -16,14 +17,14 @@ use crate::writers::{Writers, most_frequent};
 const TIMES: u64 = 8;
 const WRITERS: usize = 16;
 const VALUE_BYTES: usize = 128;
-/// Gaps are looked for in this time after the signal.
+/// The period after the signal in which gaps between acknowledgements are measured.
 const LOOK: Duration = Duration::from_secs(4);
-/// Time to settle before the next one.
+/// The time to settle before the next signal.
 const SETTLE: Duration = Duration::from_secs(2);
 
-/// The limits.
+/// The limit on the gap between two acknowledged writes, in milliseconds.
 const GAP_MS: f64 = 500.0;
-/// Open requests may finish for two seconds by default, and databases are closed.
+/// The limit on the time to exit, in seconds. It allows for the grace period and for closing the databases.
 const ENDED_SECONDS: f64 = 5.0;
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
