@@ -35,8 +35,8 @@ pub fn say(what: &str) {
 /// The environment variable that makes a server shut down when its standard input closes, if it is `1`.
 pub const STOP_ON_STDIN_EOF: &str = "TINYKV_STOP_ON_STDIN_EOF";
 
-/// Sends this process SIGTERM when its standard input closes, if [`STOP_ON_STDIN_EOF`] asks for that. A parent
-/// that holds the other end of the pipe then leaves no orphan, even if it is killed.
+/// Sends this process SIGTERM when its standard input closes, if [`STOP_ON_STDIN_EOF`] asks for that. A
+/// parent that holds the other end of the pipe then leaves no orphan, even if it is killed.
 pub fn stop_on_stdin_eof() {
     if std::env::var_os(STOP_ON_STDIN_EOF).is_some_and(|value| value == "1") {
         std::thread::spawn(|| {

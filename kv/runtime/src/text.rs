@@ -45,7 +45,9 @@ pub fn parse(text: &str) -> anyhow::Result<Vec<u8>> {
                 let digits: String = rest.by_ref().take(2).collect();
                 let byte = u8::from_str_radix(&digits, 16).ok().filter(|_| digits.len() == 2);
                 byte.ok_or_else(|| {
-                    anyhow::anyhow!("\\x{digits} in {text:?} is not a valid escape: write two hexadecimal digits")
+                    anyhow::anyhow!(
+                        "\\x{digits} in {text:?} is not a valid escape: write two hexadecimal digits"
+                    )
                 })?
             }
             other => anyhow::bail!(

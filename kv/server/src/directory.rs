@@ -1,7 +1,7 @@
 //! Records whether a directory belongs to a store of a cluster or to a standalone store.
 //!
-//! A standalone store in a replica's directory would change that replica behind Raft's back. So the file `purpose`
-//! records the use and the format version, and is checked before any database is opened or created.
+//! A standalone store in a replica's directory would change that replica behind Raft's back. So the file
+//! `purpose` records the use and the format version, and is checked before any database is opened or created.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -45,8 +45,8 @@ pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
         }
         Some(CLUSTER | STANDALONE) => Ok(()),
         Some(_) => bail!("{} is damaged: delete it, and start again", file.display()),
-        // Earlier versions wrote no such file. Only a store of a cluster has snapshots, and otherwise the identity
-        // in kvdb decides.
+        // Earlier versions wrote no such file. Only a store of a cluster has snapshots, and otherwise the
+        // identity in kvdb decides.
         None if is_standalone && path.join(SNAP_DIR).exists() => bail!(in_replica(path)),
         None if path.join(KV_DIR).exists() || path.join(RAFT_DIR).exists() => Ok(()),
         None => record(path, is_standalone),

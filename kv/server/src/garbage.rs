@@ -111,8 +111,8 @@ impl Collector {
         led(self.board.peers()).any(|peer| peer.region.start_key.is_empty())
     }
 
-    /// Returns whether the key format is known to allow transactions. In a raw cluster, a pair that looks like
-    /// an old version belongs to a raw client.
+    /// Returns whether the key format is known to allow transactions. In a raw cluster, a pair that looks
+    /// like an old version belongs to a raw client.
     async fn may_collect(&self) -> bool {
         let format = self.pd.clone().claim_key_format(KeyFormat::Undecided, false).await;
         format.is_ok_and(|format| format != KeyFormat::Raw)

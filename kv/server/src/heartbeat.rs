@@ -106,7 +106,8 @@ impl Sources {
         }
     }
 
-    /// Sends the store's report. It precedes all else, so that an outdated scheduler catches up before it acts.
+    /// Sends the store's report. It precedes all else, so that an outdated scheduler catches up before it
+    /// acts.
     async fn report(&mut self) -> pd::Result<()> {
         match self.control.reporter() {
             Some(reporter) => reporter.report(&mut self.pd, false).await,

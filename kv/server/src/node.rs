@@ -206,7 +206,8 @@ impl Node {
     }
 }
 
-/// Opens raftdb and kvdb. The directory gets today's format version before anything is written in that format.
+/// Opens raftdb and kvdb. The directory gets today's format version before anything is written in that
+/// format.
 async fn open_databases(
     config: &Config,
     open_files: usize,
@@ -276,8 +277,8 @@ async fn identify(engines: &Engines, pd: &Pd, board: &Board) -> Result<u64> {
     Ok(store_id)
 }
 
-/// Identifies and registers the store, and makes sure that it is not an old copy. Returns the store, its reporter,
-/// and the GC safe point.
+/// Identifies and registers the store, and makes sure that it is not an old copy. Returns the store, its
+/// reporter, and the GC safe point.
 async fn join(
     engines: &Engines,
     addresses: &Addresses,

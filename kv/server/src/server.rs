@@ -117,7 +117,9 @@ impl Running {
 
 async fn bind(addr: &str, option: &str) -> Result<TcpListener> {
     let bound = TcpListener::bind(addr).await;
-    bound.with_context(|| format!("cannot listen on {addr}: choose another {option}, or stop the process that uses it"))
+    bound.with_context(|| {
+        format!("cannot listen on {addr}: choose another {option}, or stop the process that uses it")
+    })
 }
 
 async fn serve_status(

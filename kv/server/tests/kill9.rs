@@ -187,7 +187,8 @@ async fn audit(mut client: Client, shared: Arc<Shared>) -> u64 {
     audits
 }
 
-/// One client: random operations on the keys of the current round, until it is told to stop. Returns its history.
+/// One client: random operations on the keys of the current round, until it is told to stop. Returns its
+/// history.
 async fn work(id: u64, mut client: Client, shared: Arc<Shared>, began: Instant) -> Vec<Operation> {
     let (mut draws, mut operations) = (Draws(100 + id), Vec::new());
     let mut last: Option<Bytes> = None;

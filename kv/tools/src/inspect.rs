@@ -85,8 +85,7 @@ pub fn clear_corruption_mark(path: &Path, region_id: u64) -> Result<()> {
 }
 
 fn open(path: &Path, cfs: &[Cf]) -> Result<Arc<dyn Engine>> {
-    let engine =
-        FjallEngine::open(path, cfs).with_context(|| format!("cannot open {}", path.display()))?;
+    let engine = FjallEngine::open(path, cfs).with_context(|| format!("cannot open {}", path.display()))?;
     Ok(Arc::new(engine))
 }
 

@@ -135,7 +135,8 @@ impl Regions {
             };
             // An accepted request does not mean that the transfer has happened, so check again.
             let asked = self.command(&info, admin).await;
-            let failure = asked.err().unwrap_or_else(|| Failure::Again("the peer is not leader yet".to_owned()));
+            let failure =
+                asked.err().unwrap_or_else(|| Failure::Again("the peer is not leader yet".to_owned()));
             self.wait(began, failure).await?;
         }
     }

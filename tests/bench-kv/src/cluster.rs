@@ -14,10 +14,10 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// A running cluster of three. Dropping it stops it gracefully, because a killed server would leave its disk
 /// writes to the system that is measured next.
 pub trait Cluster: Sync {
-    /// A client of it.
+    /// The system's client type.
     type Client: Client;
 
-    /// A client with a connection of its own to the leader.
+    /// Returns a client with its own connection to the leader.
     fn client(&self) -> impl Future<Output = Result<Self::Client>> + Send;
 
     /// Returns the ids of the processes that store data.
@@ -27,25 +27,26 @@ pub trait Cluster: Sync {
     fn directory(&self) -> &Path;
 }
 
-/// One client: one request, or one transaction, at a time.
+/// A client that runs one request or one transaction at a time.
 pub trait Client: Clone + Send + 'static {
     /// Sets `key`; durable on a majority when it returns.
     fn put(&mut self, key: Bytes, value: Bytes) -> impl Future<Output = Result<()>> + Send;
 
-    /// Length of the value of `key`, as of a moment between call and return.
+    /// Reads `key` linearizably, and returns the length of its value.
     fn get(&mut self, key: Bytes) -> impl Future<Output = Result<usize>> + Send;
 
     /// Sets some keys in one transaction.
     fn put_all(&mut self, pairs: Vec<(Bytes, Bytes)>) -> impl Future<Output = Result<()>> + Send;
 
-    /// Moves 1 from one account to another, if it has so much. Returns whether that was committed: no other transaction was in the way.
+    /// Transfers 1 between two accounts if the balance allows it. Returns `false` if a conflict aborted the
+    /// transaction.
     fn transfer(&mut self, from: Bytes, to: Bytes) -> impl Future<Output = Result<bool>> + Send;
 
-    /// How many of `keys` have a value, all at the same moment.
+    /// Returns how many of `keys` have a value in one snapshot.
     fn get_all(&mut self, keys: Vec<Bytes>) -> impl Future<Output = Result<usize>> + Send;
 }
 
-/// What an account has, as its value says.
+/// Parses the balance in an account's value.
 pub fn balance(value: Option<&Bytes>) -> Result<u64> {
     let value = value.context("there is no such account")?;
     Ok(std::str::from_utf8(value)?.parse()?)

@@ -1,4 +1,4 @@
-//! What the disk can do, and what it did.
+//! Measures the disk's raw fsync rate, and counts its flushes.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-/// How long the disk is tried.
+/// The duration of the fsync measurement.
 const TRIAL: Duration = Duration::from_millis(500);
 /// Length of a write: about that of a log entry with a value of 128 bytes.
 const WRITE: [u8; 256] = [0x5a; 256];
 
-/// How many small appends to a file can be made durable in a second, one after the other.
+/// Returns how many small appends per second can be fsynced sequentially.
 pub fn raw_syncs_per_second(directory: &Path) -> Result<f64> {
     let path = directory.join("trial");
     let mut file = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
@@ -28,10 +28,10 @@ pub fn raw_syncs_per_second(directory: &Path) -> Result<f64> {
     Ok(rate)
 }
 
-/// Flushes that the disk under `directory` has done so far, if it counts them.
+/// Returns the number of flushes of the disk that holds `directory`, if the kernel counts them.
 ///
-/// In `/proc/diskstats`, the 16th figure behind the name counts flushes, for whole disks only: partitions are looked up by
-/// their disk.
+/// The count is the 16th field after the device name in `/proc/diskstats`. Only whole disks have it, so a
+/// partition is mapped to its disk.
 pub fn flushes(directory: &Path) -> Option<u64> {
     let device = fs::metadata(directory).ok()?.dev();
     let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));

@@ -23,10 +23,10 @@ use pb::response_op::Response;
 use pb::{Compare, KeyValue, PutRequest, RangeRequest, RequestOp, StatusRequest, TxnRequest, TxnResponse};
 
 const MEMBERS: usize = 3;
-/// Operations of one transaction, by default.
+/// etcd's default limit on the operations in one transaction.
 const OPERATIONS_MAX: usize = 128;
 
-/// Three members.
+/// A running etcd cluster of three members.
 pub struct Etcd {
     etcd: launcher::Etcd,
     directory: PathBuf,
@@ -49,7 +49,7 @@ impl Drop for Etcd {
     }
 }
 
-/// The address of the member that every member takes for the leader.
+/// Returns the address of the leader on which all members agree.
 async fn find_leader(addresses: &[SocketAddr]) -> Result<String> {
     let mut leader = None;
     for address in addresses.iter().map(SocketAddr::to_string) {
@@ -99,7 +99,7 @@ impl Client for KvClient<Channel> {
         Ok(())
     }
 
-    /// As etcd's own library does it: read, then write if nothing has changed since.
+    /// Transfers as etcd's own library does: reads both keys, then writes if their revisions are unchanged.
     async fn transfer(&mut self, from: Bytes, to: Bytes) -> Result<bool> {
         let keys = [from, to];
         let found = found(self.txn(reads(&keys)).await?.into_inner());
@@ -138,7 +138,7 @@ fn reads(keys: &[Bytes]) -> TxnRequest {
     TxnRequest { compare: Vec::new(), success: keys.iter().map(read).collect() }
 }
 
-/// What a transaction has read.
+/// Returns the pairs that a transaction has read.
 fn found(answer: TxnResponse) -> Vec<KeyValue> {
     let pairs = |answer: pb::ResponseOp| match answer.response {
         Some(Response::ResponseRange(range)) => range.kvs,

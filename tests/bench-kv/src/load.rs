@@ -15,13 +15,13 @@ use tokio::task::JoinSet;
 use crate::cluster::{Client, Cluster};
 use crate::disk;
 
-/// Keys that are written and read.
+/// The number of keys for puts and gets.
 const KEYS: u64 = 10_000;
-/// Accounts of the bank.
+/// The number of accounts for transfers.
 const ACCOUNTS: u64 = 100_000;
-/// Accounts that are opened at once.
+/// The number of accounts that are created per batch.
 const ACCOUNTS_AT_ONCE: usize = 4096;
-/// What each has at first.
+/// The initial balance of each account.
 const BALANCE: &str = "1000";
 /// Accounts that a snapshot reads.
 const SNAPSHOT_KEYS: usize = 10;
@@ -29,17 +29,17 @@ const SNAPSHOT_KEYS: usize = 10;
 const VALUE_BYTES: usize = 128;
 /// Clients that share a connection.
 const CLIENTS_PER_CONNECTION: usize = 16;
-/// Clients that write all keys at the beginning.
+/// The number of clients that load the keys at the start.
 const FILLERS: usize = 64;
-/// Each case runs so long before it counts.
+/// How long each case runs before it is measured.
 const WARM_UP: Duration = Duration::from_millis(500);
 
-/// What clients do.
+/// The operations that can be measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Operation {
-    /// Write.
+    /// A raw put.
     Put,
-    /// Read.
+    /// A raw get.
     Get,
     /// A transaction that writes one key: what a put costs with versions and locks.
     TxnPut,
@@ -52,18 +52,18 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// Whether it is one of the bank, and needs accounts.
+    /// Returns whether the operation needs the bank's accounts.
     pub fn is_of_the_bank(self) -> bool {
         !matches!(self, Operation::Put | Operation::Get)
     }
 }
 
-/// What is measured.
+/// A benchmark case: an operation and a number of clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Case {
-    /// What clients do.
+    /// The operation that each client repeats.
     pub operation: Operation,
-    /// How many clients do it.
+    /// The number of concurrent clients.
     pub clients: usize,
 }
 
@@ -81,17 +81,17 @@ impl fmt::Display for Case {
     }
 }
 
-/// One case, once.
+/// The measurements of one run of one case.
 pub struct Sample {
-    /// How long each answer took, sorted.
+    /// The latencies of all completed operations, sorted.
     pub latencies: Vec<Duration>,
-    /// Transactions that others were in the way of. They do not count as answers.
+    /// The number of transactions aborted by conflicts. They do not count as completed.
     pub aborted: usize,
-    /// How long it was measured.
+    /// The duration of the measurement.
     pub elapsed: Duration,
-    /// Processor time that the servers used meanwhile.
+    /// The CPU time that the servers used during the measurement.
     pub processor_time: Duration,
-    /// The same by server and thread.
+    /// The CPU time of each server, by thread name.
     pub thread_times: Vec<BTreeMap<String, Duration>>,
     /// Bytes that the servers wrote meanwhile.
     pub written_bytes: u64,
@@ -100,18 +100,18 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// Requests answered in a second.
+    /// Returns the completed operations per second.
     pub fn ops_per_second(&self) -> f64 {
         self.latencies.len() as f64 / self.elapsed.as_secs_f64()
     }
 
-    /// Under this latency stays the share `q` of all answers, in milliseconds.
+    /// Returns the quantile `q` of the latencies, in milliseconds.
     pub fn latency_ms(&self, q: f64) -> f64 {
         let last = self.latencies.len() - 1;
         self.latencies[(last as f64 * q).round() as usize].as_secs_f64() * 1000.0
     }
 
-    /// A total, for each operation.
+    /// Divides `total` by the number of completed operations.
     pub fn per_op(&self, total: f64) -> f64 {
         total / self.latencies.len() as f64
     }
@@ -145,13 +145,13 @@ pub async fn open_accounts(cluster: &impl Cluster) -> Result<()> {
     Ok(())
 }
 
-/// What the clock says while clients run.
+/// The times at which the measurement starts and ends.
 struct Phases {
     counting: AtomicBool,
     over: AtomicBool,
 }
 
-/// Runs one case. Any failed request ends it: a benchmark of errors would be worth nothing.
+/// Runs one case. Any failed request aborts it, because timing errors would be meaningless.
 pub async fn run(cluster: &impl Cluster, case: Case, length: Duration) -> Result<Sample> {
     let phases = Arc::new(Phases { counting: AtomicBool::new(false), over: AtomicBool::new(false) });
     let mut tasks = JoinSet::new();
@@ -186,7 +186,7 @@ pub async fn run(cluster: &impl Cluster, case: Case, length: Duration) -> Result
     })
 }
 
-/// One client: how long the answers took that came while it counted, and how many of its transactions were aborted.
+/// Runs one client. Returns its latencies during the measurement, and its number of aborted transactions.
 async fn work(
     mut client: impl Client,
     operation: Operation,
@@ -227,7 +227,7 @@ async fn operate(client: &mut impl Client, operation: Operation, draws: &mut Dra
         }
         Operation::Transfer => {
             let from = draws.below(ACCOUNTS);
-            // Another one.
+            // Choose an account other than `from`.
             let to = (from + 1 + draws.below(ACCOUNTS - 1)) % ACCOUNTS;
             return client.transfer(account(from), account(to)).await;
         }
@@ -241,7 +241,7 @@ async fn operate(client: &mut impl Client, operation: Operation, draws: &mut Dra
     Ok(true)
 }
 
-/// Numbers that look like chance.
+/// A small pseudo-random number generator.
 struct Draws(u64);
 
 impl Draws {
@@ -269,7 +269,7 @@ fn account(number: u64) -> Bytes {
     format!("account-{number:06}").into()
 }
 
-/// Different for each seed, and nothing that compresses well.
+/// Returns a value that compresses poorly, and is different for each seed.
 fn value(seed: u64) -> Bytes {
     let words =
         (0..VALUE_BYTES as u64 / 8).map(|i| (seed ^ i).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29));
@@ -292,7 +292,7 @@ fn totals(cluster: &impl Cluster) -> Result<Totals> {
     Ok(Totals { processor_time, thread_times, written_bytes: written, flushes })
 }
 
-/// What the threads of a server have used since `before`.
+/// Returns the CPU time that each thread of a server has used since `before`.
 fn since(
     (mut after, before): (BTreeMap<String, Duration>, &BTreeMap<String, Duration>),
 ) -> BTreeMap<String, Duration> {

@@ -1,44 +1,47 @@
-//! Our store beside etcd: three processes each, on this machine, on the same disk.
+//! Benchmarks TinyKV against etcd, with three processes each on the same machine and disk.
 //!
-//! `make bench-kv` prints a table, and ends with one line for each of six cases: `ratio put-64 1.8` says that 64 clients get
-//! 1.8 puts through to our store in the time that they need for one to etcd.
+//! `make bench-kv` prints a table, and then one line for each of six cases. `ratio put-64 1.8` means that
+//! with 64 clients, TinyKV has 1.8 times the put throughput of etcd.
 //!
 //! # What is measured
 //!
-//! A turn starts a cluster in an empty directory, writes all keys once, and runs six cases: puts and gets, by 1, 64 and 256
-//! clients. A client has one request under way at a time. Values are 128 bytes; keys are drawn from 10,000. The systems
-//! take turns, so that a slow minute of the machine hits both, and the median over the turns is printed. Before each turn
-//! the disk is asked how many small writes it can make durable in a second: without that figure, those of the table mean
-//! little.
+//! Each turn starts a cluster in an empty directory, writes all keys once, and runs six cases: puts and gets,
+//! by 1, 64 and 256 clients. A client has one request in flight at a time. Values are 128 bytes, and there
+//! are 10,000 keys. The systems alternate, so that a slow period of the machine affects both, and the median
+//! over the turns is printed. The disk's raw fsync rate is measured before each turn, because the results
+//! depend on it.
 //!
 //! | column | meaning |
 //! |---|---|
-//! | ops/s, p50, p99 | requests answered, and how long an answer took, in milliseconds |
+//! | ops/s, p50, p99 | throughput, and latency in milliseconds |
 //! | cpu us/op | processor time of the three processes of the cluster, in microseconds (`/proc/<pid>/stat`); the scheduler, and the clients, not among them. The steadiest figure where others use the machine |
 //! | bytes/op | written to the file system by the three processes of the cluster (`/proc/<pid>/io`) |
-//! | syncs/op | flushes that the disk did for anybody (`/proc/diskstats`); the kernel merges syncs that meet. `-` where the disk does not count them |
+//! | syncs/op | all flushes of the disk (`/proc/diskstats`); the kernel merges concurrent syncs. `-` where the disk does not count them |
 //!
-//! `make bench-txn` measures transactions in the same way: transfers between two of 100,000 accounts, snapshots of ten accounts, and,
-//! beside the raw requests, one that writes or reads a single key. etcd's are those of its own library: they read, and then write if
-//! the revisions are still the same. A transaction that another one was in the way of counts as aborted, and as nothing else.
+//! `make bench-txn` measures transactions in the same way: transfers between two of 100,000 accounts,
+//! snapshots of ten accounts, and single-key transactions for comparison with the raw requests. etcd's
+//! transactions work as in its own library: they read, and then write if the revisions are unchanged. A
+//! transaction that loses a conflict counts only as aborted.
 //!
-//! `--threads` adds a table that says which threads of which server use the processor (`/proc/<pid>/task/*/schedstat`).
+//! `--threads` adds a table that says which threads of which server use the processor
+//! (`/proc/<pid>/task/*/schedstat`).
 //!
 //! # What is fair
 //!
-//! Both run as optimised builds with their default settings, three replicas, every write synced by a majority before it is
-//! acknowledged; reads are linearizable in both (our store: read index or lease; etcd: read index). All clients talk to the leader,
-//! found before the clock starts, over the same number of connections with the same gRPC library, from this process, on the
-//! processors that the servers run on. Each system is asked as its own clients ask it: etcd by a call for each request, our store
-//! by one stream for all requests of a connection, as TiKV's Go client does (`BatchCommands`).
+//! Both systems run as optimised builds with default settings and three replicas. A majority fsyncs every
+//! write before it is acknowledged, and reads are linearizable (TinyKV: read index or lease; etcd: read
+//! index). All clients talk to the leader, which is found before the measurement. They use the same number of
+//! connections and the same gRPC library, and run in this process on the servers' CPUs. Each system is called
+//! as its own clients call it: etcd with one RPC per request, and TinyKV with one `BatchCommands` stream per
+//! connection, like TiKV's Go client.
 //!
 //! | file | what |
 //! |---|---|
-//! | `cluster.rs` | what both systems are driven through |
+//! | `cluster.rs` | the traits that both systems implement |
 //! | `ours.rs`, `etcd.rs` | the two systems |
 //! | `load.rs` | closed-loop clients, latencies |
-//! | `disk.rs` | what the disk can do, and what it did |
-//! | `report.rs` | medians, the table, the last lines |
+//! | `disk.rs` | the disk's raw fsync rate and flush count |
+//! | `report.rs` | medians, the table, the ratios |
 
 mod cluster;
 mod disk;
@@ -58,38 +61,38 @@ use cluster::Cluster;
 use load::{Case, Operation};
 use report::{Report, System};
 
-/// The clients share processors with the servers, and are to take as little of them as they can.
+/// A fast allocator, because the clients share the CPUs with the servers and should use little of them.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Clients at the same time.
+/// The default numbers of concurrent clients.
 const CLIENTS: [usize; 3] = [1, 64, 256];
 
-/// Our store beside etcd.
+/// Benchmarks TinyKV against etcd.
 #[derive(Parser)]
 struct Flags {
-    /// Directory of our servers' programs
+    /// Directory that holds TinyKV's server programs
     #[arg(long, default_value = "target/release")]
     bin: PathBuf,
     /// The etcd program; looked for in PATH unless given
     #[arg(long, default_value = "etcd")]
     etcd: PathBuf,
-    /// Where the data goes: a directory on the disk to be measured; the temporary directory unless given
+    /// Directory for the data, on the disk to be measured; by default the temporary directory
     #[arg(long)]
     data: Option<PathBuf>,
-    /// Turns of each system
+    /// Number of runs of each system
     #[arg(long, default_value_t = 3)]
     turns: usize,
     /// Length of each case, in seconds
     #[arg(long, default_value_t = 3.0)]
     seconds: f64,
-    /// Measure only one of them
+    /// Measure only this system
     #[arg(long, value_enum)]
     only: Option<System>,
-    /// Clients at the same time
+    /// Numbers of concurrent clients
     #[arg(long, value_delimiter = ',', default_values_t = CLIENTS)]
     clients: Vec<usize>,
-    /// What the clients do
+    /// Operations to measure
     #[arg(long, value_enum, value_delimiter = ',', default_values = ["put", "get"])]
     operations: Vec<Operation>,
     /// Print which threads of the servers use the processor
@@ -122,7 +125,7 @@ async fn run(flags: &Flags) -> Result<()> {
     let data = flags.data.clone().unwrap_or_else(std::env::temp_dir);
     let mut report = Report::default();
     for turn in 0..flags.turns {
-        // Who goes first changes from turn to turn.
+        // Alternate which system runs first.
         let first = turn % systems.len();
         for system in systems[first..].iter().chain(&systems[..first]) {
             let directory = tempfile::Builder::new().prefix("bench-kv-").tempdir_in(&data);

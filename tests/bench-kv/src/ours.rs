@@ -1,4 +1,4 @@
-//! Three stores of ours and their scheduler, and our client.
+//! A TinyKV cluster of three stores and a scheduler, and its client.
 
 use std::path::{Path, PathBuf};
 
@@ -20,7 +20,7 @@ pub struct Ours {
     directory: PathBuf,
 }
 
-/// An error that says what to build if a program is missing.
+/// Checks that the server programs exist. The error says what to build.
 pub fn check(programs: &Path) -> Result<()> {
     for name in [STORE, SCHEDULER] {
         let path = programs.join(name);
@@ -50,7 +50,7 @@ impl Drop for Ours {
     }
 }
 
-/// A client with a connection of its own, which knows region and leader.
+/// Returns a client with its own connection, which has already cached the region and its leader.
 async fn client(scheduler: &str) -> Result<Client> {
     let mut client = Client::connect(scheduler, Options::default()).await?;
     Transaction::begin(&mut client).await?.get(b"?").await?;
@@ -88,7 +88,7 @@ impl cluster::Client for Client {
             pairs.iter().cloned().for_each(|(key, value)| txn.put(key, value));
             match txn.commit().await {
                 Ok(committed) => return Ok(committed.tidy(self).await),
-                // It was first; now it is our turn.
+                // Another transaction committed first, so this one loses the write conflict.
                 Err(Error::Conflict(_)) => {}
                 Err(error) => return Err(error.into()),
             }

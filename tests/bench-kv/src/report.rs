@@ -1,4 +1,4 @@
-//! Medians, the table, the last lines.
+//! Computes medians, and prints the table and the ratios.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,20 +8,20 @@ use clap::ValueEnum;
 
 use crate::load::{Case, Sample};
 
-/// Threads that use less for an operation are not worth a line.
+/// Threads that use less CPU time per operation than this, in microseconds, are not printed.
 const LEAST_MICROS: f64 = 0.1;
 
-/// Who is measured.
+/// The systems that are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum System {
-    /// Three stores of ours.
+    /// A TinyKV cluster of three stores.
     Ours,
     /// Three members of etcd.
     Etcd,
 }
 
 impl System {
-    /// As it stands in the table.
+    /// Returns the system's name in the table.
     pub fn name(self) -> &'static str {
         match self {
             System::Ours => "ours",
@@ -30,7 +30,7 @@ impl System {
     }
 }
 
-/// All that was measured.
+/// The results of all turns.
 #[derive(Default)]
 pub struct Report {
     /// Samples of all turns.
@@ -78,8 +78,8 @@ impl Report {
         }
     }
 
-    /// Prints which threads the processor time goes to, for each operation of the last turn: a column for each server, that which
-    /// uses the most first.
+    /// Prints the CPU time per operation of each thread in the last turn. Each server has a column, the
+    /// busiest first.
     pub fn print_threads(&self) {
         println!("{:12} {:6} {:16} {:>9}", "case", "system", "thread", "cpu us/op");
         for ((case, system), samples) in &self.samples {
@@ -101,7 +101,7 @@ impl Report {
         println!();
     }
 
-    /// How many times as many operations we do, for each case that both did.
+    /// Returns the ratio of TinyKV's throughput to etcd's, for each case that both ran.
     fn ratios(&self) -> Vec<(Case, f64)> {
         let rate = |case, system| {
             let samples = self.samples.get(&(case, system))?;
@@ -112,7 +112,7 @@ impl Report {
     }
 }
 
-/// The middle one; of an even number, the mean of the two in the middle.
+/// Returns the median. For an even count, that is the mean of the two middle values.
 fn median(mut values: Vec<f64>) -> f64 {
     values.sort_unstable_by(f64::total_cmp);
     let middle = values.len() / 2;

@@ -1,4 +1,5 @@
-//! Counts calls of the allocator, at the price of one increment: a library that allocates more is not slowed down more.
+//! Counts allocator calls. Counting costs one increment, so it barely penalizes a library that allocates
+//! more.
 
 #![allow(
     unsafe_code,
@@ -13,13 +14,13 @@ thread_local! {
     static CALLS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// The system's allocator, counted.
+/// The system allocator, with a counter of its calls.
 struct Counting;
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// How often this thread has asked for memory so far: new memory, or more of it.
+/// Returns the number of allocations and reallocations of this thread so far.
 pub fn calls() -> u64 {
     CALLS.get()
 }
@@ -28,7 +29,8 @@ fn count() {
     CALLS.set(CALLS.get() + 1);
 }
 
-// SAFETY: every call goes to `System` unchanged, which keeps the contract; counting neither allocates nor unwinds.
+// SAFETY: every call goes to `System` unchanged, which keeps the contract; counting neither allocates nor
+// unwinds.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count();

@@ -1,4 +1,4 @@
-//! Draws the growth figures as one SVG picture, light or dark as the viewer likes it.
+//! Draws the scaling results as one SVG chart, which follows the viewer's light or dark theme.
 
 use std::fmt::Write as _;
 
@@ -23,7 +23,7 @@ const STYLE: &str = "
   .ours { stroke: #7fb0ff; } .peer { stroke: #f0a060; } .batched { stroke: #b698f0; }
 }";
 
-/// The picture of all panels, side by side.
+/// Returns an SVG of all panels, side by side.
 pub fn draw(panels: &[Panel]) -> String {
     let width = WIDTH * panels.len() as f64;
     let height = HEIGHT + 34.0;

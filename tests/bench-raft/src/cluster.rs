@@ -1,20 +1,20 @@
-//! What both libraries are driven through, and the pump that drives them.
+//! The trait that both libraries implement, and the message loop that drives them.
 
 /// One node of either library, over its own storage in memory.
 pub trait Node: Sized {
-    /// What the library sends.
+    /// The library's message type.
     type Message;
 
-    /// How the node may differ from others of its library.
+    /// The library's tuning options.
     type Tuning: Copy;
 
-    /// A node of a fresh group of `voters`.
+    /// Creates the node `id` of a new group of `voters`.
     fn new(id: u64, voters: &[u64], tuning: Self::Tuning) -> Self;
 
     /// Campaigns now.
     fn campaign(&mut self);
 
-    /// Lets a tick pass.
+    /// Advances the node's logical clock by one tick.
     fn tick(&mut self);
 
     /// Proposes a command at the leader.
@@ -23,14 +23,14 @@ pub trait Node: Sized {
     /// Handles a message.
     fn step(&mut self, message: Self::Message);
 
-    /// Where a message goes to: an id.
+    /// Returns the id of the node to which `message` is addressed.
     fn receiver(message: &Self::Message) -> u64;
 
-    /// Does all the work that waits, once: writes, puts messages into `out`, applies through `apply`, and reports back.
-    /// Returns whether there was any.
+    /// Handles one `Ready`: persists entries, puts messages into `out`, applies entries through `apply`, and
+    /// advances. Returns whether there was any work.
     fn work(&mut self, out: &mut Vec<Self::Message>, apply: &mut dyn FnMut(&[u8])) -> bool;
 
-    /// Drops the log but for the last `keep` entries.
+    /// Compacts the log to its last `keep` entries.
     fn compact(&mut self, keep: u64);
 }
 
@@ -41,9 +41,9 @@ pub struct Cluster<N: Node> {
     applied: Vec<u64>,
     /// Bytes of the commands applied.
     applied_bytes: u64,
-    /// Messages handed on so far.
+    /// The number of messages delivered so far.
     pub messages: u64,
-    /// Gets no messages, if any.
+    /// The node that is partitioned and receives no messages, if any.
     cut_off: Option<u64>,
     out: Vec<N::Message>,
 }
@@ -61,7 +61,7 @@ impl<N: Node> Cluster<N> {
         cluster
     }
 
-    /// Proposes `batch` commands at the leader, and hands messages on until nothing is left to do.
+    /// Proposes `batch` commands at the leader, and delivers messages until all nodes are idle.
     pub fn commit(&mut self, command: &[u8], batch: usize) {
         for _ in 0..batch {
             self.nodes[0].propose(command.to_vec());
@@ -69,7 +69,7 @@ impl<N: Node> Cluster<N> {
         self.pump();
     }
 
-    /// Works and hands messages on until every node has come to rest.
+    /// Runs the nodes and delivers their messages until all are idle.
     pub fn pump(&mut self) {
         loop {
             let mut busy = false;
@@ -93,17 +93,17 @@ impl<N: Node> Cluster<N> {
         }
     }
 
-    /// Drops every log but for its last `keep` entries.
+    /// Compacts every log to its last `keep` entries.
     pub fn compact(&mut self, keep: u64) {
         self.nodes.iter_mut().for_each(|node| node.compact(keep));
     }
 
-    /// Lets no message through to node `id` from now on; `None` lets all through again.
+    /// Drops all further messages to the node `id`. `None` heals the partition.
     pub fn cut_off(&mut self, id: Option<u64>) {
         self.cut_off = id;
     }
 
-    /// Lets time pass at the leader, so that heartbeats go out, until every node has applied `commands`.
+    /// Ticks the leader, so that it sends heartbeats, until every node has applied `commands` commands.
     ///
     /// # Panics
     /// If that does not happen in reasonable time.
@@ -121,7 +121,7 @@ impl<N: Node> Cluster<N> {
     /// Checks that every node has applied exactly `commands` commands.
     ///
     /// # Panics
-    /// If one has not: the figures would mean nothing.
+    /// If a node has not, since the measurement would then be meaningless.
     pub fn check(&self, commands: u64) {
         assert!(self.applied.iter().all(|&applied| applied == commands), "{:?} of {commands}", self.applied);
     }

@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, Node};
 use crate::measure::{Contender, ENTRY_BYTES, Job, median, processor_seconds, sample, with};
 
-/// Entries proposed together in all of these.
+/// The number of entries proposed per batch in these measurements.
 const BATCH: usize = 64;
 
 /// Repetitions of each point; the median counts.
@@ -18,19 +18,19 @@ const SIZES: [u64; 3] = [3, 5, 7];
 /// Entries that a follower has missed.
 const LAGS: [u64; 4] = [100, 1_000, 10_000, 100_000];
 
-/// One picture: a line for each contender.
+/// One chart panel, with a line for each library variant.
 pub struct Panel {
-    /// What the picture shows.
+    /// The panel's title.
     pub title: &'static str,
-    /// What is varied.
+    /// The name of the varied parameter.
     pub axis: &'static str,
     /// Names of the values along the axis.
     pub names: Vec<String>,
-    /// Nanoseconds an entry, for each contender and value.
+    /// Nanoseconds per entry, for each library variant and parameter value.
     pub lines: Vec<(Contender, Vec<f64>)>,
 }
 
-/// Measures all three.
+/// Measures the cost by log length, by cluster size and by follower lag.
 pub fn measure() -> Vec<Panel> {
     vec![
         panel("An entry, as the log grows", "entries in the log", &LENGTHS, |who, length| {
@@ -70,7 +70,7 @@ fn name(value: u64) -> String {
     if value >= 1_000 { format!("{}k", value / 1_000) } else { value.to_string() }
 }
 
-/// Prints the figures behind the pictures.
+/// Prints the panels' data.
 pub fn print(panels: &[Panel]) {
     for panel in panels {
         println!("{}, ns (batches of {BATCH})", panel.title);
@@ -86,7 +86,7 @@ pub fn print(panels: &[Panel]) {
     }
 }
 
-/// Cost of an entry behind a log of `length`.
+/// Measures the cost of an entry that is appended to a log of `length` entries.
 struct Longer {
     length: u64,
 }
@@ -109,7 +109,7 @@ impl Job for Longer {
     }
 }
 
-/// Cost of each entry that a follower catches up on.
+/// Measures the cost per entry for a lagging follower to catch up.
 struct Lag {
     lag: u64,
 }

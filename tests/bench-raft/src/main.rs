@@ -1,20 +1,21 @@
-//! Our raft core beside the `raft` crate (raft-rs), in one process, over the same pump.
+//! Benchmarks TinyKV's Raft core against the `raft` crate (raft-rs, called the peer), with the same message
+//! loop.
 //!
-//! `make bench-raft` prints a table, draws `target/bench/raft.svg`, and ends with one line for each batch size:
-//! `ratio batch-64 1.7` says that we commit 1.7 entries in the time that the peer needs for one.
+//! `make bench-raft` prints a table, draws `target/bench/raft.svg`, and ends with one line for each batch
+//! size. `ratio batch-64 1.7` means that TinyKV commits 1.7 times as many entries per second as raft-rs.
 //!
 //! # What is measured
 //!
-//! Three nodes in memory, each over the in-memory storage of its own library, on one thread. A client proposes a batch of
-//! entries of 128 bytes at the leader; then messages are handed from node to node until nothing is left to do, and every
-//! node has written and applied the batch. One sample is many such batches at a fresh cluster; the libraries take turns,
-//! so that a slow minute of the machine hits all of them, and medians are compared. Time is the processor time of the
-//! thread: other programs may cost it caches, but not turns.
+//! Three nodes run on one thread, each with its library's in-memory storage. A client proposes a batch of
+//! 128-byte entries at the leader. Messages are then delivered until every node has persisted and applied the
+//! batch. One sample is many such batches on a new cluster. The libraries alternate, so that a slow period of
+//! the machine affects all of them, and medians are compared. Time is the thread's CPU time, which other
+//! programs affect only through the caches.
 //!
 //! | file | what |
 //! |---|---|
-//! | `cluster.rs` | the trait that both libraries are driven through, and the pump, written once |
-//! | `ours.rs`, `peer.rs` | the two libraries behind the trait |
+//! | `cluster.rs` | the trait that both libraries implement, and the shared message loop |
+//! | `ours.rs`, `peer.rs` | the trait's implementations for the two libraries |
 //! | `measure.rs` | samples, rounds, medians |
 //! | `allocator.rs` | counts allocations |
 //! | `growth.rs` | cost by log length, cluster size, follower lag |
@@ -22,14 +23,15 @@
 //!
 //! # What is fair
 //!
-//! Both run in the same optimised build (`opt-level` 3, thin link-time optimisation), with all checks that a release build of theirs has, with the same limits (1 MiB a message,
-//! 256 messages in flight, no pre-vote, no quorum check), get every command as a fresh `Vec<u8>`, and compact their logs
-//! every 4,096 entries. The peer runs twice, with `batch_append` off, its default, and on; the ratio is against the better one.
+//! Both run in the same optimised build (`opt-level` 3, thin link-time optimisation), with all checks that a
+//! release build of theirs has, with the same limits (1 MiB a message, 256 messages in flight, no pre-vote,
+//! no quorum check), get every command as a fresh `Vec<u8>`, and compact their logs every 4,096 entries. The
+//! peer runs twice, with `batch_append` off, its default, and on; the ratio is against the better one.
 //!
 //! # Options
 //!
-//! `--rounds N`, `--entries N` (of a sample), `--no-growth`; `--profile ours|peer|peer-batched BATCH` runs one sample
-//! over and over, for a profiler.
+//! `--rounds N`, `--entries N` (of a sample), `--no-growth`; `--profile ours|peer|peer-batched BATCH` runs
+//! one sample over and over, for a profiler.
 
 mod allocator;
 mod chart;
@@ -41,7 +43,7 @@ mod peer;
 
 use measure::{Contender, Sample, median};
 
-/// Entries proposed before the messages are handed on.
+/// The batch sizes: the numbers of entries that are proposed before messages are delivered.
 const BATCHES: [usize; 3] = [1, 64, 256];
 
 struct Options {
@@ -103,7 +105,7 @@ fn parse() -> Result<Options, String> {
     Ok(options)
 }
 
-/// Our median speed over that of the faster variant of the peer.
+/// Returns TinyKV's median throughput divided by that of the faster raft-rs variant.
 fn ratio(samples: &[Vec<Sample>; 3]) -> f64 {
     let [ours, peer, batched] = samples.each_ref().map(|samples| median(samples, Sample::entries_per_second));
     ours / peer.max(batched)

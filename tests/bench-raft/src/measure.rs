@@ -16,12 +16,12 @@ const COMPACTED: usize = 4_096;
 /// Entries that a compaction leaves.
 const KEPT: u64 = 1_024;
 
-/// Who takes part.
+/// The library variants that are compared.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Contender {
-    /// Our core.
+    /// TinyKV's Raft core.
     Ours,
-    /// raft-rs as it comes.
+    /// raft-rs with its default settings.
     Peer,
     /// raft-rs with `batch_append`.
     PeerBatched,
@@ -31,7 +31,7 @@ impl Contender {
     /// All, in the order in which they are shown.
     pub const ALL: [Contender; 3] = [Contender::Ours, Contender::Peer, Contender::PeerBatched];
 
-    /// For people.
+    /// Returns the name shown in tables and charts.
     pub fn name(self) -> &'static str {
         match self {
             Contender::Ours => "ours",
@@ -40,7 +40,7 @@ impl Contender {
         }
     }
 
-    /// For the command line.
+    /// Returns the name used on the command line.
     pub fn flag(self) -> &'static str {
         match self {
             Contender::Ours => "ours",
@@ -50,7 +50,7 @@ impl Contender {
     }
 }
 
-/// What one run of many batches cost.
+/// The measurements of one run of many batches.
 #[derive(Clone, Copy)]
 pub struct Sample {
     entries: usize,
@@ -60,23 +60,23 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// Entries committed, and applied by every node, in a second.
+    /// Returns the number of entries per second that were committed and applied by every node.
     pub fn entries_per_second(&self) -> f64 {
         self.entries as f64 / self.seconds
     }
 
-    /// Calls of the allocator for an entry, at all nodes together, with the one for the command itself.
+    /// Returns the allocator calls per entry on all nodes together, including the one for the command itself.
     pub fn allocations_per_entry(&self) -> f64 {
         self.allocations_per_entry
     }
 
-    /// Messages for an entry, between all nodes.
+    /// Returns the number of messages per entry between all nodes.
     pub fn messages_per_entry(&self) -> f64 {
         self.messages_per_entry
     }
 }
 
-/// `rounds` samples of each contender, taken in turns.
+/// Takes `rounds` samples of each contender, alternating between them.
 pub fn rounds(batch: usize, entries: usize, rounds: usize) -> [Vec<Sample>; 3] {
     let mut samples = [const { Vec::new() }; 3];
     for round in 0..rounds {
@@ -88,7 +88,7 @@ pub fn rounds(batch: usize, entries: usize, rounds: usize) -> [Vec<Sample>; 3] {
     samples
 }
 
-/// One sample, at a fresh cluster of `size` nodes.
+/// Takes one sample on a new cluster of `size` nodes.
 pub fn sample(contender: Contender, size: u64, batch: usize, entries: usize) -> Sample {
     with(contender, Sampling { size, batch, entries })
 }
@@ -99,7 +99,7 @@ pub fn processor_seconds() -> f64 {
     now.tv_sec as f64 + now.tv_nsec as f64 / 1e9
 }
 
-/// The value in the middle.
+/// Returns the median of `value` over `samples`.
 ///
 /// # Panics
 /// If there are no samples.
@@ -109,16 +109,16 @@ pub fn median<T>(samples: &[T], value: impl Fn(&T) -> f64) -> f64 {
     values[values.len() / 2]
 }
 
-/// Something that can be done with a cluster of either library.
+/// A measurement that can run on a cluster of either library.
 pub trait Job {
-    /// What comes out.
+    /// The measurement's result.
     type Output;
 
-    /// Does it.
+    /// Runs the measurement on nodes of the type `N`.
     fn run<N: Node>(&self, tuning: N::Tuning) -> Self::Output;
 }
 
-/// Does `job` with the contender's nodes.
+/// Runs `job` with the contender's nodes.
 pub fn with<J: Job>(contender: Contender, job: J) -> J::Output {
     match contender {
         Contender::Ours => job.run::<Ours>(()),
@@ -158,8 +158,8 @@ impl Job for Sampling {
     }
 }
 
-/// Commits `entries`. Logs are compacted now and then, as a store does it: else most of the time would go into the
-/// kernel's finding of fresh memory.
+/// Commits `entries` entries. Logs are compacted periodically, as in a store. Otherwise, most of the time
+/// would be spent in the kernel providing fresh memory.
 fn run<N: Node>(cluster: &mut Cluster<N>, command: &[u8], batch: usize, entries: usize) {
     let between = COMPACTED / batch;
     for k in 1..=entries / batch {

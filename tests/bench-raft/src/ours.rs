@@ -1,11 +1,11 @@
-//! Our core behind the trait.
+//! Implements the benchmark's `Node` trait for TinyKV's Raft core.
 
 use proto::eraftpb::Message;
 use raft::{Config, MemStorage, RawNode, Storage as _};
 
 use crate::cluster::Node;
 
-/// One of our nodes.
+/// A TinyKV Raft node.
 pub struct Ours {
     node: RawNode<MemStorage>,
 }

@@ -1,4 +1,4 @@
-//! The `raft` crate (raft-rs) behind the trait.
+//! Implements the benchmark's `Node` trait for the `raft` crate (raft-rs).
 
 use raft_rs::eraftpb::{Entry, Message};
 use raft_rs::storage::MemStorage;
@@ -6,15 +6,15 @@ use raft_rs::{Config, RawNode};
 
 use crate::cluster::Node;
 
-/// One of the peer's nodes.
+/// A raft-rs node.
 pub struct Peer {
     node: RawNode<MemStorage>,
 }
 
-/// What the peer offers to tune here.
+/// The raft-rs options that the benchmark varies.
 #[derive(Clone, Copy)]
 pub struct Tuning {
-    /// Lengthens an append that waits to be sent, in place of sending another. Off by default.
+    /// Extends an unsent append instead of sending another one. Off by default.
     pub batch_append: bool,
 }
 

@@ -1,10 +1,13 @@
-//! Drives a cluster with the published `tikv-client`: raw put, get, batches, scan, delete and compare-and-swap; then over several
-//! regions, and while they are split and change their leaders. With the argument `txn`: the same with transactions, on a cluster of their
-//! own, as raw data and theirs cannot share one. With `raw-amid-kills` or `txn-amid-kills`: puts or transfers only, while whoever has
-//! started the cluster kills its stores.
+//! Tests a cluster with the published `tikv-client` crate.
 //!
-//! The address of the scheduler is in TINYKV_SCHEDULER, the path of `tinykv-ctl` in TINYKV_CTL. Exit status 0 only if every answer was
-//! right.
+//! - Without an argument: raw put, get, batches, scan, delete and compare-and-swap, first in one region, then
+//!   in several, during splits and leader transfers.
+//! - `txn`: the same with transactions. It needs its own cluster, since raw and transactional data cannot
+//!   share one.
+//! - `raw-amid-kills`, `txn-amid-kills`: only puts or transfers, while the parent process kills stores.
+//!
+//! `TINYKV_SCHEDULER` holds the scheduler's address, and `TINYKV_CTL` the path of `tinykv-ctl`. The exit
+//! status is 0 only if every response was correct.
 
 mod support;
 mod txn;
@@ -45,7 +48,7 @@ async fn raw(scheduler: String) -> Result<()> {
     amid_changes(&client).await
 }
 
-/// Each put has a key of its own, and is repeated until it is acknowledged. All are there in the end.
+/// Writes distinct keys, retrying each put until it is acknowledged, and checks that all exist at the end.
 async fn raw_amid_kills(scheduler: String) -> Result<()> {
     let client = RawClient::new(vec![scheduler]).await?;
     ctl(&["region", "split", "--raw", "rust-3", "rust-6"])?;
@@ -62,7 +65,7 @@ async fn raw_amid_kills(scheduler: String) -> Result<()> {
     check(&format!("{} puts while stores are killed", keys.len()), found, keys.len())
 }
 
-/// The client gives up sooner than an election may take.
+/// Retries `ask`, because the client may give up before an election has finished.
 async fn patiently<T, F: Future<Output = tikv_client::Result<T>>>(ask: impl Fn() -> F) -> Result<T> {
     let began = Instant::now();
     loop {
@@ -108,8 +111,9 @@ async fn batches(client: &RawClient) -> Result<()> {
     check("delete_range", client.batch_get(keys).await?.len(), 30)
 }
 
-/// The limit equals the number of keys: tikv-client 0.4 runs around the key space otherwise when it meets the last region. It also visits
-/// regions in the order of their keys when it scans backwards, so that is done in one region.
+/// Checks scans. The limit equals the number of keys, because tikv-client 0.4 would otherwise wrap around
+/// after the last region. It also visits regions in ascending order in a reverse scan, so that scan stays in
+/// one region.
 async fn scans(client: &RawClient) -> Result<()> {
     let range = "rust-batch-20".to_owned().."rust-batch-30".to_owned();
     let found = client.scan(range.clone(), 10).await?;

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 pub type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-/// So long clients go on while stores are killed.
+/// How long clients keep running while stores are killed.
 pub const AMID_KILLS: Duration = Duration::from_secs(20);
 
-/// Fails with what was found, unless it is what was wanted.
+/// Returns an error that shows `found`, unless it equals `wanted`.
 pub fn check<T: PartialEq + std::fmt::Debug>(what: &str, found: T, wanted: T) -> Result<()> {
     if found == wanted {
         println!("  {what}");
@@ -27,8 +27,9 @@ pub fn ctl(args: &[&str]) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// Splits regions, and has each half led by another store. What `region show` prints first is the region's id, and then a line for each
-/// peer. Keys are those of raw requests, or with `--txn` those of transactions.
+/// Splits regions, and transfers the leadership of each half to another store. `kind` is the flag that
+/// selects raw or transactional keys. Parses `region show`, which prints the region's id and then a line for
+/// each peer.
 pub fn change_regions(kind: &str, prefix: &str) -> std::result::Result<(), String> {
     for n in 0..6 {
         let key = format!("{prefix}{n}");

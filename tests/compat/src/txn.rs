@@ -1,4 +1,5 @@
-//! Optimistic transactions, first in one region, then over several, while these split and change their leaders.
+//! Optimistic transactions, first in one region, then over several, while these split and change their
+//! leaders.
 
 use std::time::Instant;
 
@@ -6,12 +7,12 @@ use tikv_client::{Transaction, TransactionClient, TransactionOptions};
 
 use crate::support::{AMID_KILLS, Result, change_regions, check, ctl};
 
-/// Accounts, with 100 each.
+/// The number of accounts. Each starts with a balance of 100.
 const ACCOUNTS: u64 = 20;
-/// A transaction may lose against others so often in a row.
+/// The maximum number of attempts for a transaction that keeps conflicting.
 const ATTEMPTS: usize = 200;
 
-/// All of it.
+/// Runs all transactional scenarios.
 pub async fn run(scheduler: String) -> Result<()> {
     let client = TransactionClient::new(vec![scheduler]).await?;
     reads_and_writes(&client).await?;
@@ -25,7 +26,7 @@ pub async fn run(scheduler: String) -> Result<()> {
     amid_changes(&client).await
 }
 
-/// Money moves while stores are killed, by whoever has started this program.
+/// Transfers money while the parent process kills stores.
 pub async fn run_amid_kills(scheduler: String) -> Result<()> {
     let client = TransactionClient::new(vec![scheduler]).await?;
     open_accounts(&client).await?;
@@ -121,7 +122,7 @@ async fn transfer(client: &TransactionClient, from: u64, to: u64) -> Result<()> 
     let mut txn = begin(client).await?;
     let moved = move_one(&mut txn, from, to).await;
     if moved.is_err() {
-        // Others would have to wait for its locks.
+        // Roll back, so that other transactions need not wait for these locks.
         let _ = txn.rollback().await;
     }
     moved
@@ -138,7 +139,7 @@ async fn move_one(txn: &mut Transaction, from: u64, to: u64) -> Result<()> {
     Ok(())
 }
 
-/// Tries again until it works: the client gives up after a second and a half wherever a lock, or a region without a leader, is in its way.
+/// Retries `act`, because the client gives up after 1.5 seconds on a lock or on a region without a leader.
 async fn patiently<T, F: Future<Output = Result<T>>>(act: impl Fn() -> F) -> Result<T> {
     let mut attempts = 1;
     loop {

@@ -42,7 +42,11 @@ pub(super) async fn send(shared: Arc<Shared>, message: RaftMessage) {
             SnapshotStatus::Finish
         }
         Err(why) => {
-            log::warn!("cannot send a snapshot of region {} to store {}: {why}", message.region_id, store_of(&message));
+            log::warn!(
+                "cannot send a snapshot of region {} to store {}: {why}",
+                message.region_id,
+                store_of(&message)
+            );
             shared.metrics.snapshots_failed.add(1);
             // Back off, because Raft reacts to the failure at once with another snapshot of the whole region.
             tokio::time::sleep(shared.reach.on_snapshot_failed(peer)).await;
@@ -54,8 +58,8 @@ pub(super) async fn send(shared: Arc<Shared>, message: RaftMessage) {
 
 async fn try_send(shared: &Shared, message: &RaftMessage) -> Result<(), String> {
     let store = shared.store.get().ok_or("the store has not started")?;
-    let key =
-        SnapKey::of(snapshot_of(message).ok_or("the message has no snapshot")?).map_err(|error| error.to_string())?;
+    let key = SnapKey::of(snapshot_of(message).ok_or("the message has no snapshot")?)
+        .map_err(|error| error.to_string())?;
     let file = store.snapshots.open_for_sending(&key).map_err(|error| error.to_string())?;
     let store_id = store_of(message);
     let channel = connection::connect(&shared.resolver, store_id)
@@ -138,7 +142,8 @@ pub(crate) async fn receive_if(
 ) -> Result<PeerMessage, Status> {
     let first = next(&mut chunks).await?;
     let message = first.and_then(|chunk| chunk.message);
-    let message = message.ok_or_else(|| Status::invalid_argument("a snapshot stream must begin with its Raft message"))?;
+    let message = message
+        .ok_or_else(|| Status::invalid_argument("a snapshot stream must begin with its Raft message"))?;
     let message = PeerMessage::parse(message, store_id).map_err(|refused| refusal(&refused))?;
     admit(message.from.store_id)?;
     let snapshot = message
@@ -155,7 +160,8 @@ pub(crate) async fn receive_if(
 
 /// Waits for the next chunk, with a timeout, because a stalled transfer occupies one of the limited slots.
 async fn next(chunks: &mut Streaming<SnapshotChunk>) -> Result<Option<SnapshotChunk>, Status> {
-    let silent = |_| Status::deadline_exceeded(format!("received no snapshot chunk for {} s", SILENCE_MAX.as_secs()));
+    let silent =
+        |_| Status::deadline_exceeded(format!("received no snapshot chunk for {} s", SILENCE_MAX.as_secs()));
     tokio::time::timeout(SILENCE_MAX, chunks.message()).await.map_err(silent)?
 }
 

@@ -1,4 +1,5 @@
-//! A cluster of the real programs, laid out as in the operating guide, and used only through their command lines.
+//! A cluster of the real programs, laid out as in the operating guide, and used only through their command
+//! lines.
 //!
 //! `TINYKV_PROGRAMS=dir` tests the programs of another build, such as those of an earlier release.
 
@@ -162,7 +163,8 @@ impl Site {
         until("the store serves", || if starts(self) > before { Ok(()) } else { Err(self.log(&name)) });
     }
 
-    /// Makes sure that a store has a copy of the scheduler's newest decisions, without waiting for a heartbeat.
+    /// Makes sure that a store has a copy of the scheduler's newest decisions, without waiting for a
+    /// heartbeat.
     pub fn spread_decisions(&mut self) {
         self.kill("store3");
         self.start_store(3);
@@ -199,7 +201,8 @@ impl Site {
         fs::read_to_string(self.path(&format!("{name}.log"))).unwrap_or_default()
     }
 
-    /// Runs a script with `input`. Returns its output, as an error if it fails. It may leave programs running.
+    /// Runs a script with `input`. Returns its output, as an error if it fails. It may leave programs
+    /// running.
     pub fn run_with_input(&mut self, script: &str, input: &str) -> Result<String, String> {
         let name = format!("script{}", self.scripts.len());
         let (mut shell, log) = (self.shell(script), self.path(&format!("{name}.log")));
@@ -230,8 +233,9 @@ impl Site {
         Ok(output.lines().map(|line| serde_json::from_str(line).unwrap()).collect())
     }
 
-    /// Runs the shell blocks under a heading of a page of the book, as an administrator would: in order, answering
-    /// "yes", and repeating a command that fails because a server is still starting. Returns their output.
+    /// Runs the shell blocks under a heading of a page of the book, as an administrator would: in order,
+    /// answering "yes", and repeating a command that fails because a server is still starting. Returns their
+    /// output.
     pub fn follow(&mut self, page: &str, heading: &str) -> String {
         let text =
             fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/src").join(page));

@@ -1,7 +1,8 @@
-//! Stands in for `protoc` while `raft-proto` is built, so that the benchmark needs no C++ compiler of protocol buffers.
+//! Stands in for `protoc` while `raft-proto` is built, so that the benchmark needs no C++ compiler of
+//! protocol buffers.
 //!
-//! Understands exactly what prost-build 0.11 says:
-//! `protoc --include_imports --include_source_info -o OUT -I DIR... FILE...`.
+//! Supports only the command line that prost-build 0.11 uses: `protoc --include_imports --include_source_info
+//! -o OUT -I DIR... FILE...`.
 
 use std::path::PathBuf;
 

@@ -25,7 +25,8 @@ const PREFIX: &str = "region/";
 /// The total rate of the steady writes, in MB per second.
 const WRITTEN_MB_PER_SECOND: f64 = 5.0;
 const WRITERS: u64 = 4;
-/// How long the follower is away. Not scaled: 150 MB are written meanwhile, and the leader's log keeps 64 MiB.
+/// How long the follower is away. Not scaled: 150 MB are written meanwhile, and the leader's log keeps 64
+/// MiB.
 const AWAY: Duration = Duration::from_secs(30);
 
 /// The limits that the checks enforce.

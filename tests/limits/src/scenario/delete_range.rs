@@ -1,7 +1,7 @@
 //! One request deletes two million keys.
 //!
 //! Other clients must not be held up, and no store may need memory for all the keys. A second deletion, of
-//! fewer keys, has its leader killed halfway. It must still delete its whole range and nothing else.
+//! fewer keys, has its leader killed partway. It must still delete its whole range and nothing else.
 
 use std::time::{Duration, Instant};
 
