@@ -19,8 +19,8 @@
 //! | [`status`], [`metrics`], [`trouble`] | the status page, metrics, and rate-limited logging of persistent errors |
 //!
 //! The store's logic is in the package `tinykv-kv`. This package connects it to sockets, files, clocks and
-//! signals.
-//! The client is in `tinykv-client`, and the code of `tinykv-ctl` and `tinykv-demo` is in `tinykv-tools`.
+//! signals. The client is in `tinykv-client`, and the code of `tinykv-ctl` and `tinykv-demo` is in
+//! `tinykv-tools`.
 
 pub mod backend;
 pub mod clock;

@@ -110,8 +110,8 @@ async fn old_versions_go_and_old_transactions_are_told() {
         txn.put("c", "");
         txn.commit().await.unwrap().tidy(&mut client).await;
     }
-    // This transaction's client disappears before it finishes. Garbage collection must wait for its locks to
-    // be resolved, and must not lose the locked data.
+    // This transaction commits only its primary key, as if its client had crashed. Garbage collection must
+    // first resolve the remaining locks, so that none of its writes is lost.
     let mut left = Transaction::begin(&mut client).await.unwrap();
     ["a", "b", "c"].into_iter().for_each(|key| left.put(key, "last"));
     left.commit().await.unwrap();

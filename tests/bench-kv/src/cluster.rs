@@ -1,4 +1,4 @@
-//! What both systems are driven through.
+//! The traits through which the benchmark drives both systems.
 
 use std::future::Future;
 use std::path::Path;

@@ -14,7 +14,7 @@
 //! | column | meaning |
 //! |---|---|
 //! | ops/s, p50, p99 | throughput, and latency in milliseconds |
-//! | cpu us/op | processor time of the three processes of the cluster, in microseconds (`/proc/<pid>/stat`); the scheduler, and the clients, not among them. The steadiest figure where others use the machine |
+//! | cpu us/op | CPU time of the three servers in microseconds (`/proc/<pid>/stat`), without the scheduler and the clients; the most stable figure on a shared machine |
 //! | bytes/op | written to the file system by the three processes of the cluster (`/proc/<pid>/io`) |
 //! | syncs/op | all flushes of the disk (`/proc/diskstats`); the kernel merges concurrent syncs. `-` where the disk does not count them |
 //!
