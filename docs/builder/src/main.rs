@@ -16,6 +16,7 @@
 
 mod check;
 mod contrast;
+mod excerpts;
 mod generated;
 mod links;
 mod pages;

@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use maud::{DOCTYPE, PreEscaped, html};
 
-use crate::{generated, links, report};
+use crate::{excerpts, generated, links, report};
 
 /// Number of columns of a code block that are visible without scrolling.
 const BLOCK_COLUMNS: usize = 86;
@@ -95,6 +95,8 @@ pub fn prepare(
     let name = page.strip_prefix(src).context("a page is below the sources")?;
     let text = generated::expand(root, text)?;
     complaints.extend(wide_blocks(&text).map(|complaint| format!("docs/src/{}:{complaint}", name.display())));
+    // Excerpts are added after the width check, because their long lines scroll.
+    let text = excerpts::expand(root, name, &text, sources.is_stamped)?;
     let mut done = String::new();
     let mut copied = 0;
     for link in links::links(&text) {

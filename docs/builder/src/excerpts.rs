@@ -1,0 +1,152 @@
+//! Source excerpts. The code is read when the book is built, so an excerpt cannot go stale.
+//!
+//! A line that ends with a link and the mark `<!-- excerpt -->` is followed by the item that the link names,
+//! or by the whole file if the link has no fragment. A code host hides the mark and shows only the link.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::ops::Range;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use labs::manifest::Course;
+use labs::syntax::Crates;
+
+use crate::links;
+
+const MARK: &str = " <!-- excerpt -->";
+
+/// Returns `text` with a code block after each marked line. `page` is relative to `docs/src`.
+///
+/// Students may restructure their trees, so a stamped tree omits an excerpt that cannot be found.
+pub fn expand(root: &Path, page: &Path, text: &str, is_stamped: bool) -> Result<String> {
+    let mut done = String::new();
+    for line in text.split_inclusive('\n') {
+        let Some(caption) = line.trim_end().strip_suffix(MARK) else {
+            done.push_str(line);
+            continue;
+        };
+        let block = match code_block(root, page, caption, is_stamped) {
+            Ok(block) => block,
+            Err(_) if is_stamped => String::new(),
+            Err(error) => return Err(error.context(format!("docs/src/{}: {caption}", page.display()))),
+        };
+        let _ = write!(done, "{caption}\n\n{block}");
+    }
+    Ok(done)
+}
+
+/// Returns the Markdown code block for the last link in `caption`.
+fn code_block(root: &Path, page: &Path, caption: &str, is_stamped: bool) -> Result<String> {
+    let link = links::links(caption).pop().context("an excerpt mark needs a link on the same line")?;
+    let (path, name) = link.split();
+    let file = root.join("docs/src").join(page).with_file_name(path);
+    let source = fs::read_to_string(&file).with_context(|| format!("cannot read {path}"))?;
+    let range = match name {
+        Some(name) => item_range(&source, name)?,
+        None => 0..source.len(),
+    };
+    if !is_stamped && students_get(root, page)? {
+        reject_solutions(root, &file, &range)?;
+    }
+    let code = &source[range];
+    let indent = indent_of(code);
+    let lines: Vec<&str> = code.lines().map(|line| line.strip_prefix(indent).unwrap_or(line)).collect();
+    let is_rust = file.extension().is_some_and(|extension| extension == "rs");
+    let language = if is_rust { "rust,ignore" } else { "text" };
+    Ok(format!("```{language}\n{}\n```\n", lines.join("\n")))
+}
+
+/// Returns the byte range of the lines that define `name`, without its doc comment. `source` must be
+/// formatted by rustfmt, which closes an item at the indentation of its first line.
+fn item_range(source: &str, name: &str) -> Result<Range<usize>> {
+    let line = links::definition(source, name).with_context(|| format!("the file does not define {name}"))?;
+    let start: usize = source.split_inclusive('\n').take(line - 1).map(str::len).sum();
+    let indent = indent_of(&source[start..]);
+    let mut end = start;
+    for line in source[start..].split_inclusive('\n') {
+        end += line.len();
+        if indent_of(line) == indent && line.trim_end().ends_with(['}', ';']) {
+            break;
+        }
+    }
+    let others = [&source[..start], &source[end..]].concat();
+    ensure!(links::definition(&others, name).is_none(), "{name} is ambiguous: write `Type::name`");
+    Ok(start..end)
+}
+
+/// Returns the leading spaces of `text`.
+fn indent_of(text: &str) -> &str {
+    &text[..text.len() - text.trim_start_matches(' ').len()]
+}
+
+/// Returns `true` unless `leave_out` in `labs/stamp.toml` lists `page` on a line of its own.
+fn students_get(root: &Path, page: &Path) -> Result<bool> {
+    let settings = fs::read_to_string(root.join("labs/stamp.toml")).context("cannot read labs/stamp.toml")?;
+    let entry = format!("\"docs/src/{}\",", page.display());
+    Ok(!settings.lines().any(|line| line.trim() == entry))
+}
+
+/// Fails if `range` of `file` overlaps a hole, or a helper that the stamper drops.
+fn reject_solutions(root: &Path, file: &Path, range: &Range<usize>) -> Result<()> {
+    let (course, crates, file) = (Course::load(root)?, Crates::find(root)?, file.canonicalize()?);
+    for part in &course.parts {
+        let holes = part.holes.iter().map(|hole| &hole.path);
+        for path in holes.chain(part.drops.iter().map(|dropped| &dropped.path)) {
+            let place = crates.locate(path)?;
+            let overlaps = place.item.start < range.end && range.start < place.item.end;
+            let is_shown = overlaps && root.join(&place.file).canonicalize()? == file;
+            ensure!(
+                !is_shown,
+                "students get this page, and `{path}` is part of the solution: remove the excerpt, or add \
+                 the page to `leave_out` in labs/stamp.toml"
+            );
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn expand_link(page: &str, target: &str, is_stamped: bool) -> Result<String> {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        expand(&root, Path::new(page), &format!("[code](../../{target}){MARK}\n"), is_stamped)
+    }
+
+    #[test]
+    fn an_item_ends_at_its_own_indentation() {
+        let method = "    fn new(\n        a: u8,\n    ) {\n        if a {\n        }\n    }\n";
+        let source = format!("struct A;\nimpl A {{\n{method}}}\nimpl B {{\n    fn new() {{}}\n}}\n");
+        let item = |name: &str| item_range(&source, name).map(|range| source[range].to_owned());
+        assert_eq!(item("A").unwrap(), "struct A;\n");
+        assert_eq!(item("A::new").unwrap(), method);
+        assert_eq!(item("B::new").unwrap(), "    fn new() {}\n");
+        assert!(item("new").unwrap_err().to_string().contains("ambiguous"));
+    }
+
+    #[test]
+    fn a_missing_item_fails_except_in_a_stamped_tree() {
+        let target = "raft/src/election.rs#missing";
+        assert!(expand_link("welcome.md", target, false).is_err());
+        assert!(!expand_link("welcome.md", target, true).unwrap().contains("```"));
+    }
+
+    #[test]
+    fn solutions_appear_only_on_pages_that_students_do_not_get() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        if !root.join("labs/stamp.toml").exists() {
+            // A stamped tree has neither the list of pages nor the solutions.
+            return;
+        }
+        let hole = "raft/src/election.rs#campaign";
+        let shown = expand_link("walkthrough-raft.md", hole, false).unwrap();
+        assert!(shown.contains("```rust,ignore\n") && shown.contains("fn campaign("), "{shown}");
+        for target in [hole, "raft/src/election.rs"] {
+            let error = format!("{:#}", expand_link("welcome.md", target, false).unwrap_err());
+            assert!(error.contains("is part of the solution"), "{error}");
+        }
+        assert!(expand_link("welcome.md", "raft/src/quorum.rs#VoteResult", false).is_ok());
+    }
+}
