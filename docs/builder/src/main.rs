@@ -2,10 +2,11 @@
 //! phone or in a dark theme. Needs no network.
 //!
 //! The sources are ordinary Markdown that reads well on a code host and in an editor. They are copied to
-//! `target/book-src` and preprocessed there, to add four features that mdBook lacks:
+//! `target/book-src` and preprocessed there, to add the features that mdBook lacks:
 //!
 //! - A link to a source file outside `docs/src`, such as `../../raft/src/election.rs#campaign`, becomes a
 //!   link to a page with that source, at the line that defines `campaign`.
+//! - A link that is followed by `<!-- excerpt -->` gets the source of its item below it. See [`excerpts`].
 //! - An image `![text](img/name.svg)` is inlined, so that it uses the colours of the theme.
 //! - `<!-- generated: ... -->` is replaced with the functions of a part (`holes 2aa`), the checkers' rules
 //!   (`rules`), or a file that another command wrote (`file target/bugs.md`). See [`generated`].

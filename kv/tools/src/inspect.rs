@@ -27,7 +27,7 @@ This store cannot start: it may have voted, or confirmed, what it does not remem
   keep this directory   it holds what may be the only copy of some data
   leave it stopped      the other stores go on serving while they are a majority; lose no other one
   start a new store     with an empty directory: half an hour later, replicas of what is here are made anew there
-See \"A store that is lost\" in docs/src/operating.md.";
+See docs/src/recover-store.md.";
 
 /// Describes the store in `path`, including the last `entries` entries of each Raft log. Changes nothing.
 ///
