@@ -1,8 +1,9 @@
-//! Answers of a bounded size: what a handler reads is counted before it can keep it.
+//! Size limits for responses. Every pair that a handler reads is counted before the handler can keep it.
 //!
-//! RawScan has no way to say *there is more*: official clients, in Rust and in Go, take an answer with fewer pairs than asked for
-//! the end of its region, and go on behind it. An answer that was cut would lose pairs without a word. So an answer that would
-//! be too large is an error, which tells how many pairs fit; the client asks for no more than that at once.
+//! A RawScan response cannot signal that more pairs follow. The official Rust and Go clients take a response
+//! with fewer pairs than requested to mean the end of the region, and continue in the next one, so truncating
+//! a response would silently lose pairs. An oversized response is therefore an error. The error says how many
+//! pairs fit, so that the client can retry with that limit.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -14,20 +15,21 @@ use super::budget::Charge;
 use crate::engine::{self, Cf, Iter};
 use crate::storage::{Error, Reader, Result};
 
-/// How large one answer may be. Its first pair always fits, however long.
+/// Limits on the size of one response. The first pair is allowed regardless of its length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AnswerLimits {
-    /// Keys and values, in bytes.
+    /// Maximum total length of keys and values, in bytes.
     pub bytes_max: u64,
-    /// Pairs. Each takes memory beside its key and its value.
+    /// Maximum number of pairs. Each pair takes memory in addition to its key and value.
     pub pairs_max: u64,
 }
 
 impl AnswerLimits {
-    /// Checks how many keys are asked for at once. None of them may be there, but each is looked for.
+    /// Checks that a batch read asks for at most `pairs_max` keys. Keys that do not exist count too, because
+    /// each costs a lookup.
     ///
     /// # Errors
-    /// [`Error::TooLarge`].
+    /// [`Error::TooLarge`] if `count` exceeds the limit.
     pub fn check_keys(&self, count: usize) -> Result<()> {
         if count as u64 <= self.pairs_max {
             return Ok(());
@@ -39,23 +41,23 @@ impl AnswerLimits {
     }
 }
 
-/// What of a pair an answer keeps.
+/// The parts of each key-value pair that a response includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kept {
-    /// Key and value.
+    /// Both the key and the value.
     Pairs,
-    /// The key alone.
+    /// Only the key.
     Keys,
 }
 
-/// A reader that counts what goes through it. Past the limits it ends: a scan as if there were nothing more, and only
-/// [`BoundedReader::verdict`] tells that from a real end.
+/// A reader that counts the pairs it returns against the response limits. A scan that exceeds them ends as if
+/// there were no more pairs, so the caller must use [`BoundedReader::verdict`] to detect truncation.
 pub struct BoundedReader {
     reader: Box<dyn Reader>,
     meter: Meter,
 }
 
-/// Counts the pairs of one answer.
+/// A counter of the pairs and bytes in one response, which enforces the response limits.
 pub struct Meter {
     limits: AnswerLimits,
     kept: Kept,
@@ -71,40 +73,42 @@ struct Tally {
 }
 
 impl BoundedReader {
-    /// Counts by `meter` what is read from `reader`.
+    /// Wraps `reader`, so that `meter` counts every pair that is read.
     pub fn new(reader: Box<dyn Reader>, meter: Meter) -> BoundedReader {
         BoundedReader { reader, meter }
     }
 
-    /// Whether everything that was read may be answered.
+    /// Checks that everything read so far fits into the response.
     ///
     /// # Errors
-    /// [`Error::TooLarge`] beyond the limits, and the region error `ServerIsBusy` if other answers take all memory that there is
-    /// for answers.
+    /// [`Error::TooLarge`] if the response exceeds its limits. The region error `ServerIsBusy` if other
+    /// responses have used up the store's memory budget for responses.
     pub fn verdict(&self) -> Result<()> {
         self.meter.tally().refused.clone().map_or(Ok(()), Err)
     }
 }
 
 impl Meter {
-    /// Takes what it counts from `charge`, which must be kept as long as the answer.
+    /// Creates a meter that charges the counted bytes to `charge`. The caller must keep `charge` for as long
+    /// as the response is in memory.
     pub fn new(limits: AnswerLimits, kept: Kept, charge: Arc<Charge>) -> Meter {
         Meter { limits, kept, charge, tally: Mutex::default() }
     }
 
-    /// Counts a pair that is about to be kept. Once one was refused, so are all.
+    /// Counts a pair that is about to be added to the response. After one pair is rejected, all later pairs
+    /// are too.
     ///
     /// # Errors
-    /// Those of [`BoundedReader::verdict`].
+    /// The same as [`BoundedReader::verdict`].
     pub fn count(&self, key: &[u8], value: &[u8]) -> Result<()> {
         let value = if self.kept == Kept::Pairs { value.len() } else { 0 };
         self.count_bytes(key.len() + value)
     }
 
-    /// The same for a pair of so many bytes, all of which are kept.
+    /// Counts a pair that adds `bytes` bytes to the response, regardless of [`Kept`].
     ///
     /// # Errors
-    /// Those of [`BoundedReader::verdict`].
+    /// The same as [`BoundedReader::verdict`].
     pub fn count_bytes(&self, bytes: usize) -> Result<()> {
         let mut tally = self.tally();
         if let Some(refused) = &tally.refused {
@@ -124,7 +128,7 @@ impl Meter {
             Ok(()) => (tally.bytes, tally.pairs) = (all_bytes, all_pairs),
             Err(refused) => {
                 tally.refused = Some(refused.clone());
-                // What was read is not answered.
+                // The pairs read so far will not be sent, so release their memory.
                 self.charge.clear();
             }
         }
@@ -138,7 +142,7 @@ impl Meter {
         ))
     }
 
-    /// A count is right after each of its steps.
+    /// Locks the tally. Poisoning is ignored, because the tally is consistent after every update.
     fn tally(&self) -> MutexGuard<'_, Tally> {
         self.tally.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -162,7 +166,7 @@ impl Reader for BoundedReader {
     }
 }
 
-/// Pairs of a scan, as far as they are allowed.
+/// An iterator that counts the pairs of a scan, and ends at the first pair that the meter rejects.
 struct Counted<'a> {
     meter: &'a Meter,
     pairs: Iter<'a>,
@@ -195,7 +199,7 @@ impl DoubleEndedIterator for Counted<'_> {
     }
 }
 
-/// The region error that asks a client to come back a little later.
+/// Returns a `ServerIsBusy` region error, which tells the client to back off and retry.
 pub fn busy(reason: &str) -> Error {
     let server_is_busy =
         errorpb::ServerIsBusy { reason: reason.to_owned(), ..errorpb::ServerIsBusy::default() };

@@ -1,12 +1,12 @@
-//! Bytes that may be in memory at once, counted over all requests of a store.
+//! A memory budget in bytes that all requests of a store share.
 //!
-//! Whoever is about to keep something takes a [`Charge`], and what it does not get it must not keep. Nobody waits here: what
-//! waited would itself be in memory.
+//! A request adds bytes to its [`Charge`] before it keeps data, and must drop the data if the budget is
+//! exhausted. Requests never wait for the budget, because a waiting request would itself hold memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// So many bytes may be in use. A clone is the same budget.
+/// A limit on the total number of bytes in use. Clones share the same budget.
 #[derive(Clone, Debug)]
 pub struct Budget(Arc<Account>);
 
@@ -16,7 +16,7 @@ struct Account {
     max: u64,
 }
 
-/// Bytes of a budget that are in use; given back when this is dropped.
+/// The bytes that one user has reserved from a [`Budget`]. Dropping the charge releases them.
 #[derive(Debug)]
 pub struct Charge {
     budget: Budget,
@@ -24,29 +24,29 @@ pub struct Charge {
 }
 
 impl Budget {
-    /// A budget of `bytes_max` bytes, all of them free.
+    /// Creates an unused budget of `bytes_max` bytes.
     pub fn new(bytes_max: u64) -> Budget {
         Budget(Arc::new(Account { used: AtomicU64::new(0), max: bytes_max }))
     }
 
-    /// A charge of nothing yet.
+    /// Returns a new, empty charge against this budget.
     pub fn open(&self) -> Charge {
         Charge { budget: self.clone(), bytes: AtomicU64::new(0) }
     }
 
-    /// Bytes in use.
+    /// Returns the number of bytes that all charges have reserved.
     pub fn used(&self) -> u64 {
         self.0.used.load(Ordering::Relaxed)
     }
 
-    /// Bytes that may be in use.
+    /// Returns the size of the budget, in bytes.
     pub fn bytes_max(&self) -> u64 {
         self.0.max
     }
 }
 
 impl Charge {
-    /// Takes `bytes` more. Returns false, and takes nothing, if the budget has not so many left.
+    /// Reserves `bytes` more bytes. Returns `false` and reserves nothing if that would exceed the budget.
     pub fn grow(&self, bytes: u64) -> bool {
         let account = &self.budget.0;
         let more = |used: u64| used.checked_add(bytes).filter(|used| *used <= account.max);
@@ -57,12 +57,12 @@ impl Charge {
         taken
     }
 
-    /// Bytes that it holds.
+    /// Returns the number of bytes that this charge has reserved.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Gives all of it back.
+    /// Releases all bytes of this charge to the budget.
     pub fn clear(&self) {
         self.budget.0.used.fetch_sub(self.bytes.swap(0, Ordering::Relaxed), Ordering::Relaxed);
     }
@@ -91,6 +91,6 @@ mod tests {
         b.clear();
         assert_eq!((b.bytes(), budget.used()), (0, 0));
         drop(b);
-        assert_eq!(budget.used(), 0, "what was cleared is not given back twice");
+        assert_eq!(budget.used(), 0, "a cleared charge must not be released twice");
     }
 }

@@ -1,4 +1,5 @@
-//! Whoever waits for an answer: what is kept for him, and what becomes of his request when he goes away.
+//! Tracks the client that waits for a response: accounts for the response's memory, and cancels the request
+//! if the client disconnects.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,11 +11,12 @@ use super::latches::{CommandId, Latches};
 use crate::engine::{self, Cf, Iter};
 use crate::storage::{Error, Reader, Result};
 
-/// Pairs, or keys that are looked up, between two looks whether somebody still waits.
+/// Number of scanned pairs or key lookups between two checks for cancellation.
 const PAIRS_BETWEEN: usize = 4096;
 
-/// Waits for the answer to one request. When it is dropped, nobody does any more: a write that still waits for its latches gives
-/// up its place, without effect. One that has them goes on, since it may be in the log already.
+/// A handle for the client that waits for the response to one request. Dropping it cancels the request: a
+/// write that is still waiting for its latches leaves the queue without effect. A write that holds its
+/// latches continues, because it may already be in the Raft log.
 pub struct Caller(Arc<CallerState>);
 
 pub(super) struct CallerState {
@@ -25,11 +27,11 @@ pub(super) struct CallerState {
 
 #[derive(Clone, Copy)]
 enum Request {
-    /// It waits for nothing, as far as known.
+    /// The request has not been queued for latches.
     Running,
-    /// It is there, among those that hold latches or wait for them.
+    /// The request holds latches or is waiting for them, under this id.
     Queued(CommandId),
-    /// Its caller has gone.
+    /// The request is cancelled, because its [`Caller`] was dropped.
     Forgotten,
 }
 
@@ -39,7 +41,7 @@ impl Caller {
         Caller(Arc::new(CallerState { latches, answer, request: Mutex::new(Request::Running) }))
     }
 
-    /// What the answer takes. It must be kept until the last byte of the answer is gone from memory.
+    /// Returns the memory charge of the response. Keep it until the last byte of the response has been freed.
     pub fn answer_charge(&self) -> Arc<Charge> {
         self.0.answer.clone()
     }
@@ -63,12 +65,13 @@ impl CallerState {
         self.answer.clone()
     }
 
-    /// Whether nobody waits any more.
+    /// Returns whether the request is cancelled, because its [`Caller`] was dropped.
     pub(super) fn is_gone(&self) -> bool {
         matches!(*self.request(), Request::Forgotten)
     }
 
-    /// The request is queued at the latches.
+    /// Records that the request is queued for latches as `id`. If the request is already cancelled, withdraws
+    /// it from the queue.
     pub(super) fn is_queued(&self, id: CommandId) {
         let request = &mut *self.request();
         match request {
@@ -82,12 +85,13 @@ impl CallerState {
     }
 }
 
-/// What is said to nobody.
+/// Returns the error with which a cancelled request ends. No client receives it.
 pub(super) fn nobody_waits() -> Error {
     Error::Undetermined("nobody waits for the answer".to_owned())
 }
 
-/// A reader whose scans end when nobody waits for their answer any more: they may go over any number of pairs that are not answered.
+/// Wraps `reader` so that its reads stop once `caller` cancels the request. The response limits do not bound
+/// the work, because a scan may skip any number of pairs without returning them.
 pub(super) fn attended(reader: Box<dyn Reader>, caller: Option<Arc<CallerState>>) -> Box<dyn Reader> {
     match caller {
         Some(caller) => Box::new(Attended { reader, caller, looked_up: AtomicUsize::new(0) }),

@@ -1,22 +1,23 @@
-//! What a request may say. Each check answers with [`Error::Invalid`], in words for whoever wrote the client.
+//! Validation of request fields. A failed check returns [`Error::Invalid`] with a message for the client's
+//! developer.
 
 use crate::engine::{Cf, KEY_BYTES_MAX};
 use crate::storage::{Error, Result};
 
-/// Most pairs that one scan answers with.
+/// Maximum number of pairs that one scan may request.
 pub const SCAN_LIMIT_MAX: u32 = 10_240;
 
-/// The column family that a client means by `name`: empty means `default`.
+/// Parses the column family name in a request. An empty name means `default`.
 ///
 /// # Errors
-/// [`Error::Invalid`] unless it is `default`, `lock` or `write`.
+/// [`Error::Invalid`] if the name is not empty, `default`, `lock` or `write`.
 pub fn column_family(name: &str) -> Result<Cf> {
     Cf::of_client(name).ok_or_else(|| {
         Error::Invalid(format!("there is no column family {name:?}: choose default, lock or write"))
     })
 }
 
-/// Checks the key of a value.
+/// Validates the key of a raw read or write.
 ///
 /// # Errors
 /// [`Error::Invalid`] if it is empty or too long.
@@ -27,10 +28,11 @@ pub fn check_key(key: &[u8]) -> Result<()> {
     check_scan_key(key)
 }
 
-/// Longest key of a transaction, in bytes: encoded, and with a timestamp behind it, it must still be one that an engine takes.
+/// Maximum length of a transactional key, in bytes. It is lower than the engine's limit, because the key must
+/// still fit after it is encoded and a timestamp is appended.
 pub const TXN_KEY_BYTES_MAX: usize = 58_000;
 
-/// Checks the key of a transaction.
+/// Validates a key that a transaction reads or writes.
 ///
 /// # Errors
 /// [`Error::Invalid`] if it is empty or too long.
@@ -41,7 +43,7 @@ pub fn check_txn_key(key: &[u8]) -> Result<()> {
     check_txn_scan_key(key)
 }
 
-/// Checks a bound of a range of a transaction: empty means none.
+/// Validates the start or end key of a transactional scan. An empty key means unbounded.
 ///
 /// # Errors
 /// [`Error::Invalid`] if it is too long.
@@ -55,7 +57,7 @@ pub fn check_txn_scan_key(key: &[u8]) -> Result<()> {
     )))
 }
 
-/// Checks a bound of a range: empty means none.
+/// Validates the start or end key of a raw key range. An empty key means unbounded.
 ///
 /// # Errors
 /// [`Error::Invalid`] if it is too long.
@@ -66,7 +68,7 @@ pub fn check_scan_key(key: &[u8]) -> Result<()> {
     Err(Error::Invalid(format!("the key is {} bytes long, and keys have {KEY_BYTES_MAX} at most", key.len())))
 }
 
-/// The limit of a scan as a count of pairs.
+/// Validates the limit of a scan, and returns it as a number of pairs.
 ///
 /// # Errors
 /// [`Error::Invalid`] unless it is between 1 and [`SCAN_LIMIT_MAX`].
@@ -79,10 +81,11 @@ pub fn check_limit(limit: u32) -> Result<usize> {
     Ok(usize::try_from(limit).expect("10240 fits"))
 }
 
-/// Checks that no time to live is asked for: a value that outlived it would be a lie.
+/// Rejects a request that sets a TTL. The store does not expire values, so accepting a TTL would mislead the
+/// client.
 ///
 /// # Errors
-/// [`Error::Invalid`] unless it is 0.
+/// [`Error::Invalid`] if `ttl` is not 0.
 pub fn check_ttl(ttl: u64) -> Result<()> {
     if ttl == 0 {
         Ok(())

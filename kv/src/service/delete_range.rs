@@ -1,4 +1,5 @@
-//! Deleting a range, in [pieces](super::pieces): as many keys at once as a look finds first.
+//! Deletes a key range in [batches](super::pieces). Each batch deletes the first keys that a scan of the
+//! remaining range finds.
 
 use bytes::Bytes;
 
@@ -6,7 +7,8 @@ use super::pieces::{Find, Piece, PieceMax};
 use crate::engine::Cf;
 use crate::storage::{Modify, Reader, Result};
 
-/// Finds what there is of `start..end`, a piece after the other; with an empty end, up to the end of the region.
+/// Returns a function that yields the next batch of deletions for `start..end` on each call. An empty `end`
+/// means the end of the region.
 pub(super) fn deletions(cf: Cf, mut start: Bytes, end: Bytes, max: PieceMax) -> Find {
     Box::new(move |reader| {
         let (modifies, next) = first_deletions(reader, cf, (&start, &end), max)?;
@@ -16,7 +18,8 @@ pub(super) fn deletions(cf: Cf, mut start: Bytes, end: Bytes, max: PieceMax) -> 
     })
 }
 
-/// Deletions of the first keys of a range, and the first key behind them, if there is one.
+/// Returns deletions for the first keys of a range, up to the limits in `max`, and the next key in the range,
+/// if any.
 fn first_deletions(
     reader: &dyn Reader,
     cf: Cf,
@@ -50,11 +53,11 @@ mod tests {
     use crate::engine::{Engine as _, MemEngine, Read as _, WriteBatch};
     use crate::storage::{Callback, Error, KeyRange, StandaloneStorage, Storage};
 
-    /// A storage in which each piece is noted, and may be refused.
+    /// A storage that records the size of each batch, and rejects writes after a set number of batches.
     struct Noted {
         engine: Arc<MemEngine>,
         pieces: Mutex<Vec<usize>>,
-        /// So many pieces are carried out.
+        /// Number of batches that succeed before writes are rejected.
         good: usize,
     }
 
@@ -69,7 +72,7 @@ mod tests {
 
         fn async_write(&self, _: &Context, _: u64, modifies: Vec<Modify>, callback: Callback<()>) {
             let names_its_key = |modify: &Modify| matches!(modify, Modify::Delete { .. });
-            assert!(modifies.iter().all(names_its_key), "every replica has to look for the keys");
+            assert!(modifies.iter().all(names_its_key), "a batch must name its keys, or every replica has to scan for them");
             if self.pieces.lock().unwrap().len() == self.good {
                 let stale = Some(errorpb::StaleCommand {});
                 let error = errorpb::Error { stale_command: stale, ..errorpb::Error::default() };
@@ -89,7 +92,7 @@ mod tests {
 
     type Told = Arc<Mutex<Vec<Result<()>>>>;
 
-    /// Deletes `k..l`, of so many keys with values of this length.
+    /// Writes `keys` keys with values of `value` bytes, and then deletes the range `k..l` that contains them.
     fn delete(keys: usize, value: usize, good: usize, asked_max: usize) -> (Arc<Noted>, Told) {
         let engine = Arc::new(MemEngine::new());
         let mut batch = WriteBatch::new();
@@ -149,7 +152,7 @@ mod tests {
             let (storage, told) = delete(5_000, 0, usize::MAX, usize::MAX);
             assert_eq!((count(&storage.engine), told.lock().unwrap().len()), (2, 1));
         };
-        // 500 pieces in each other would not fit.
+        // If the 500 batches ran recursively, they would overflow this stack.
         std::thread::Builder::new().stack_size(256 << 10).spawn(run).unwrap().join().unwrap();
     }
 

@@ -1,19 +1,22 @@
-//! Old versions of keys: who may still ask for them, and how they go.
+//! MVCC garbage collection in the service: rejects transactions that are too old, and deletes old versions.
 //!
-//! The *safe point* is a timestamp that the scheduler keeps. Transactions that began then or before are refused, so what only they could see is
-//! of no use. Stores hear of it one after the other, and such a transaction may have left locks until a moment ago. So garbage goes one safe
-//! point later:
+//! The *safe point* is a timestamp that the scheduler stores. Transactions that started at or before it are
+//! rejected, so the versions that only they could read are garbage. However, stores learn a new safe point at
+//! different times, and such a transaction may have written locks until just before. Garbage is therefore
+//! deleted one safe point later:
 //!
 //! ```text
 //!   safe point      100                         200                         300
 //!                    │                           │                           │
-//!   stores refuse    └ who began ≤ 100           └ who began ≤ 200           └ who began ≤ 300
-//!   somebody                resolves locks ≤ 200 ┘      resolves locks ≤ 300 ┘
+//!   stores reject    └ start_ts ≤ 100            └ start_ts ≤ 200            └ start_ts ≤ 300
+//!   one store                resolves locks ≤ 200 ┘      resolves locks ≤ 300 ┘
 //!   stores remove                                └ the garbage of 100        └ the garbage of 200
 //! ```
 //!
-//! A store asks for the safe point before it serves, and again and again (`kv/server/src/garbage.rs`). So when garbage goes, all stores have
-//! refused for a while what could have seen it, and the transactions of that time have ended at all of their keys.
+//! A store fetches the safe point before it starts serving, and periodically afterwards
+//! (`kv/server/src/garbage.rs`). By the time a version is deleted, all stores have been rejecting the
+//! transactions that could read it for a while, and those transactions are committed or rolled back on all of
+//! their keys.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,18 +31,18 @@ use crate::storage::{Callback, Error, Result};
 use crate::txn::commands::{GarbageMax, collect_garbage};
 use crate::txn::mvcc::MvccReader;
 
-/// What is looked for at once: other requests wait behind it.
+/// Limits on one batch of garbage collection. They keep it short, because other requests queue behind it.
 const GARBAGE_MAX: GarbageMax = GarbageMax { looks: 16_384, removals: 1_024, bytes: 4 << 20 };
 
-/// The safe point, as far as this store has heard of it; 0: there is none yet. A clone shares it.
+/// The latest GC safe point that this store has learned, or 0 if there is none yet. Clones share the value.
 #[derive(Clone, Default)]
 pub(super) struct SafePoint(Arc<AtomicU64>);
 
 impl SafePoint {
-    /// Checks that a transaction which began at `ts` may go on.
+    /// Checks that a transaction's start timestamp `ts` is after the safe point.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if it is too old.
+    /// [`Error::Invalid`] if `ts` is at or before the safe point.
     pub fn check(&self, ts: u64) -> Result<()> {
         let safe_point = self.0.load(Ordering::SeqCst);
         if ts > safe_point || safe_point == 0 {
@@ -52,13 +55,15 @@ impl SafePoint {
 }
 
 impl KvService {
-    /// The scheduler has moved the safe point to `safe_point`: who began then or before is refused. It never goes back.
+    /// Advances the GC safe point to the scheduler's `safe_point`; a lower value is ignored. Transactions
+    /// that started at or before the safe point are rejected.
     pub fn set_safe_point(&self, safe_point: u64) {
         self.safe_point.0.fetch_max(safe_point, Ordering::SeqCst);
     }
 
-    /// Removes from the region that `leader` leads here what nobody can see who began after `safe_point`: that is the safe point before the one
-    /// of today. Nobody has to wait for it, as others write newer versions.
+    /// Deletes the versions that no transaction started after `safe_point` can read, in the region that
+    /// `leader` leads on this store. Pass the previous safe point, not the current one. Takes no latches,
+    /// because concurrent transactions write only newer versions.
     pub fn collect_garbage(&self, leader: &PeerStatus, safe_point: u64, done: Callback<()>) {
         let context = Context {
             region_id: leader.region.id,

@@ -1,11 +1,13 @@
-//! Latches: whoever is to read a key and then write it takes its latch, and has the key to himself among the writers of this
-//! store. A range of keys has a latch as well, which keeps all its keys, and other ranges that share some of them.
+//! Latches: in-memory locks that serialize the writes to a key on this store. A command that reads a key and
+//! then writes it holds the key's latch in between. A range latch excludes all keys in the range, and all
+//! overlapping ranges.
 //!
-//! Nobody waits for a latch: a command leaves its continuation here, which runs once all its latches are free, on the thread
-//! that let go of the last of them. Commands take all their latches at once and in one order, that of their arrival, so none
-//! ever waits for one that waits for it.
+//! No thread blocks on a latch. A command registers a continuation, which runs once all its latches are free,
+//! on the thread that released the last one. Commands acquire all their latches at once and in order of
+//! arrival, so they cannot deadlock.
 //!
-//! What waits takes memory, so there are limits, of commands that wait and of bytes of all of them.
+//! Waiting commands take memory, so the number of waiting commands and the total size of all commands are
+//! limited.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,7 +17,7 @@ use bytes::Bytes;
 use crate::engine::Cf;
 use crate::storage::KeyRange;
 
-/// The latches of a store. A clone shares them.
+/// The latch table of a store. Clones share the same table.
 #[derive(Clone)]
 pub struct Latches(Arc<Shared>);
 
@@ -24,94 +26,97 @@ struct Shared {
     state: Mutex<State>,
 }
 
-/// How much may be here at once.
+/// Limits on the commands that hold or wait for latches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LatchLimits {
-    /// Commands that wait.
+    /// Maximum number of commands that wait for latches.
     pub waiting_max: usize,
-    /// Length of all commands, those that hold their latches included, in bytes.
+    /// Maximum total size in bytes of all commands, both those that wait and those that hold their latches.
     pub bytes_max: u64,
 }
 
-/// What a command wants for itself.
+/// The keys or key range that a command needs exclusive access to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// Some keys of a column family.
+    /// A set of keys in one column family.
     Keys(Cf, BTreeSet<Bytes>),
-    /// A range of a column family: all keys that are or could be in it.
+    /// A key range in one column family, including the keys that do not exist yet.
     Range(Cf, KeyRange),
 }
 
-/// Too much is here already. The command has had no effect.
+/// The error for a command that was rejected because the latch table is at its limits. The command had no
+/// effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Full;
 
-/// Held latches; let go when this is dropped.
+/// A guard for the latches that a command holds. Dropping it releases them.
 pub struct Held {
     latches: Latches,
     id: CommandId,
 }
 
-/// Rises in the order of arrival.
+/// The id of a command in the latch table. Ids increase in order of arrival.
 pub type CommandId = u64;
 
-/// What is remembered of who waits for whom: most pairs of commands.
+/// Maximum number of edges in the wait-for graph between commands.
 const EDGES_MAX: usize = 1 << 17;
 
 type Continuation = Box<dyn FnOnce(Held) + Send>;
 
-/// Invariants:
-/// 1. a command waits for earlier ones alone, so that the earliest always has its latches;
-/// 2. of any two commands that want the same key, the later one waits for the earlier, or for one between them that wants that
-///    key as well;
-/// 3. a command that waits for nobody has been started, or is in `ready`.
+/// The latch table and its wait-for graph. Invariants:
+///
+/// 1. A command waits only for earlier commands, so the earliest command always has its latches.
+/// 2. If two commands want the same key, the later one waits for the earlier one, or for a command between
+///    them that also wants the key.
+/// 3. A command that waits for no other command has been started, or is in `ready`.
 #[derive(Default)]
 struct State {
     last_id: CommandId,
     families: BTreeMap<Cf, Family>,
     commands: BTreeMap<CommandId, Command>,
-    /// Commands that still have their continuation.
+    /// Number of commands whose continuation has not been started.
     waiting: usize,
-    /// Length of all commands.
+    /// Total size of all commands, in bytes.
     bytes: u64,
-    /// Pairs of commands of which one waits for the other.
+    /// Number of edges in the wait-for graph.
     edges: usize,
     /// Commands that have all their latches and are about to run.
     ready: VecDeque<CommandId>,
-    /// Whether somebody is running them.
+    /// Whether a thread is currently running the continuations of ready commands.
     running: bool,
 }
 
-/// What is wanted of one column family, and by whom.
+/// The commands that hold or wait for each key and range of one column family.
 #[derive(Default)]
 struct Family {
     keys: BTreeMap<Bytes, BTreeSet<CommandId>>,
     ranges: BTreeMap<CommandId, KeyRange>,
 }
 
-/// A command, waiting or not.
+/// A command that holds latches or waits for them.
 struct Command {
     wanted: Wanted,
     bytes: u64,
-    /// Waits for these.
+    /// The earlier commands that this command waits for.
     before: BTreeSet<CommandId>,
-    /// These wait for it.
+    /// The later commands that wait for this command.
     after: BTreeSet<CommandId>,
-    /// There until it is started.
+    /// The function to run once the latches are acquired, or `None` after it has been started.
     continuation: Option<Continuation>,
 }
 
 impl Latches {
-    /// No latches taken.
+    /// Creates an empty latch table with the given limits.
     pub fn new(limits: LatchLimits) -> Latches {
         Latches(Arc::new(Shared { limits, state: Mutex::default() }))
     }
 
-    /// Runs `continuation` once everything that is `wanted` is held: at once if it is free, otherwise when the last of those
-    /// before it lets go. The command is `bytes` long. Returns its number, for [`Latches::give_up`].
+    /// Runs `continuation` once the latches for `wanted` are acquired: immediately if they are free, or else
+    /// when the last conflicting earlier command releases them. `bytes` is the size of the command. Returns
+    /// the command's id, for [`Latches::give_up`].
     ///
-    /// Without room for it, runs `continuation` with [`Full`] at once. A command that is alone here always gets in, however
-    /// long.
+    /// If the command would exceed the limits, immediately runs `continuation` with [`Full`] and returns
+    /// `None`. An empty table accepts a command of any size.
     pub fn acquire(
         &self,
         wanted: Wanted,
@@ -134,23 +139,24 @@ impl Latches {
         Some(id)
     }
 
-    /// Takes a command out that has not been started: nobody wants its effect any more. Does nothing to one that has.
+    /// Cancels a command that is still waiting for its latches. Does nothing if the command has already
+    /// started.
     pub fn give_up(&self, id: CommandId) {
         let mut state = self.lock();
         let waits = state.commands.get(&id).is_some_and(|command| command.continuation.is_some());
         let given_up = if waits { state.remove(id) } else { None };
         drop(state);
-        // What it holds may run code of others when it goes, so not under the lock.
+        // Dropping the continuation can run arbitrary destructors, so do it after the mutex is unlocked.
         drop(given_up);
         self.run_ready();
     }
 
-    /// Commands that hold or want a latch: 0 once everybody has let go.
+    /// Returns the number of commands that hold or wait for latches.
     pub fn len(&self) -> usize {
         self.lock().commands.len()
     }
 
-    /// Whether nobody holds or wants a latch.
+    /// Returns whether no command holds or waits for a latch.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -160,8 +166,9 @@ impl Latches {
         self.run_ready();
     }
 
-    /// Runs what can run. A continuation may end at once, let go, and so make others ready: they are left to the loop that is
-    /// already running, since a call in a call in a call would overflow the stack.
+    /// Runs the continuations of all ready commands. A continuation may release its latches immediately and
+    /// make more commands ready. The loop that is already running picks those up, because recursion could
+    /// overflow the stack.
     fn run_ready(&self) {
         loop {
             let mut state = self.lock();
@@ -189,8 +196,9 @@ impl Drop for Held {
 }
 
 impl State {
-    /// Those earlier than `id` that a command for `wanted` has to wait for. Behind one that wants all that it wants, it waits for
-    /// that one alone, so that a long queue for one range is a chain, and not a web.
+    /// Returns the commands earlier than `id` that a command for `wanted` must wait for. The search goes from
+    /// newest to oldest and stops at a command whose range covers `wanted`, so that a long queue for one
+    /// range needs a linear number of edges, not a quadratic one.
     fn before(&self, wanted: &Wanted, id: CommandId) -> BTreeSet<CommandId> {
         let Some(family) = self.families.get(&wanted.family()) else { return BTreeSet::new() };
         let mut before = BTreeSet::new();
@@ -234,7 +242,7 @@ impl State {
         id
     }
 
-    /// A command waits for these.
+    /// Adds wait-for edges from command `id` to each command in `before`.
     fn wait_for(&mut self, id: CommandId, before: BTreeSet<CommandId>) {
         self.edges += before.len();
         for earlier in &before {
@@ -247,7 +255,7 @@ impl State {
         }
     }
 
-    /// A command waits for nobody.
+    /// Removes all wait-for edges from command `id`, and returns the commands that it waited for.
     fn wait_no_more(&mut self, id: CommandId) -> BTreeSet<CommandId> {
         let before = self.commands.get_mut(&id).map(|command| std::mem::take(&mut command.before));
         let before = before.unwrap_or_default();
@@ -260,14 +268,15 @@ impl State {
         before
     }
 
-    /// What is to be run of a command that is ready; `None` if it was given up.
+    /// Takes the continuation of a ready command. Returns `None` if the command was cancelled.
     fn start(&mut self, id: CommandId) -> Option<Continuation> {
         let continuation = self.commands.get_mut(&id)?.continuation.take()?;
         self.waiting -= 1;
         Some(continuation)
     }
 
-    /// Takes a command out. Those that have waited for it go on, or find out whom else they have to wait for.
+    /// Removes a command from the table. Each command that waited for it becomes ready, or keeps waiting for
+    /// its other conflicts.
     fn remove(&mut self, id: CommandId) -> Option<Command> {
         let waited = !self.wait_no_more(id).is_empty();
         let command = self.commands.remove(&id)?;
@@ -278,7 +287,8 @@ impl State {
             let Some(later) = self.commands.get_mut(later_id) else { continue };
             self.edges -= usize::from(later.before.remove(&id));
             if waited {
-                // It stood for others, before which it was in the queue.
+                // The removed command was still waiting, so `later` may have waited for earlier commands
+                // through it. Recompute the edges of `later`.
                 let wanted = later.wanted.clone();
                 self.wait_no_more(*later_id);
                 let before = self.before(&wanted, *later_id);
@@ -316,7 +326,8 @@ impl Wanted {
         *cf
     }
 
-    /// Whether whoever shares a key with `other` shares one with this as well; both are of one family.
+    /// Returns whether `self` is a range that contains all of `other`, so that every command that conflicts
+    /// with `other` also conflicts with `self`. Both must be in the same column family.
     fn covers(&self, other: &Wanted) -> bool {
         match (self, other) {
             (Wanted::Range(_, own), Wanted::Keys(_, keys)) => keys.iter().all(|key| own.contains(key)),
@@ -327,8 +338,8 @@ impl Wanted {
 }
 
 impl Family {
-    /// Commands earlier than `id` that share a key with `wanted`: all ranges, and the last of each key's queue, which waits for
-    /// those before it.
+    /// Returns the commands earlier than `id` that conflict with `wanted`: all overlapping ranges, and the
+    /// last command in each key's queue, which in turn waits for the rest of that queue.
     fn rivals(&self, wanted: &Wanted, id: CommandId) -> BTreeSet<CommandId> {
         let last = |queue: &BTreeSet<CommandId>| queue.range(..id).next_back().copied();
         let ranges = self.ranges.range(..id);

@@ -2,16 +2,16 @@
 
 use crate::service::{AnswerLimits, LatchLimits};
 
-/// How much a store keeps for its clients.
+/// Limits on the memory that a store uses for client requests and responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServiceLimits {
-    /// How large one answer may be.
+    /// Limits on the size of one response.
     pub answer: AnswerLimits,
-    /// All answers that are under way, in bytes of memory for their pairs.
+    /// Maximum memory for the pairs of all responses in flight, in bytes.
     pub answers_bytes_max: u64,
-    /// A longer write is refused, in bytes of keys and values.
+    /// Maximum size of the keys and values of one write, in bytes. A larger write is rejected.
     pub write_bytes_max: u64,
-    /// Writes that have not been answered.
+    /// Limits on the number and total size of writes in progress.
     pub writes: LatchLimits,
 }
 

@@ -1,4 +1,4 @@
-//! What all requests, and all answers, have in common.
+//! Traits that all request and response messages implement, and the conversion of errors into responses.
 
 use proto::errorpb;
 use proto::kvrpcpb::*;
@@ -8,26 +8,30 @@ use crate::txn;
 
 /// A request for one region.
 pub trait Request: Send + 'static {
-    /// Which region, and what the client knows of it.
+    /// Returns the request's context: the target region, and the epoch and peer that the client has cached
+    /// for it.
     fn context(&self) -> Context;
 }
 
-/// An answer to such a request.
+/// A response to a [`Request`].
 pub trait Response: Default + Send + 'static {
-    /// The answer that sends the client to another region or store, or tells it to try again.
+    /// Builds a response with a region error, which tells the client to retry, possibly on another region or
+    /// store.
     fn of_region_error(error: errorpb::Error) -> Self;
 
-    /// The answer that tells the client that its request is wrong.
+    /// Builds a response that tells the client that its request is invalid.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the message has no place for that; the network has (`InvalidArgument`).
+    /// [`Error::Invalid`] if the message has no error field. The server then returns the gRPC status
+    /// `InvalidArgument`.
     fn of_invalid(why: String) -> Result<Self>;
 }
 
-/// The answer to a request, failed or not: all errors that have a place in the message are put there.
+/// Converts the result of a request into a response, moving an error into the response's error fields where
+/// possible.
 ///
 /// # Errors
-/// What has no place in the message.
+/// Returns the original error if the response has no field for it.
 pub fn settle<R: Response>(result: Result<R>) -> Result<R> {
     match result {
         Err(Error::Region(error)) => Ok(R::of_region_error(*error)),
@@ -36,16 +40,16 @@ pub fn settle<R: Response>(result: Result<R>) -> Result<R> {
     }
 }
 
-/// An answer to a request of a transaction.
+/// A response to a transactional request.
 pub trait TxnResponse: Response {
-    /// The answer that tells what stands in the way of the transaction.
+    /// Builds a response that carries a key error, such as a lock or a write conflict.
     fn of_key_error(error: KeyError) -> Self;
 }
 
-/// The answer to a request of a transaction, failed or not.
+/// Converts the result of a transaction command into a response, moving a key error into the response.
 ///
 /// # Errors
-/// What has no place in the message.
+/// Returns a storage error unchanged.
 pub fn settle_txn<R: TxnResponse>(result: txn::Result<R>) -> Result<R> {
     match result {
         Ok(answer) => Ok(answer),
@@ -89,7 +93,8 @@ macro_rules! responses {
     )*};
 }
 
-/// Answers to transactions; one of them tells of several keys.
+/// Implements [`Response`] and [`TxnResponse`] for transactional responses. Each entry names the field that
+/// holds the key error, and the function that wraps the error for it (`PrewriteResponse` has a list).
 macro_rules! txn_responses {
     ($($name:ident { $field:ident: $told:path $(, $pairs:ident: $as_pair:path)? })*) => {$(
         impl Response for $name {
@@ -121,7 +126,8 @@ responses! { with error:
     RawDeleteRangeResponse RawCasResponse
 }
 responses! { without error: RawScanResponse RawBatchGetResponse }
-/// Official clients look for errors among the pairs alone, and would take the answer for an empty one.
+/// Wraps a key error in a one-element list of pairs. The official clients look for errors only in the pairs,
+/// and would otherwise treat the response as an empty result.
 fn as_pair(error: &KeyError) -> Vec<KvPair> {
     vec![KvPair { error: Some(Box::new(error.clone())), ..KvPair::default() }]
 }

@@ -1,22 +1,23 @@
-//! The requests of clients: what they may ask for, and how their answers come about.
+//! The key-value service: validates and executes client requests, independently of the network layer.
 //!
-//! | file | what it tells |
+//! | file | contents |
 //! |---|---|
-//! | `raw.rs`, `raw_batch.rs` | the raw requests, as pure functions of a reader or to a list of changes |
-//! | `txn.rs` | the requests of transactions, which are pure functions as well, in [`crate::txn`] |
-//! | `garbage.rs` | how old versions go, and who may still ask for them |
-//! | `check.rs` | what a request may say |
-//! | `write.rs` | what is asked of a write before it may wait, and which latches it takes |
-//! | `pieces.rs`, `delete_range.rs` | how a range is changed, or deleted, in pieces |
-//! | `latches.rs` | how a read and a write of one key become one step |
-//! | `bounded.rs`, `budget.rs` | how large answers may be, each alone and all together |
+//! | `raw.rs`, `raw_batch.rs` | raw requests, as pure functions that use a reader or return a list of changes |
+//! | `txn.rs` | transactional requests, which run the pure functions in [`crate::txn`] |
+//! | `garbage.rs` | the GC safe point, and deletion of old versions |
+//! | `check.rs` | validation of request fields |
+//! | `write.rs` | admission checks for writes, and the latches that each write needs |
+//! | `pieces.rs`, `delete_range.rs` | changing or deleting a key range in batches |
+//! | `latches.rs` | latches, which make a read followed by a write atomic |
+//! | `bounded.rs`, `budget.rs` | size limits for each response, and for all responses together |
 //! | `limits.rs` | the memory limits for requests and responses |
-//! | `caller.rs` | what becomes of a request whose client goes away |
-//! | `message.rs` | where errors have a place in an answer |
-//! | this one | how all of that is put together |
+//! | `caller.rs` | cancellation of a request whose client disconnects |
+//! | `message.rs` | conversion of errors into response fields |
+//! | `mod.rs` | [`KvService`], which combines these parts |
 //!
-//! Nothing here waits: every answer comes by a callback, on whichever thread completes it. What a client can make grow has a
-//! limit in bytes ([`ServiceLimits`]), and is refused beyond it before it is kept.
+//! The service never blocks: every response is delivered through a callback, on the thread that completes the
+//! request. All memory that a client can make the store use has a limit in bytes ([`ServiceLimits`]). A
+//! request that would exceed a limit is rejected before its data is kept.
 
 mod bounded;
 mod budget;
@@ -57,12 +58,18 @@ use garbage::SafePoint;
 use pieces::{PieceMax, Pieces};
 use write::Admitted;
 
-/// Answers the requests of clients: raw ones, and those of transactions. Shared by all connections of a server; a clone shares the latches.
+/// The service that handles raw and transactional client requests. All connections of a server share it, and
+/// clones share the latches.
 ///
-/// An answer is `Ok` if the message has a place for what happened: errors that concern the region are in `region_error`, a
-/// request that is wrong gets its `error`. Otherwise it is [`crate::storage::Error::Invalid`] (the network's
-/// `InvalidArgument`), [`crate::storage::Error::TooLarge`] (`OutOfRange`), or [`crate::storage::Error::Engine`] (this store is
-/// about to stop, and whether a write took effect is unknown).
+/// A callback receives `Ok` whenever the response message can express the outcome: region errors are in
+/// `region_error`, and the error for an invalid request is in `error`. Otherwise the callback receives one of
+/// these errors:
+///
+/// - [`crate::storage::Error::Invalid`], which becomes the gRPC status `InvalidArgument`.
+/// - [`crate::storage::Error::TooLarge`], which becomes `OutOfRange`.
+/// - [`crate::storage::Error::Undetermined`]: whether the request took effect is unknown.
+/// - [`crate::storage::Error::Engine`]: the store is about to stop, and whether a write took effect is
+///   unknown.
 #[derive(Clone)]
 pub struct KvService {
     storage: Arc<dyn Storage>,
@@ -78,19 +85,20 @@ pub struct KvService {
 pub type RawService = KvService;
 
 impl KvService {
-    /// Requests that read and write `storage`, within the default limits.
+    /// Creates a service on top of `storage`, with the default limits.
     pub fn new(storage: Arc<dyn Storage>) -> KvService {
         KvService::with_limits(storage, ServiceLimits::default())
     }
 
-    /// Requests that read and write `storage`.
+    /// Creates a service on top of `storage`, with the given limits.
     pub fn with_limits(storage: Arc<dyn Storage>, limits: ServiceLimits) -> KvService {
         let latches = Latches::new(limits.writes);
         let answers = Budget::new(limits.answers_bytes_max);
         KvService { storage, limits, latches, answers, safe_point: SafePoint::default(), caller: None }
     }
 
-    /// The same service, with its latches and its memory for answers, which reads and writes the same data by way of `storage`.
+    /// Returns a service that shares this one's latches and response budget, but accesses the data through
+    /// `storage`. Both storages must hold the same data.
     pub fn by_way_of(&self, storage: Arc<dyn Storage>) -> KvService {
         KvService { storage, ..self.clone() }
     }
@@ -100,39 +108,39 @@ impl KvService {
         self.storage.clone()
     }
 
-    /// Somebody who is about to make one request, by [`KvService::for_caller`].
+    /// Creates the cancellation handle for one request. Pass it to [`KvService::for_caller`].
     pub fn caller(&self) -> Caller {
         Caller::new(self.latches.clone(), &self.answers)
     }
 
-    /// The same service, for the one request of `caller`. Without a caller, a request is never given up, and its answer counts
-    /// as gone once its callback has returned.
+    /// Returns a clone of the service that handles the single request of `caller`. A request without a caller
+    /// is never cancelled, and its response's memory is released from the budget when its callback returns.
     pub fn for_caller(&self, caller: &Caller) -> KvService {
         KvService { caller: Some(caller.state()), ..self.clone() }
     }
 
-    /// What answers take at the moment.
+    /// Returns the memory budget that all responses in flight share.
     pub fn answers(&self) -> &Budget {
         &self.answers
     }
 
-    /// The latches that its writes take.
+    /// Returns the latch table that this service's writes use.
     pub fn latches(&self) -> &Latches {
         &self.latches
     }
 
-    /// See [`raw::raw_get`].
+    /// Reads one raw key. See [`raw::raw_get`].
     pub fn raw_get(&self, request: RawGetRequest, answer: Callback<RawGetResponse>) {
         self.read(request, Kept::Pairs, raw::raw_get, answer);
     }
 
-    /// See [`raw::raw_scan`].
+    /// Scans a range of raw keys. See [`raw::raw_scan`].
     pub fn raw_scan(&self, request: RawScanRequest, answer: Callback<RawScanResponse>) {
         let kept = if request.key_only { Kept::Keys } else { Kept::Pairs };
         self.read(request, kept, raw::raw_scan, answer);
     }
 
-    /// See [`raw_batch::raw_batch_get`].
+    /// Reads several raw keys. See [`raw_batch::raw_batch_get`].
     pub fn raw_batch_get(&self, request: RawBatchGetRequest, answer: Callback<RawBatchGetResponse>) {
         match self.limits.answer.check_keys(request.keys.len()) {
             Ok(()) => self.read(request, Kept::Pairs, raw_batch::raw_batch_get, answer),
@@ -140,28 +148,29 @@ impl KvService {
         }
     }
 
-    /// See [`raw::raw_put`].
+    /// Writes one raw key. See [`raw::raw_put`].
     pub fn raw_put(&self, request: RawPutRequest, answer: Callback<RawPutResponse>) {
         self.write(&request, raw::raw_put, answer);
     }
 
-    /// See [`raw::raw_delete`].
+    /// Deletes one raw key. See [`raw::raw_delete`].
     pub fn raw_delete(&self, request: RawDeleteRequest, answer: Callback<RawDeleteResponse>) {
         self.write(&request, raw::raw_delete, answer);
     }
 
-    /// See [`raw_batch::raw_batch_put`].
+    /// Writes several raw keys. See [`raw_batch::raw_batch_put`].
     pub fn raw_batch_put(&self, request: RawBatchPutRequest, answer: Callback<RawBatchPutResponse>) {
         self.write(&request, raw_batch::raw_batch_put, answer);
     }
 
-    /// See [`raw_batch::raw_batch_delete`].
+    /// Deletes several raw keys. See [`raw_batch::raw_batch_delete`].
     pub fn raw_batch_delete(&self, request: RawBatchDeleteRequest, answer: Callback<RawBatchDeleteResponse>) {
         self.write(&request, raw_batch::raw_batch_delete, answer);
     }
 
-    /// See [`raw_batch::raw_delete_range`]. A long range is deleted in pieces: each key in one step, the range not, and if the
-    /// answer is an error, a region error too, a part of it may be gone.
+    /// Deletes a range of raw keys. See [`raw_batch::raw_delete_range`]. A large range is deleted in batches,
+    /// so the deletion is not atomic: after any error, including a region error, part of the range may
+    /// already be deleted.
     pub fn raw_delete_range(&self, request: RawDeleteRangeRequest, answer: Callback<RawDeleteRangeResponse>) {
         let context = request.context();
         let admitted = raw_batch::raw_delete_range(&request)
@@ -175,7 +184,7 @@ impl KvService {
         let max = PieceMax::within(self.limits.write_bytes_max);
         self.queue(admitted, answer, move |modifies, held, answer| {
             let Some(Modify::DeleteRange { cf, start, end }) = modifies.into_iter().next() else {
-                unreachable!("it asks for one range, and admission keeps what is asked for");
+                unreachable!("raw_delete_range returns one DeleteRange, and admission keeps it");
             };
             let find = deletions(cf, start, end, max);
             let (held, done, go_on) = (Some(held), when_done(answer), still_waits(caller));
@@ -183,9 +192,9 @@ impl KvService {
         });
     }
 
-    /// See [`raw_batch::raw_compare_and_swap`]. One step for everybody who looks: the latch keeps the other writers of this
-    /// store away, from before the read until the write is answered, and the write counts only in the Raft term of the read, in
-    /// which no other store can write.
+    /// Atomically compares and swaps a raw key. See [`raw_batch::raw_compare_and_swap`]. The key's latch
+    /// excludes other writers on this store from before the read until the write completes. The write
+    /// succeeds only in the Raft term of the read, which excludes writes through another leader.
     pub fn raw_compare_and_swap(&self, request: RawCasRequest, answer: Callback<RawCasResponse>) {
         let admitted = match write::admit_swap(&*self.storage, &self.limits, &request) {
             Ok(admitted) => admitted,
@@ -217,7 +226,8 @@ impl KvService {
         });
     }
 
-    /// Answers with what `find` finds, if somebody still waits for it then.
+    /// Takes a snapshot, runs `find` on it, and responds with the result. Skips `find` if the request has
+    /// been cancelled by then.
     fn look<A: Response>(
         &self,
         context: &Context,
@@ -259,7 +269,8 @@ impl KvService {
         });
     }
 
-    /// Has a write run when it has its latches; answers it if there is no room for it to wait.
+    /// Calls `run` once the write has acquired its latches. Responds with `ServerIsBusy` if the latch table
+    /// is full.
     fn queue<A: Response>(
         &self,
         admitted: Admitted,
@@ -278,7 +289,7 @@ impl KvService {
         }
     }
 
-    /// Counts what the answer to a request takes.
+    /// Creates the meter that counts one response against the size limits and the memory budget.
     fn meter(&self, kept: Kept) -> Meter {
         let charge = self
             .caller
@@ -288,17 +299,19 @@ impl KvService {
     }
 }
 
-/// Answers that something is done, or why not.
+/// Returns a callback that sends an empty response on success, and the error otherwise.
 fn when_done<A: Response>(answer: Callback<A>) -> Callback<()> {
     Box::new(move |result| answer(settle(result.map(|()| A::default()))))
 }
 
-/// Whether somebody still waits for an answer.
+/// Returns a function that reports whether the client is still waiting for the response.
 fn still_waits(caller: Option<Arc<CallerState>>) -> Box<dyn Fn() -> bool + Send> {
     Box::new(move || !caller.as_ref().is_some_and(|caller| caller.is_gone()))
 }
 
-/// Reads, decides, and writes what that demands, all under the latches, and in one Raft term: so nobody comes between.
+/// Performs an atomic read-modify-write: takes a snapshot, runs `decide` on it, and writes the resulting
+/// changes. No other write can intervene, because the latches are held throughout and the write must happen
+/// in the snapshot's Raft term.
 fn read_then_write<A: Response>(
     storage: Arc<dyn Storage>,
     context: Context,

@@ -1,9 +1,10 @@
-//! Work on a range that is done in pieces. A range may hold any number of keys, and one entry that changes them all would stop its
-//! region, and fill the memory of every replica, for as long as that takes.
+//! Processes a key range in batches ("pieces"). A range can hold any number of keys, and changing them all in
+//! one Raft entry would stall the region and fill the memory of every replica.
 //!
-//! While the latches of the whole range are held, if it needs them, a piece at a time is found and written, by an entry of its own. The entry names its
-//! keys: this store reads the data to find them, and the replicas need not, all of them at the same time, on the threads that everybody
-//! waits for. Between two pieces the region serves others.
+//! Each batch is found by a scan and written as its own Raft entry. If the work needs a latch, it holds the
+//! latch of the whole range throughout. An entry lists its keys explicitly, so only this store has to scan,
+//! and the replicas do not all scan at once on their shared apply threads. The region serves other requests
+//! between batches.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,65 +13,68 @@ use proto::kvrpcpb::Context;
 use super::latches::Held;
 use crate::storage::{Callback, Error, Modify, Reader, Result, Storage};
 
-/// How large a piece may be; one pair always fits.
+/// Limits on the size of one batch. The first pair is allowed regardless of its length.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PieceMax {
-    /// Keys.
+    /// Maximum number of keys in a batch.
     pub keys: usize,
-    /// Bytes of the values, which a look reads to find the keys, and of the changes ([`Modify::bytes`]).
+    /// Maximum bytes in a batch: the values that the scan reads to find the keys, plus the changes
+    /// ([`Modify::bytes`]).
     pub bytes: u64,
 }
 
 impl PieceMax {
-    /// Where a longer write than `write_bytes_max` would be refused.
+    /// Returns batch limits that keep each batch within the store's write size limit, `write_bytes_max`.
     pub fn within(write_bytes_max: u64) -> PieceMax {
         PieceMax { keys: 4096, bytes: write_bytes_max.min(4 << 20) }
     }
 }
 
-/// What is done at once.
+/// One batch of changes, which is written as one Raft entry.
 pub(super) struct Piece {
-    /// All of it.
+    /// The changes to write.
     pub modifies: Vec<Modify>,
-    /// Whether nothing is left behind it.
+    /// Whether this is the final batch of the range.
     pub is_last: bool,
 }
 
-/// Looks for the next piece.
+/// A function that reads a snapshot and returns the next batch.
 pub(super) type Find = Box<dyn FnMut(&dyn Reader) -> Result<Piece> + Send>;
 
-/// Work that is under way.
+/// An operation on a key range that is carried out batch by batch.
 ///
-/// Each of its keys changes in one step, the range does not. After a failure a part of it may be done, also if the answer is a region
-/// error: the request may simply be repeated, and does the rest.
+/// The change to each key is atomic, but the operation as a whole is not. After any error, including a region
+/// error, part of the range may already be processed. Retrying the request is safe, and processes the rest.
 pub(super) struct Pieces {
-    /// Where.
+    /// The storage to read and write.
     pub storage: Arc<dyn Storage>,
-    /// The region.
+    /// The request context, which identifies the region.
     pub context: Context,
-    /// What is to be done.
+    /// The function that produces each batch.
     pub find: Find,
-    /// The latches of the range; none if it does not matter what others write there meanwhile.
+    /// The latch on the range, or `None` if concurrent writes to the range are harmless.
     pub held: Option<Held>,
-    /// Told how it has ended.
+    /// The callback that receives the final result.
     pub done: Callback<()>,
-    /// Asked between two pieces: whether somebody still waits for the answer.
+    /// A function that returns whether the client is still waiting. It is called between batches, and `false`
+    /// stops the operation.
     pub go_on: Box<dyn Fn() -> bool + Send>,
 }
 
-/// Who goes on once a piece is done: the loop that asked for the piece, if it is still there. A piece that is done at once must not begin
-/// the next one by itself, since a call in a call in a call would overflow the stack.
+/// The handoff that decides who starts the next batch: the loop in `run`, or the completion callback. If a
+/// batch completes synchronously, the loop must start the next one, because recursion could overflow the
+/// stack.
 enum Turn {
-    /// The loop.
+    /// The loop is still inside the call that started the batch.
     Loop,
-    /// The loop, with this.
+    /// The batch completed synchronously, and the loop continues with this remaining work.
     Done(Box<Pieces>),
-    /// Whoever has done the piece.
+    /// The loop has exited, so the completion callback starts the next batch.
     Doer,
 }
 
 impl Pieces {
-    /// Does all of it.
+    /// Processes all batches, and then calls `done`.
     pub fn run(self) {
         let mut next = Some(Box::new(self));
         while let Some(pieces) = next {
@@ -91,7 +95,7 @@ impl Pieces {
         }
     }
 
-    /// Finds the next piece, and writes it. `done` gets what is left after it, if anything is.
+    /// Finds and writes the next batch. Calls `done` with the remaining work, if there is any.
     fn do_piece(mut self, done: impl FnOnce(Pieces) + Send + 'static) {
         let (storage, context) = (self.storage.clone(), self.context);
         let callback = move |reader: Result<Box<dyn Reader>>| {
@@ -104,7 +108,8 @@ impl Pieces {
         storage.async_snapshot(&context, Box::new(callback));
     }
 
-    /// `term` is that of the look: in it nobody else can have written there since.
+    /// Writes one batch, provided that the region is still in `term`, the Raft term of the snapshot that was
+    /// scanned. Within that term, no other leader can have written to the range.
     fn write_piece(self, term: u64, piece: Piece, done: impl FnOnce(Pieces) + Send + 'static) {
         let Piece { modifies, is_last } = piece;
         let (storage, context) = (self.storage.clone(), self.context);

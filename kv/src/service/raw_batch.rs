@@ -1,4 +1,4 @@
-//! Raw requests for many keys at once, for a range, and compare-and-swap: pure functions as in [`super::raw`].
+//! Raw batch requests, range deletion and compare-and-swap. As in [`super::raw`], each is a pure function.
 
 use proto::kvrpcpb::{
     KvPair, RawBatchDeleteRequest, RawBatchGetRequest, RawBatchGetResponse, RawBatchPutRequest,
@@ -8,10 +8,11 @@ use proto::kvrpcpb::{
 use super::check::{check_key, check_scan_key, column_family};
 use crate::storage::{Modify, Reader, Result};
 
-/// Reads the values of some keys, all at one moment. Keys that are not there are left out of the answer.
+/// Reads several keys from one snapshot. Keys that do not exist are omitted from the response.
 ///
 /// # Errors
-/// As [`super::raw::raw_get`], for each key. The same holds for all functions here.
+/// The same as [`super::raw::raw_get`], for each key. The other functions in this module validate their input
+/// in the same way.
 pub fn raw_batch_get(reader: &dyn Reader, request: &RawBatchGetRequest) -> Result<RawBatchGetResponse> {
     let cf = column_family(&request.cf)?;
     request.keys.iter().try_for_each(|key| check_key(key))?;
@@ -24,7 +25,7 @@ pub fn raw_batch_get(reader: &dyn Reader, request: &RawBatchGetRequest) -> Resul
     Ok(RawBatchGetResponse { pairs, ..RawBatchGetResponse::default() })
 }
 
-/// Sets some keys. If one comes twice, the last value counts.
+/// Returns the changes that write several pairs. If a key occurs twice, its last value wins.
 pub fn raw_batch_put(request: &RawBatchPutRequest) -> Result<Vec<Modify>> {
     let cf = column_family(&request.cf)?;
     request.pairs.iter().try_for_each(|pair| check_key(&pair.key))?;
@@ -32,15 +33,15 @@ pub fn raw_batch_put(request: &RawBatchPutRequest) -> Result<Vec<Modify>> {
     Ok(request.pairs.iter().map(put).collect())
 }
 
-/// Removes some keys.
+/// Returns the changes that delete several keys.
 pub fn raw_batch_delete(request: &RawBatchDeleteRequest) -> Result<Vec<Modify>> {
     let cf = column_family(&request.cf)?;
     request.keys.iter().try_for_each(|key| check_key(key))?;
     Ok(request.keys.iter().map(|key| Modify::Delete { cf, key: key.clone() }).collect())
 }
 
-/// Removes all keys from `start_key` (inclusive) to `end_key` (exclusive). An empty bound is that of the region. A range that
-/// ends before it begins holds nothing.
+/// Returns the change that deletes all keys from `start_key` (inclusive) to `end_key` (exclusive). An empty
+/// bound means the region's bound. If `start_key` is not before `end_key`, there is nothing to delete.
 pub fn raw_delete_range(request: &RawDeleteRangeRequest) -> Result<Vec<Modify>> {
     let cf = column_family(&request.cf)?;
     check_scan_key(&request.start_key)?;
@@ -51,9 +52,10 @@ pub fn raw_delete_range(request: &RawDeleteRangeRequest) -> Result<Vec<Modify>> 
     Ok(vec![Modify::DeleteRange { cf, start: request.start_key.clone(), end: request.end_key.clone() }])
 }
 
-/// Sets a key if it has the value that the client expects, or none if the client expects none. The answer tells whether it did,
-/// and what was there. This is the whole comparison and half of the swap: it holds only if nobody changes the key between this
-/// read and the write, which is up to the caller.
+/// Compares a key's value with the one that the client expects (or its absence, with `previous_not_exist`),
+/// and returns the write of the new value if they match. The response reports whether they matched, and the
+/// previous value. To make the swap atomic, the caller must ensure that the key does not change between this
+/// read and the write.
 pub fn raw_compare_and_swap(
     reader: &dyn Reader,
     request: &RawCasRequest,

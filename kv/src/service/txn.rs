@@ -1,9 +1,9 @@
-//! The requests of transactions: who may ask, what is latched meanwhile, and what becomes of the answer. What they do is told in
-//! [`crate::txn::commands`].
+//! Transactional requests: validates them, acquires their latches, and builds their responses. The commands
+//! themselves are in [`crate::txn::commands`].
 //!
 //! ```text
-//!   a read     reader ──► command ──► answer
-//!   a write    latches of its keys ──► reader ──► command ──► write, in the Raft term of the reader ──► answer
+//!   a read     reader ──► command ──► response
+//!   a write    latches of its keys ──► reader ──► command ──► write, in the Raft term of the reader ──► response
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,11 +22,12 @@ use crate::txn;
 use crate::txn::commands;
 use crate::txn::mvcc::{Direction, MvccReader, MvccTxn, Scanner};
 
-/// Locks of others that one look for locks goes past: other requests wait behind it.
+/// Maximum number of locks that one batch of a region-wide `ResolveLock` examines. Other requests queue
+/// behind the batch.
 const LOOKS_MAX: usize = 16_384;
 
 impl KvService {
-    /// The value of a key at a timestamp.
+    /// Reads the value of a key at the timestamp `version`.
     pub fn kv_get(&self, request: GetRequest, answer: Callback<GetResponse>) {
         self.txn_read(request.version, request, Kept::Pairs, answer, |reader, meter, request| {
             check_txn_key(&request.key)?;
@@ -38,7 +39,8 @@ impl KvService {
         });
     }
 
-    /// The values of some keys at a timestamp. Those that have none are left out; one that is locked comes with its lock.
+    /// Reads several keys at the timestamp `version`. Keys without a value are omitted. A locked key is
+    /// returned with its lock as the pair's error.
     pub fn kv_batch_get(&self, request: BatchGetRequest, answer: Callback<BatchGetResponse>) {
         if let Err(error) = self.limits.answer.check_keys(request.keys.len()) {
             return answer(Err(error));
@@ -54,7 +56,8 @@ impl KvService {
         });
     }
 
-    /// The first keys of a range that had a value at a timestamp. One that is locked comes in its place, with its lock.
+    /// Returns the first `limit` keys of a range that have a value at the timestamp `version`. A locked key
+    /// is returned at its position, with its lock as the pair's error.
     ///
     /// | | from | to | order |
     /// |---|---|---|---|
@@ -78,7 +81,7 @@ impl KvService {
         });
     }
 
-    /// Locks of transactions that began at `max_version` or before it.
+    /// Returns up to `limit` locks in a key range whose transactions started at or before `max_version`.
     pub fn kv_scan_lock(&self, request: ScanLockRequest, answer: Callback<ScanLockResponse>) {
         self.txn_read(u64::MAX, request, Kept::Pairs, answer, |reader, meter, request| {
             let limit = check_limit(request.limit)?;
@@ -99,22 +102,22 @@ impl KvService {
         });
     }
 
-    /// See [`commands::prewrite`].
+    /// Runs the first phase of two-phase commit. See [`commands::prewrite`].
     pub fn kv_prewrite(&self, request: PrewriteRequest, answer: Callback<PrewriteResponse>) {
         self.txn_write(request, commands::prewrite, answer);
     }
 
-    /// See [`commands::commit`].
+    /// Runs the second phase of two-phase commit. See [`commands::commit`].
     pub fn kv_commit(&self, request: CommitRequest, answer: Callback<CommitResponse>) {
         self.txn_write(request, commands::commit, answer);
     }
 
-    /// See [`commands::batch_rollback`].
+    /// Rolls back a transaction on several keys. See [`commands::batch_rollback`].
     pub fn kv_batch_rollback(&self, request: BatchRollbackRequest, answer: Callback<BatchRollbackResponse>) {
         self.txn_write(request, commands::batch_rollback, answer);
     }
 
-    /// See [`commands::check_txn_status`].
+    /// Determines a transaction's status from its primary key. See [`commands::check_txn_status`].
     pub fn kv_check_txn_status(
         &self,
         request: CheckTxnStatusRequest,
@@ -123,18 +126,18 @@ impl KvService {
         self.txn_write(request, commands::check_txn_status, answer);
     }
 
-    /// See [`commands::cleanup`].
+    /// Rolls back an expired transaction for an older client. See [`commands::cleanup`].
     pub fn kv_cleanup(&self, request: CleanupRequest, answer: Callback<CleanupResponse>) {
         self.txn_write(request, commands::cleanup, answer);
     }
 
-    /// See [`commands::txn_heart_beat`].
+    /// Extends the TTL of a primary lock. See [`commands::txn_heart_beat`].
     pub fn kv_txn_heart_beat(&self, request: TxnHeartBeatRequest, answer: Callback<TxnHeartBeatResponse>) {
         self.txn_write(request, commands::txn_heart_beat, answer);
     }
 
-    /// See [`commands::resolve_lock`]. Without keys, all locks of the region are resolved that the transactions of the request have there, a
-    /// piece at a time.
+    /// Commits or rolls back the locks of finished transactions. See [`commands::resolve_lock`]. If the
+    /// request lists no keys, resolves all locks that its transactions hold in the region, in batches.
     pub fn kv_resolve_lock(&self, request: ResolveLockRequest, answer: Callback<ResolveLockResponse>) {
         if !request.keys.is_empty() {
             return self.txn_write(request, resolve_keys, answer);
@@ -154,7 +157,8 @@ impl KvService {
         });
     }
 
-    /// `ts` is when the transaction began that reads.
+    /// Runs the read-only command `find` on a snapshot. Rejects the request if `ts`, the start timestamp of
+    /// the reading transaction, is at or before the GC safe point.
     fn txn_read<Q: Request, A: TxnResponse>(
         &self,
         ts: u64,
@@ -205,7 +209,7 @@ impl KvService {
     }
 }
 
-/// What a command answers, and what it writes.
+/// Runs `command` on a snapshot, and returns its response and the changes to write.
 fn run<Q: TxnWrite, A: TxnResponse>(
     reader: &dyn Reader,
     request: &Q,
@@ -216,7 +220,8 @@ fn run<Q: TxnWrite, A: TxnResponse>(
     Ok((answer, txn.into_modifies()))
 }
 
-/// Pairs of an answer, as far as there is room. What stands in the way of a key comes in its place.
+/// Collects the pairs of a response, and fails if they exceed the meter's limits. A key error, such as a
+/// lock, becomes a pair that carries the error.
 fn collect(
     found: impl Iterator<Item = txn::Result<(Bytes, Bytes)>>,
     meter: &Meter,
@@ -235,7 +240,7 @@ fn collect(
                     Some(lock) => (lock.key.clone(), lock.primary_lock.len()),
                     None => (Bytes::new(), 0),
                 };
-                // The key stands there twice.
+                // The response holds the key twice: in the pair and in the lock.
                 meter.count_bytes(2 * key.len() + primary)?;
                 KvPair { key, error: Some(error), ..KvPair::default() }
             }
@@ -245,28 +250,31 @@ fn collect(
     Ok(pairs)
 }
 
-/// A request that changes what is kept of some keys, for one transaction.
+/// A request that modifies the locks or write records of some keys on behalf of one transaction.
 trait TxnWrite: Request {
-    /// Whether it locks keys, for a transaction that has not ended.
+    /// Whether the request creates locks. Such a request is rejected if its transaction started at or before
+    /// the GC safe point.
     const LOCKS: bool = false;
-    /// Whether a failure says that the transaction was rolled back. That is known only as long as its records are kept.
+    /// Whether a key error tells the client that the transaction was rolled back. After the GC safe point has
+    /// passed the transaction, its records may be deleted, so the outcome is reported as undetermined
+    /// instead.
     const ENDS: bool = false;
 
-    /// Timestamp at which the transaction began.
+    /// Returns the transaction's start timestamp.
     fn start_ts(&self) -> u64;
 
-    /// The keys, each once or more.
+    /// Returns the keys that the request touches, possibly with duplicates.
     fn keys(&self) -> impl Iterator<Item = &Bytes>;
 
-    /// Length of the values that it brings.
+    /// Returns the number of bytes that the request writes in addition to its keys.
     fn value_bytes(&self) -> u64 {
         0
     }
 
-    /// Whether it can be at all.
+    /// Validates the request's timestamps and keys.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if not.
+    /// [`Error::Invalid`] if a field is invalid.
     fn check(&self) -> Result<()> {
         check_start(self.start_ts())?;
         self.keys().try_for_each(|key| check_txn_key(key))
@@ -305,7 +313,7 @@ impl TxnWrite for PrewriteRequest {
     }
 
     fn value_bytes(&self) -> u64 {
-        // Each lock names the primary key.
+        // Every lock stores a copy of the primary key.
         let primaries = self.mutations.len() * self.primary_lock.len();
         primaries as u64 + self.mutations.iter().map(|mutation| mutation.value.len() as u64).sum::<u64>()
     }
@@ -319,7 +327,7 @@ impl TxnWrite for PrewriteRequest {
         }
         check_start(self.start_version)?;
         check_txn_key(&self.primary_lock)?;
-        // To its getter, an operation that it does not know is a put.
+        // Check the raw value, because the generated getter treats an unknown operation as a put.
         if let Some(unknown) = self.mutations.iter().find(|mutation| Op::try_from(mutation.op).is_err()) {
             return invalid(format!(
                 "operation {} is not supported: put, delete, lock or insert",
@@ -416,7 +424,8 @@ impl TxnWrite for ResolveLockRequest {
     }
 }
 
-/// Transactions that have ended: when each began, and when it was committed; 0 if it was rolled back.
+/// Returns the finished transactions that `request` names, as (start timestamp, commit timestamp). A commit
+/// timestamp of 0 means rolled back.
 fn ended(request: &ResolveLockRequest) -> Vec<(u64, u64)> {
     if request.txn_infos.is_empty() {
         return vec![(request.start_version, request.commit_version)];
@@ -436,8 +445,8 @@ fn resolve_keys(txn: &mut MvccTxn<'_>, request: &ResolveLockRequest) -> txn::Res
     Ok(ResolveLockResponse::default())
 }
 
-/// Finds the locks that `ended` transactions have left in a region, a piece after the other, in one pass: nobody else locks anything there
-/// meanwhile.
+/// Returns a function that yields, batch by batch, the changes that resolve the locks of the `ended`
+/// transactions in a region. One pass is enough, because the region-wide latch prevents new locks.
 fn resolutions(ended: Vec<(u64, u64)>, max: PieceMax) -> Find {
     let ended: BTreeMap<u64, u64> = ended.into_iter().collect();
     let mut start = Bytes::new();
@@ -461,7 +470,8 @@ fn resolutions(ended: Vec<(u64, u64)>, max: PieceMax) -> Find {
     })
 }
 
-/// Nothing stands in the way of a transaction that has ended.
+/// Converts a transaction error into a storage error. Resolving the locks of a finished transaction should
+/// never cause a key error, so one is treated as an engine failure.
 fn storage_error<T>(result: txn::Result<T>) -> Result<T> {
     result.map_err(|error| match error {
         txn::Error::Storage(error) => error,

@@ -1,4 +1,5 @@
-//! What is asked of a write before it may wait: a write that cannot take effect here must not stand in the way of others.
+//! Admission checks that a write must pass before it queues for latches, so that a write that cannot succeed
+//! on this store does not delay others.
 
 use std::collections::BTreeSet;
 
@@ -11,27 +12,30 @@ use super::{Request, ServiceLimits, check};
 use crate::engine::Cf;
 use crate::storage::{Error, KeyRange, Modify, Result, Storage};
 
-/// Memory that a change takes beside its key and its value, in bytes: about that of the entry, and of its latch.
+/// Approximate memory overhead of one change, in bytes: its share of the Raft entry and its latch, excluding
+/// key and value.
 const CHANGE_BYTES: u64 = 128;
 
-/// What a change takes in an entry beside its key and its value, in bytes, at the least.
+/// Minimum encoding overhead of one change in a Raft entry, in bytes, excluding key and value.
 const ENCODED_BYTES: u64 = 12;
 
-/// A write that may take its latches.
+/// A write that has passed the admission checks and may queue for its latches.
 pub(super) struct Admitted {
-    /// Which.
+    /// The latches that the write needs.
     pub wanted: Wanted,
-    /// What it takes of the memory for writes.
+    /// The bytes that the write counts against the memory limit for writes.
     pub bytes: u64,
-    /// What it changes; a swap finds that out later.
+    /// The changes to write. Empty for a compare-and-swap or a transaction command, which computes its
+    /// changes later.
     pub modifies: Vec<Modify>,
 }
 
-/// Admits changes, in the region that `context` means; `None` if they change nothing. An empty bound of a range becomes that of
-/// the region.
+/// Runs the admission checks for `modifies` in the region of `context`. Returns `None` if there is nothing to
+/// write. An empty bound of a range is replaced by the region's bound.
 ///
 /// # Errors
-/// Those of [`Storage::writable_range`]; `RaftEntryTooLarge`, the region error, for more bytes than fit into one entry.
+/// The errors of [`Storage::writable_range`], or the region error `RaftEntryTooLarge` if the changes do not
+/// fit into one Raft entry.
 pub(super) fn admit(
     storage: &dyn Storage,
     limits: &ServiceLimits,
@@ -42,7 +46,8 @@ pub(super) fn admit(
         return Ok(None);
     }
     let bytes: u64 = modifies.iter().map(bytes_of).sum();
-    // Many small changes take more than their keys and values, in the entry and even more so on the way there.
+    // Include the per-change overhead: many small changes take much more space than their keys and values,
+    // both in the entry and in memory.
     check_bytes(limits, context, bytes + ENCODED_BYTES * modifies.len() as u64)?;
     let region = storage.writable_range(context)?;
     let modifies: Vec<Modify> = modifies.into_iter().map(|modify| within(modify, &region)).collect();
@@ -50,10 +55,10 @@ pub(super) fn admit(
     Ok(wanted(&modifies).map(|wanted| Admitted { wanted, bytes: memory, modifies }))
 }
 
-/// Admits a compare-and-swap.
+/// Runs the admission checks for a compare-and-swap.
 ///
 /// # Errors
-/// As [`admit`], and for a column family that does not exist.
+/// The errors of [`admit`], or [`Error::Invalid`] for an unknown column family.
 pub(super) fn admit_swap(
     storage: &dyn Storage,
     limits: &ServiceLimits,
@@ -69,10 +74,11 @@ pub(super) fn admit_swap(
     Ok(Admitted { wanted, bytes: memory, modifies: Vec::new() })
 }
 
-/// Admits a command of a transaction, for some keys, encoded, and values of so many bytes together.
+/// Runs the admission checks for a transaction command on the encoded `keys`, whose values total
+/// `value_bytes` bytes.
 ///
 /// # Errors
-/// As [`admit`].
+/// The same as [`admit`].
 pub(super) fn admit_keys(
     storage: &dyn Storage,
     limits: &ServiceLimits,
@@ -87,10 +93,11 @@ pub(super) fn admit_keys(
     Ok(Admitted { wanted: Wanted::Keys(Cf::Lock, keys), bytes: memory, modifies: Vec::new() })
 }
 
-/// Admits a command that may concern any transaction in the region.
+/// Runs the admission checks for a command that may affect any transaction in the region, and so latches the
+/// region's whole range.
 ///
 /// # Errors
-/// Those of [`Storage::writable_range`].
+/// The errors of [`Storage::writable_range`].
 pub(super) fn admit_region(storage: &dyn Storage, context: &Context) -> Result<Admitted> {
     let region = storage.writable_range(context)?;
     Ok(Admitted { wanted: Wanted::Range(Cf::Lock, region), bytes: CHANGE_BYTES, modifies: Vec::new() })
@@ -117,8 +124,9 @@ fn check_bytes(limits: &ServiceLimits, context: &Context, bytes: u64) -> Result<
     })))
 }
 
-/// A range whose empty bounds are those of the region. Bounds that lie outside are left for the region to refuse: the client means
-/// keys that are not here, and would take success for theirs.
+/// Replaces the empty bounds of a range deletion with the region's bounds. Bounds outside the region are not
+/// clamped, so that the region rejects them. Otherwise the client would believe that keys in another region
+/// had been deleted.
 fn within(modify: Modify, region: &KeyRange) -> Modify {
     let or = |bound: Bytes, of_region: &Bytes| if bound.is_empty() { of_region.clone() } else { bound };
     match modify {
@@ -129,13 +137,13 @@ fn within(modify: Modify, region: &KeyRange) -> Modify {
     }
 }
 
-/// The latches that a write needs; `None` if it changes nothing.
+/// Returns the latches that `modifies` needs, or `None` if it is empty.
 fn wanted(modifies: &[Modify]) -> Option<Wanted> {
     let mut keys: BTreeSet<Bytes> = BTreeSet::new();
     let mut family: Option<Cf> = None;
     for modify in modifies {
         match modify {
-            // One request names one column family, and one range.
+            // A request has only one column family and at most one range, so this is the only latch.
             Modify::DeleteRange { cf, start, end } => {
                 return Some(Wanted::Range(*cf, KeyRange { start: start.clone(), end: end.clone() }));
             }

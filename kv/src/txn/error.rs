@@ -1,4 +1,4 @@
-//! What may stand in the way of a transaction.
+//! The errors of transaction commands.
 
 use bytes::Bytes;
 use proto::kvrpcpb::{AlreadyExist, KeyError, TxnNotFound};
@@ -6,18 +6,20 @@ use proto::kvrpcpb::{AlreadyExist, KeyError, TxnNotFound};
 use crate::engine;
 use crate::storage;
 
-/// Why a command was not carried out. [`Error::locked`] and [`Error::conflict`] are in `mvcc/conflict.rs`.
+/// The reason why a transaction command failed. The constructors [`Error::locked`] and [`Error::conflict`]
+/// are in `mvcc/conflict.rs`.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
-    /// Nothing that this transaction could help: the storage's error.
+    /// An error of the storage layer, unrelated to the state of the transaction.
     #[error(transparent)]
     Storage(#[from] storage::Error),
-    /// Something about a key, that the answer tells the client.
+    /// An error about one key, such as a lock or a write conflict. It is returned to the client in the
+    /// response.
     #[error("{0:?}")]
     Key(Box<KeyError>),
 }
 
-/// Result of commands.
+/// The result of a transaction command.
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl From<engine::Error> for Error {
@@ -27,24 +29,27 @@ impl From<engine::Error> for Error {
 }
 
 impl Error {
-    /// `key` was to be inserted, and is there.
+    /// Returns the error for an insert of a `key` that already has a value.
     pub fn already_exists(key: &[u8]) -> Error {
         let already_exist = AlreadyExist { key: Bytes::copy_from_slice(key) };
         Error::of(KeyError { already_exist: Some(already_exist), ..KeyError::default() })
     }
 
-    /// Its primary key tells nothing of the transaction of `start_ts`: it may be about to.
+    /// Returns the error for a transaction `start_ts` that has neither a lock nor a write record on its
+    /// primary key. Its prewrite may still be in flight.
     pub fn not_found(primary: &[u8], start_ts: u64) -> Error {
         let txn_not_found = TxnNotFound { start_ts, primary_key: Bytes::copy_from_slice(primary) };
         Error::of(KeyError { txn_not_found: Some(txn_not_found), ..KeyError::default() })
     }
 
-    /// What the transaction needs is not there (any more): its client has to begin anew.
+    /// Returns a retryable error: something that the transaction needs, such as its lock, is missing. The
+    /// client must restart the transaction.
     pub fn retry(why: String) -> Error {
         Error::of(KeyError { retryable: why, ..KeyError::default() })
     }
 
-    /// The transaction has ended the other way, or cannot be.
+    /// Returns a non-retryable error: the request is invalid, or contradicts the transaction's outcome (for
+    /// example, a rollback of a committed transaction).
     pub fn abort(why: String) -> Error {
         Error::of(KeyError { abort: why, ..KeyError::default() })
     }

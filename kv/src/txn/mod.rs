@@ -1,40 +1,42 @@
-//! Transactions over keys of any region, as in Percolator (Peng and Dabek, OSDI 2010): snapshot isolation from nothing but atomic
-//! writes of one region at a time, and timestamps that never go back.
+//! Distributed transactions as in Percolator (Peng and Dabek, OSDI 2010). They provide snapshot isolation
+//! across regions, and need only atomic writes within one region and monotonically increasing timestamps.
 //!
-//! A transaction begins with a timestamp, reads what was committed before it, and keeps its writes to itself. To commit, its client
-//! does three things, each of them a request for each region:
+//! A transaction gets a start timestamp, reads the data that was committed before it, and buffers its writes
+//! in the client. The client then runs two-phase commit in three steps, each with one request per region
+//! involved:
 //!
 //! ```text
-//!                      prewrite: lock all keys        commit the primary        commit the others
+//!                      prewrite: lock all keys        commit the primary        commit secondaries
 //!   client  ───────────────────────┬───────────────────────────┬────────────────────────┬──────────▶
 //!                                  │                           │                        │
 //!   primary key   value, lock ◀────┤       write record, ◀─────┤                        │
-//!                                  │       lock gone           │  THE MOMENT            │
-//!   another key   value, lock ◀────┘       (points to the      │  OF THE COMMIT         └─▶ write record, lock gone
+//!                                  │       lock removed        │  COMMIT                │
+//!   secondary key value, lock ◀────┘       (points to the      │  POINT                 └─▶ write record, lock removed
 //!                                           primary)
 //! ```
 //!
-//! One key, the *primary*, decides for all: the transaction is committed from the moment on in which its primary has a write record. So a
-//! client may die anywhere. Whoever meets a lock that it has left looks at the primary, and brings the key to the same end.
+//! One key, the *primary*, decides the outcome: the transaction is committed as soon as its commit record is
+//! written on the primary. A client may therefore crash at any point. Another client that finds a leftover
+//! lock checks the primary, and then commits or rolls back the locked key to match.
 //!
-//! Where that stands, by column family, with keys as in [`crate::codec`]:
+//! The data is stored in three column families, with keys encoded as in [`crate::codec`]:
 //!
-//! | family | key | value | means |
+//! | column family | key | value | meaning |
 //! |---|---|---|---|
-//! | `lock` | key | [`mvcc::Lock`] | a transaction is about to write this key |
-//! | `write` | key, commit timestamp | [`mvcc::Write`] | a transaction has written it, or has been rolled back |
-//! | `default` | key, start timestamp | bytes | the value, if it is too long for lock and write record |
+//! | `lock` | key | [`mvcc::Lock`] | a transaction has prewritten the key |
+//! | `write` | key, commit timestamp | [`mvcc::Write`] | a transaction has committed the key, or was rolled back |
+//! | `default` | key, start timestamp | bytes | a value that is too long to inline in the lock and write record |
 //!
-//! | file | what it tells |
+//! | file | contents |
 //! |---|---|
-//! | `mvcc/` | locks, write records and values of a key: [`mvcc::MvccReader`], [`mvcc::MvccTxn`], [`mvcc::Scanner`] |
-//! | `commands/` | the requests, one file each: pure functions of what is there, to what is to be written |
-//! | `error.rs` | what may stand in the way |
+//! | `mvcc/` | access to locks, write records and values: [`mvcc::MvccReader`], [`mvcc::MvccTxn`], [`mvcc::Scanner`] |
+//! | `commands/` | one file per request: a pure function from a snapshot to a response and a list of writes |
+//! | `error.rs` | the errors of the commands |
 //!
-//! How a command gets its latches and its reader, and what it writes gets into the log, is told in [`crate::service`].
+//! [`crate::service`] acquires a command's latches and snapshot, and proposes its writes to the Raft log.
 //!
-//! **Left out:** locks that are taken before the commit (pessimistic transactions), commits without a second phase (async commit, 1PC): both
-//! are refused.
+//! **Not supported:** pessimistic transactions, async commit and one-phase commit (1PC). Requests for them
+//! are rejected.
 
 pub mod commands;
 mod error;

@@ -1,4 +1,4 @@
-//! The older way to ask what has become of a transaction.
+//! The `Cleanup` command, which older clients send instead of `CheckTxnStatus`.
 
 use proto::kvrpcpb::{CheckTxnStatusRequest, CleanupRequest, CleanupResponse, KeyError};
 
@@ -7,11 +7,15 @@ use super::rollback::rollback_key;
 use crate::txn::Result;
 use crate::txn::mvcc::MvccTxn;
 
-/// Rolls the transaction back at its primary key, unless it is committed there, or its lock is still alive at `current_ts`. The answer
-/// has `commit_version` in the first case, and the lock as its error in the second. A `current_ts` of 0 waits for no lock.
+/// Rolls back the transaction at its primary key, except in two cases:
+///
+/// - The transaction has committed. The response then carries `commit_version`.
+/// - Its lock is still within its TTL at `current_ts`. The response then carries the lock as its error.
+///
+/// If `current_ts` is 0, the lock is rolled back regardless of its TTL.
 ///
 /// # Errors
-/// The reader's.
+/// Returns an error if reading from storage fails.
 pub fn cleanup(txn: &mut MvccTxn<'_>, request: &CleanupRequest) -> Result<CleanupResponse> {
     if request.current_ts == 0
         && let Some(lock) = txn.reader.get_lock(&request.key)?.filter(|lock| lock.ts == txn.start_ts)

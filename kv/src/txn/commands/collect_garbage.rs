@@ -1,4 +1,4 @@
-//! Old versions, which nobody can see any more.
+//! MVCC garbage collection: finds the old versions that no transaction can read any more.
 
 use bytes::Bytes;
 
@@ -7,21 +7,24 @@ use crate::engine::Cf;
 use crate::storage::{Modify, Result};
 use crate::txn::mvcc::{Kind, MvccReader, Write, not_of_a_transaction};
 
-/// How much is done at once.
+/// Limits on the work that one call of [`collect_garbage`] does.
 #[derive(Clone, Copy, Debug)]
 pub struct GarbageMax {
-    /// Write records that are looked at; at least two.
+    /// Maximum number of write records to examine. Must be at least 2.
     pub looks: usize,
-    /// Records that are removed.
+    /// Number of deletions at which the call stops.
     pub removals: usize,
-    /// What that takes in an entry ([`Modify::bytes`]); one removal always fits.
+    /// Size of the deletions in a Raft entry ([`Modify::bytes`]) at which the call stops. One deletion always
+    /// fits.
     pub bytes: u64,
 }
 
-/// Finds what no transaction that begins at `safe_point` or later can see, from `start` on, which is a key of the write records. Returns
-/// that, and where to go on, if this is not the end.
+/// Finds the versions that no transaction with a start timestamp of `safe_point` or later can read. The scan
+/// begins at `start`, an encoded key of the `write` column family. Returns the deletions, and the key at
+/// which to resume if the scan stopped at a limit in `max`.
 ///
-/// Of each key the newest version up to the safe point stays, if it has a value, and everything newer:
+/// For each key, all versions newer than the safe point are kept. So is the newest put or delete at or before
+/// the safe point, if it is a put:
 ///
 /// ```text
 ///                       safe point
@@ -29,11 +32,11 @@ pub struct GarbageMax {
 ///     ✗        ✗         ✓   │   ✓          ✗        ✗   │         ✗     │    ✗       ✗: removed
 /// ```
 ///
-/// All transactions that began at the safe point or before it must have ended, at all of their keys: their records are what others are told of
-/// them.
+/// Every transaction that started at or before the safe point must already be committed or rolled back on all
+/// of its keys, because resolving a leftover lock needs the write records that are deleted here.
 ///
 /// # Errors
-/// The reader's.
+/// Returns an error if reading from storage fails, or if a record was not written by a transaction.
 pub fn collect_garbage(
     reader: MvccReader<'_>,
     start: &[u8],
@@ -50,7 +53,8 @@ pub fn collect_garbage(
         let is_enough = garbage.removals.len() >= max.removals || garbage.bytes >= max.bytes;
         if looks >= max.looks || is_enough {
             let key = decode_key(encoded).ok_or_else(|| not_of_a_transaction(&version))?;
-            // In the middle of a key, what was found there so far is found again.
+            // If the scan stops among a key's old versions, it resumes at the safe point, so that the next
+            // call finds again which version to keep.
             let next = if commit_ts > safe_point { version } else { encode_version(&key, safe_point).into() };
             return Ok((garbage.removals, Some(next)));
         }
@@ -62,17 +66,18 @@ pub fn collect_garbage(
     Ok((garbage.removals, None))
 }
 
-/// What was found so far.
+/// The state of one garbage collection scan.
 #[derive(Default)]
 struct Garbage {
     removals: Vec<Modify>,
-    /// What they take.
+    /// Size of `removals` in a Raft entry, in bytes.
     bytes: u64,
-    /// The key at hand, encoded.
+    /// The encoded key whose versions are being examined.
     key: Bytes,
-    /// Whether what it is at the safe point was found.
+    /// Whether the scan has passed the put or delete that determines the key's value at the safe point.
     is_decided: bool,
-    /// Its deletion, if that is what it is. Older versions would be seen again without it, so it goes only with the last of them.
+    /// The key's delete record, if the key is deleted at the safe point. Removing this record would expose
+    /// older versions, so it is removed only after all of them.
     deletion: Option<Bytes>,
 }
 
@@ -83,7 +88,7 @@ impl Garbage {
         self.removals.push(removal);
     }
 
-    /// The last key has ended, and this one begins.
+    /// Finishes the previous key by removing its pending delete record, and starts on `key`.
     fn begin(&mut self, key: Bytes) {
         if let Some(key) = self.deletion.take() {
             self.remove(Cf::Write, key);
@@ -91,7 +96,8 @@ impl Garbage {
         (self.key, self.is_decided) = (key, false);
     }
 
-    /// The next older version of the key, from the safe point or before it.
+    /// Keeps or removes the next older version of the current key. The version is at or before the safe
+    /// point.
     fn take(&mut self, version: Bytes, write: Write) {
         let decides = !self.is_decided && matches!(write.kind, Kind::Put | Kind::Delete);
         self.is_decided |= decides;
@@ -123,14 +129,15 @@ mod tests {
     use crate::storage::StandaloneStorage;
     use crate::txn::mvcc::MvccTxn;
 
-    /// So many timestamps have something written at them.
+    /// Upper bound on the timestamps in a generated history.
     const END: u64 = 40;
 
     fn key(number: u8) -> Bytes {
         Bytes::copy_from_slice(&[b'k', number])
     }
 
-    /// What was written at `10 + n`, by a transaction that began just before, in the place `n`: key, kind, and whether the value is long.
+    /// Generates a history of writes as (key, kind, whether the value is long). The transaction at index `n`
+    /// starts at `2n + 1` and commits at `2n + 2`.
     fn history() -> impl Strategy<Value = Vec<(u8, Kind, bool)>> {
         let kinds = prop_oneof![
             4 => Just(Kind::Put), 2 => Just(Kind::Delete), 1 => Just(Kind::Lock), 1 => Just(Kind::Rollback)
@@ -155,7 +162,7 @@ mod tests {
         }
     }
 
-    /// What everybody sees who begins after `safe_point`.
+    /// Returns the value of every key at every timestamp from `safe_point` on.
     fn seen(storage: &StandaloneStorage, safe_point: u64) -> Vec<Option<Bytes>> {
         let reader = storage.reader();
         let at = |ts| (0..3).map(move |number| (number, ts));
@@ -181,15 +188,16 @@ mod tests {
                     collect_garbage(MvccReader::new(&reader), &start, safe_point, max).unwrap();
                 next = rest;
                 storage.write(modifies).unwrap();
-                // After each piece: others read between them.
+                // Check after every batch, because clients can read between batches.
                 prop_assert_eq!(&seen(&storage, safe_point), &before);
             }
-            prop_assert_eq!(next, None, "it comes to an end");
+            prop_assert_eq!(next, None, "garbage collection must terminate");
             check_rest(&engine, safe_point)?;
         }
     }
 
-    /// Of each key, one version at most is from the safe point or before it, and that has a value; no value is left without its record.
+    /// Verifies that each key has at most one version at or before the safe point, that this version is a
+    /// put, and that no value is left without its write record.
     fn check_rest(engine: &MemEngine, safe_point: u64) -> std::result::Result<(), TestCaseError> {
         let all = std::ops::Bound::Unbounded;
         let (mut old, mut values) = (BTreeSet::new(), BTreeSet::new());

@@ -1,14 +1,14 @@
-//! A client that still lives.
+//! The `TxnHeartBeat` command, with which a client extends the TTL of its primary lock.
 
 use proto::kvrpcpb::{TxnHeartBeatRequest, TxnHeartBeatResponse};
 
 use crate::txn::mvcc::{Lock, MvccTxn};
 use crate::txn::{Error, Result};
 
-/// Has the lock on the primary key live as long as its client advises, if that is longer than now.
+/// Raises the TTL of the transaction's primary lock to `advise_lock_ttl`. Never shortens the TTL.
 ///
 /// # Errors
-/// [`Error::retry`] if the transaction has no lock there.
+/// [`Error::retry`] if the transaction holds no lock on the primary key.
 pub fn txn_heart_beat(txn: &mut MvccTxn<'_>, request: &TxnHeartBeatRequest) -> Result<TxnHeartBeatResponse> {
     let key = &request.primary_lock;
     let Some(lock) = txn.reader.get_lock(key)?.filter(|lock| lock.ts == txn.start_ts) else {

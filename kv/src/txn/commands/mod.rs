@@ -1,18 +1,19 @@
-//! What clients ask of transactions, one file each. Every function here is pure: it sees what there is, and says what is to be written.
+//! The transaction commands, one per file. Each is a pure function: it reads from a snapshot and collects the
+//! writes that the caller then applies.
 //!
-//! | file | asked by |
+//! | file | used by |
 //! |---|---|
-//! | `get.rs` | whoever reads a key |
-//! | `prewrite.rs`, `commit.rs` | a client that commits, in this order |
-//! | `rollback.rs` | a client that has given up |
-//! | `check_txn_status.rs` | whoever has met a lock, about its primary: is that transaction committed, or dead? |
-//! | `resolve_lock.rs` | the same, about the key that it wants: now bring it to the same end |
+//! | `get.rs` | a client that reads a key |
+//! | `prewrite.rs`, `commit.rs` | a client that commits: the first and second phase of two-phase commit |
+//! | `rollback.rs` | a client that aborts its transaction |
+//! | `check_txn_status.rs` | a client that is blocked by a lock, to learn the outcome of the lock's transaction |
+//! | `resolve_lock.rs` | a client that knows that outcome, to commit or roll back the lock that blocks it |
 //! | `cleanup.rs` | older clients, instead of `check_txn_status.rs` |
-//! | `heartbeat.rs` | a client whose commit takes long |
-//! | `collect_garbage.rs` | the store itself, so that old versions do not fill it |
+//! | `heartbeat.rs` | a client whose commit takes long, to extend the TTL of its primary lock |
+//! | `collect_garbage.rs` | the store itself, to delete old versions |
 //!
-//! Clients repeat what was not answered, so each of them may come twice, and late. It does the same then as once, and the answer is the
-//! same.
+//! Clients retry requests that got no response, so any command may be duplicated or delayed. Commands must
+//! therefore be idempotent: a duplicate has no further effect and gets the same response.
 
 mod check_txn_status;
 mod cleanup;

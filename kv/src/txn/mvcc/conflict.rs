@@ -7,12 +7,14 @@ use crate::txn::Error;
 use crate::txn::mvcc::{Lock, Write};
 
 impl Error {
-    /// Another transaction has locked `key`. The client looks what has become of that one, and tries again.
+    /// Returns the error for a `key` that another transaction has locked. The client checks that
+    /// transaction's status, and then retries.
     pub fn locked(key: &[u8], lock: &Lock) -> Error {
         Error::of(KeyError { locked: Some(lock.info(key)), ..KeyError::default() })
     }
 
-    /// Another transaction has written `key` since this one began. The client begins anew, with a later timestamp.
+    /// Returns a write conflict: another transaction committed `key` after this one started. The client must
+    /// restart the transaction with a later timestamp.
     pub fn conflict(key: &[u8], primary: &[u8], start_ts: u64, (commit_ts, write): (u64, &Write)) -> Error {
         let conflict = WriteConflict {
             start_ts,
@@ -26,7 +28,7 @@ impl Error {
 }
 
 impl Lock {
-    /// What a client is told of it.
+    /// Converts this lock on `key` to the `LockInfo` message that is sent to clients.
     pub fn info(&self, key: &[u8]) -> LockInfo {
         LockInfo {
             primary_lock: self.primary.clone(),

@@ -1,44 +1,47 @@
-//! Locks: a transaction is about to write a key.
+//! Locks, which mark the keys that a transaction has prewritten but not yet committed.
 
 use bytes::Bytes;
 
 use super::record::{Decoder, Encoder, Kind};
 use crate::storage::Result;
 
-/// A lock on a key.
+/// A transaction's lock on a key, stored in the `lock` column family from prewrite until commit or rollback.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lock {
-    /// The key that decides whether this transaction is committed; of a client, not encoded.
+    /// The transaction's primary key, which decides whether it is committed. This is a user key, not an
+    /// encoded one.
     pub primary: Bytes,
     /// Start timestamp of the transaction.
     pub ts: u64,
-    /// So long after its start others may take its client for dead, in milliseconds.
+    /// The lock's TTL (time to live) in milliseconds, counted from the start timestamp. After it expires,
+    /// other clients may roll the transaction back.
     pub ttl_ms: u64,
-    /// What it is about to do.
+    /// The operation that the transaction performs on the key when it commits.
     pub kind: Kind,
-    /// The value that it puts, unless that is long: then it stands in `default`.
+    /// The value of a put, if it is short enough to inline. A longer value is stored in the `default` column
+    /// family.
     pub short_value: Option<Bytes>,
 }
 
 impl Lock {
-    /// As bytes.
+    /// Serializes the lock for the `lock` column family.
     pub fn encode(&self) -> Bytes {
         let encoder = Encoder::new(self.kind).text(&self.primary).number(self.ts).number(self.ttl_ms);
         encoder.finish(self.short_value.as_ref())
     }
 
-    /// From bytes.
+    /// Parses a lock that [`Lock::encode`] serialized.
     ///
     /// # Errors
-    /// [`crate::storage::Error::Invalid`] if they are no lock.
+    /// [`crate::storage::Error::Invalid`] if `bytes` is not a valid lock.
     pub fn decode(bytes: Bytes) -> Result<Lock> {
         let (kind, mut rest) = Decoder::new(bytes)?;
         let (primary, ts, ttl_ms) = (rest.text()?, rest.number()?, rest.number()?);
         Ok(Lock { primary, ts, ttl_ms, kind, short_value: rest.finish()? })
     }
 
-    /// Whether a read at `ts` has to wait for it: its transaction may be committed at a timestamp up to that one, and then the read
-    /// would have to see what it writes.
+    /// Returns whether this lock blocks a read at `ts`. It does if its transaction changes the key and may
+    /// still commit at or before `ts`, because the read would then have to see the change.
     pub fn blocks(&self, ts: u64) -> bool {
         self.ts <= ts && self.kind != Kind::Lock
     }

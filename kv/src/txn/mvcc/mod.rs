@@ -1,4 +1,5 @@
-//! All that is kept of a key: who is about to write it, and who has written what, when.
+//! Multi-version concurrency control (MVCC): the locks, write records and values that are stored for each
+//! key.
 
 mod conflict;
 mod lock;

@@ -1,4 +1,4 @@
-//! What locks and write records have in common, and how both are put into bytes.
+//! The operation kind and the binary encoding that locks and write records share.
 
 use bytes::{Buf, Bytes};
 use prost::encoding::{decode_varint, encode_varint};
@@ -6,22 +6,24 @@ use proto::kvrpcpb::Op;
 
 use crate::storage::{Error, Result};
 
-/// The longest value that is kept within the record itself, in bytes. One read finds it then, instead of two.
+/// Maximum length in bytes of a value that is inlined in its lock or write record. Reading an inlined value
+/// takes one lookup instead of two.
 pub const SHORT_VALUE_BYTES_MAX: usize = 255;
 
-/// Stands in front of a value.
+/// The tag byte that precedes an inlined value.
 const SHORT_VALUE: u8 = b'v';
 
-/// What a transaction does to a key.
+/// The operation that a transaction performs on a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It sets it.
+    /// Sets the key's value.
     Put,
-    /// It removes it.
+    /// Deletes the key.
     Delete,
-    /// It only keeps others from writing it meanwhile.
+    /// Leaves the value unchanged, and only prevents concurrent transactions from writing the key.
     Lock,
-    /// Nothing, and never will: it was given up. Only in write records, where it stands at the *start* timestamp.
+    /// Records that the transaction was rolled back and can never write the key. Occurs only in write
+    /// records, which are then stored at the *start* timestamp.
     Rollback,
 }
 
@@ -35,7 +37,7 @@ impl Kind {
         }
     }
 
-    /// Its name on the wire.
+    /// Returns the protobuf `Op` that corresponds to this kind.
     pub fn op(self) -> Op {
         match self {
             Kind::Put => Op::Put,
@@ -46,7 +48,7 @@ impl Kind {
     }
 }
 
-/// Writes a record, field by field.
+/// A serializer that builds a lock or write record field by field.
 pub(super) struct Encoder(Vec<u8>);
 
 impl Encoder {
@@ -68,14 +70,14 @@ impl Encoder {
     pub fn finish(mut self, short_value: Option<&Bytes>) -> Bytes {
         if let Some(value) = short_value {
             let length = u8::try_from(value.len());
-            self.0.extend([SHORT_VALUE, length.expect("a longer value has a place of its own")]);
+            self.0.extend([SHORT_VALUE, length.expect("a value over 255 bytes must be stored in the default column family")]);
             self.0.extend_from_slice(value);
         }
         self.0.into()
     }
 }
 
-/// Reads a record, in the same order.
+/// A parser that reads the fields of a record in the order in which [`Encoder`] wrote them.
 pub(super) struct Decoder(Bytes);
 
 impl Decoder {
@@ -115,7 +117,8 @@ impl Decoder {
     }
 }
 
-/// Somebody else has written here: raw requests, most likely.
+/// Returns the error for a record that cannot be parsed. The likely cause is a raw request that wrote to the
+/// same column family.
 fn corrupt() -> Error {
     Error::Invalid(
         "what is kept of the key was not written by a transaction: raw requests and transactions cannot share a column family"

@@ -1,36 +1,38 @@
-//! Write records: a transaction has written a key, or will not.
+//! Write records, which record that a transaction committed a key or was rolled back.
 
 use bytes::Bytes;
 
 use super::record::{Decoder, Encoder, Kind};
 use crate::storage::Result;
 
-/// What has become of a transaction at a key. It stands at the commit timestamp, or, if it is a rollback, at the start timestamp.
+/// The outcome of a transaction on one key, stored in the `write` column family. A commit is stored at the
+/// commit timestamp, and a rollback at the start timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
-    /// What it has done.
+    /// The operation that the transaction committed, or `Rollback`.
     pub kind: Kind,
-    /// Start timestamp of the transaction. The value stands at it in `default`, unless it is here.
+    /// Start timestamp of the transaction. A value that is not inlined is stored at this timestamp in the
+    /// `default` column family.
     pub start_ts: u64,
-    /// The value that it has put, unless that is long.
+    /// The value of a put, if it is short enough to inline.
     pub short_value: Option<Bytes>,
 }
 
 impl Write {
-    /// The record of a transaction that was given up.
+    /// Returns the rollback record for the transaction that started at `start_ts`.
     pub fn rollback(start_ts: u64) -> Write {
         Write { kind: Kind::Rollback, start_ts, short_value: None }
     }
 
-    /// As bytes.
+    /// Serializes the record for the `write` column family.
     pub fn encode(&self) -> Bytes {
         Encoder::new(self.kind).number(self.start_ts).finish(self.short_value.as_ref())
     }
 
-    /// From bytes.
+    /// Parses a record that [`Write::encode`] serialized.
     ///
     /// # Errors
-    /// [`crate::storage::Error::Invalid`] if they are no write record.
+    /// [`crate::storage::Error::Invalid`] if `bytes` is not a valid write record.
     pub fn decode(bytes: Bytes) -> Result<Write> {
         let (kind, mut rest) = Decoder::new(bytes)?;
         let start_ts = rest.number()?;
