@@ -1,32 +1,33 @@
-//! Time as a seam: a store never reads the machine's clock.
+//! The clock interface. A store never reads the system clock directly, so that the simulation can control
+//! time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A moment on a store's own monotonic clock, in microseconds since an arbitrary start. Moments of two stores have nothing to
-/// do with each other.
+/// A point in time on a store's monotonic clock, in microseconds since an arbitrary origin. Values from
+/// different stores are not comparable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Micros(pub u64);
 
 impl Micros {
-    /// The moment `millis` milliseconds later.
+    /// Returns the time `millis` milliseconds after this one.
     pub fn plus_millis(self, millis: u64) -> Micros {
         Micros(self.0.saturating_add(millis.saturating_mul(1000)))
     }
 
-    /// Microseconds since `earlier`; 0 if that is later.
+    /// Returns the microseconds elapsed since `earlier`, or 0 if `earlier` is the later time.
     pub fn since(self, earlier: Micros) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
 }
 
-/// A store's monotonic clock, fed by its driver. Used for leases, heartbeat times and the busy check; never for elections,
-/// which count ticks.
+/// A store's monotonic clock, supplied by the server or the simulation. It is used for leases, heartbeat
+/// times and the busy check. Elections count ticks instead.
 pub trait Clock: Send + Sync {
-    /// Now. Never goes back.
+    /// Returns the current time, which never decreases.
     fn now(&self) -> Micros;
 }
 
-/// A clock that is set by hand: what simulation and tests use.
+/// A clock that advances only when it is set explicitly. The simulation and tests use it.
 #[derive(Debug, Default)]
 pub struct ManualClock(AtomicU64);
 

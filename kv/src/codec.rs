@@ -1,20 +1,22 @@
-//! Keys of transactions, as bytes that sort as the keys do, and behind which a version can stand (TiKV's memcomparable encoding).
+//! TiKV's memcomparable encoding of transactional keys. It preserves the order of keys, even when a timestamp
+//! is appended.
 //!
-//! | what | bytes |
+//! | item | encoding |
 //! |---|---|
 //! | a key | [`encode_key`] |
-//! | a version of it | the same, then the timestamp, inverted and big-endian: newer versions come first |
+//! | a version of a key | the encoded key, then the timestamp, inverted and big-endian, so that newer versions sort first |
 //!
-//! A key is cut into groups of eight bytes, the last one padded with zeros. Behind each group stands a byte that says how much of it
-//! is padding: 255 less its length. So a key is never the beginning of another one, whatever follows it.
+//! A key is split into groups of eight bytes, and the last group is padded with zeros. Each group is followed
+//! by a marker byte: 255 minus the number of padding bytes. As a result, no encoded key is a prefix of
+//! another.
 
-/// Bytes of a key in a group.
+/// Number of key bytes in each group of the encoding.
 const GROUP_BYTES: usize = 8;
 
-/// `key`, encoded.
+/// Returns the memcomparable encoding of `key`.
 pub fn encode_key(key: &[u8]) -> Vec<u8> {
     let mut encoded = Vec::with_capacity((key.len() / GROUP_BYTES + 1) * (GROUP_BYTES + 1));
-    // A key that fills its groups ends with an empty one.
+    // If the key's length is a multiple of 8, the last group is all padding.
     for start in (0..=key.len()).step_by(GROUP_BYTES) {
         let group = &key[start..key.len().min(start + GROUP_BYTES)];
         let padding = GROUP_BYTES - group.len();
@@ -25,7 +27,8 @@ pub fn encode_key(key: &[u8]) -> Vec<u8> {
     encoded
 }
 
-/// How many of the first of `bytes` are an encoded key; `None` if they do not begin with one.
+/// Returns the length of the encoded key at the start of `bytes`, or `None` if `bytes` does not start with
+/// one.
 pub fn encoded_len(bytes: &[u8]) -> Option<usize> {
     for (n, group) in bytes.chunks_exact(GROUP_BYTES + 1).enumerate() {
         let padding = usize::from(u8::MAX - group[GROUP_BYTES]);
@@ -38,7 +41,8 @@ pub fn encoded_len(bytes: &[u8]) -> Option<usize> {
     None
 }
 
-/// The key that these bytes are, encoded, and nothing behind it; `None` if they are something else.
+/// Decodes a key. Returns `None` unless `encoded` is exactly one encoded key, without a timestamp or other
+/// suffix.
 pub fn decode_key(encoded: &[u8]) -> Option<Vec<u8>> {
     if encoded_len(encoded) != Some(encoded.len()) {
         return None;
@@ -69,14 +73,15 @@ pub fn first_key_from(mut bytes: &[u8]) -> Vec<u8> {
     key
 }
 
-/// The version of `key` at a timestamp, encoded.
+/// Encodes `key` and appends the timestamp `ts`, so that newer versions of a key sort first.
 pub fn encode_version(key: &[u8], ts: u64) -> Vec<u8> {
     let mut encoded = encode_key(key);
     encoded.extend_from_slice(&(!ts).to_be_bytes());
     encoded
 }
 
-/// The key, still encoded, and the timestamp of a version; `None` if these bytes are none.
+/// Splits a version into its key (still encoded) and its timestamp. Returns `None` if `encoded` is not a
+/// valid version.
 pub fn split_version(encoded: &[u8]) -> Option<(&[u8], u64)> {
     let (key, ts) = encoded.split_at_checked(encoded_len(encoded)?)?;
     Some((key, !u64::from_be_bytes(ts.try_into().ok()?)))
@@ -104,7 +109,7 @@ mod tests {
         }
     }
 
-    /// Mostly the bytes at which the encoding has its special cases.
+    /// Generates byte strings that consist mostly of the encoding's special cases: padding and marker bytes.
     fn edge_bytes() -> impl Strategy<Value = Vec<u8>> {
         prop::collection::vec(prop_oneof![4 => Just(0u8), 1 => Just(1), 2 => Just(255), 2 => 246u8..], 0..22)
     }

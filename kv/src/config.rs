@@ -184,20 +184,21 @@ impl Default for RaftStoreConfig {
     }
 }
 
-/// Options that cannot work. Lists all of them, each with what to do about it.
+/// The error for an invalid configuration. It lists every invalid option, and how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.join("\n"))]
 pub struct InvalidConfig(pub Vec<String>);
 
-/// Largest entry that a store takes, in bytes: it travels in one message, and is copied several times on its way.
+/// Upper bound on the configurable size of a log entry, in bytes. An entry is sent in one message and copied
+/// several times.
 const ENTRY_BYTES_LIMIT: u64 = 256 << 20;
-/// Longest election timeout, in milliseconds.
+/// Upper bound on the election timeout, in milliseconds.
 const ELECTION_MS_LIMIT: u64 = 3600 * 1000;
-/// More threads than this have never helped.
+/// Upper bound on the size of a thread pool. More threads bring no benefit.
 const POOL_SIZE_LIMIT: usize = 64;
 
 impl RaftStoreConfig {
-    /// How much may go on with snapshots at once.
+    /// Returns the limits for the snapshot manager that these options define.
     pub fn snap_limits(&self) -> SnapLimits {
         SnapLimits {
             sending_max: self.snap_sending_max,
@@ -207,10 +208,10 @@ impl RaftStoreConfig {
         }
     }
 
-    /// Checks that the options make sense, each alone and together.
+    /// Validates each option, and the options' consistency with each other.
     ///
     /// # Errors
-    /// [`InvalidConfig`] names every option that does not.
+    /// [`InvalidConfig`], which lists every invalid option.
     pub fn validate(&self) -> Result<(), InvalidConfig> {
         let mut problems = self.zeros();
         problems.extend(self.election_problem());
@@ -247,7 +248,8 @@ impl RaftStoreConfig {
         if problems.is_empty() { Ok(()) } else { Err(InvalidConfig(problems)) }
     }
 
-    /// Complaints about limits in bytes into which a single entry does not fit, with the message around it.
+    /// Returns an error message for each byte limit that is too small for one entry and its enclosing
+    /// message.
     fn misfits(&self) -> Vec<String> {
         let (entry, message) = (self.raft_entry_bytes_max, self.raft_message_bytes_max);
         if entry > ENTRY_BYTES_LIMIT {
@@ -269,20 +271,21 @@ impl RaftStoreConfig {
             .collect()
     }
 
-    /// For how many ticks a leader trusts what a quorum has promised (`ReadMode::Lease`): Raft's own bound.
+    /// Returns the length of the leader lease (`ReadMode::Lease`) in ticks, as the Raft library bounds it.
     pub fn lease_ticks(&self) -> u32 {
         let election_ticks = self.raft_election_timeout_ticks;
         raft::Config { election_ticks, ..raft::Config::new(1) }.lease_ticks()
     }
 
-    /// For how long, in microseconds from the sending of a heartbeat: an election timeout less one tick, as nobody knows when a
-    /// voter's next tick comes, and less a tenth, for clocks that are faster than ours.
+    /// Returns the length of the leader lease in microseconds, counted from when a heartbeat is sent. It is
+    /// the election timeout minus one tick, because a voter's next tick can come at any moment, and minus a
+    /// tenth, to allow for clock drift.
     pub fn lease_micros(&self) -> u64 {
         let ticks = u64::from(self.raft_election_timeout_ticks.saturating_sub(1));
         ticks.saturating_mul(self.raft_base_tick_ms).saturating_mul(900)
     }
 
-    /// A complaint about an election timeout that is too short, or endless.
+    /// Returns an error message if the election timeout is too short or too long.
     fn election_problem(&self) -> Option<String> {
         let (election, heartbeat) = (self.raft_election_timeout_ticks, self.raft_heartbeat_ticks);
         let election_ms = self.raft_base_tick_ms.saturating_mul(election.into());
@@ -300,7 +303,7 @@ impl RaftStoreConfig {
                 heartbeat.saturating_mul(5).max(2)
             ));
         }
-        // A tick more than the heartbeats need: that is for their answers, and for ticks that come late.
+        // Allow one tick more than the heartbeats need, for their responses and for late ticks.
         let enough = u64::from(heartbeat).saturating_add(1).saturating_mul(10).div_ceil(9) + 1;
         (self.read_mode == ReadMode::Lease && u64::from(election) < enough).then(|| {
             format!(
@@ -311,7 +314,7 @@ impl RaftStoreConfig {
         })
     }
 
-    /// Complaints about options that are 0 and must not be.
+    /// Returns an error message for each option that is 0 but must be positive.
     fn zeros(&self) -> Vec<String> {
         let positive = [
             ("raft_base_tick_ms", self.raft_base_tick_ms, "time would stand still"),
@@ -394,7 +397,8 @@ mod tests {
         }
     }
 
-    /// Told here with what to do about it, and by Raft, when a peer begins, of just the same.
+    /// `validate` must reject, with advice, exactly the settings that the Raft library would reject when a
+    /// peer starts.
     #[test]
     fn ticks_that_leave_nothing_of_a_lease_are_refused() {
         for heartbeat in 1..30 {

@@ -1,18 +1,20 @@
-//! The store of TinyKV: everything between a client's request and the bytes on disk, for one node of the cluster.
+//! The TinyKV store: everything between a client's request and the bytes on disk, for one node of the
+//! cluster.
 //!
-//! | layer | modules | knows |
+//! | layer | modules | responsibility |
 //! |---|---|---|
-//! | data on disk | [`engine`], [`codec`] | column families, atomic batches, what survives a power cut; keys of transactions |
-//! | machinery | [`clock`], [`worker`], [`batch`] | how work is handed out: threads in production, one step at a time in simulation |
+//! | data on disk | [`engine`], [`codec`] | column families, atomic batches, durability; the encoding of transactional keys |
+//! | execution | [`clock`], [`worker`], [`batch`] | scheduling work: on threads in production, step by step in the simulation |
 //! | replication | [`raftstore`], [`snap`] | regions, peers, Raft logs, snapshots |
-//! | storage | [`modify`], [`storage`] | reads and writes, on one engine or through Raft |
-//! | transactions | [`txn`] | versions and locks of keys, and what becomes of them |
-//! | requests | [`service`] | what clients may ask for, each request in its turn and within its limits |
-//! | the other end | [`client`] | a transaction from its beginning to its end, over whatever way there is to a cluster |
+//! | storage | [`modify`], [`storage`] | reads and writes, on a single engine or through Raft |
+//! | transactions | [`txn`] | MVCC versions and locks, and the commands of two-phase commit |
+//! | requests | [`service`] | validating client requests, ordering them with latches, and limiting their memory |
+//! | client | [`client`] | the client side of transactions, routing and retries, over any transport |
 //!
-//! Nothing in this crate opens a socket, reads a clock or sleeps: the network is a [`raftstore::context::Transport`], time
-//! is ticks and a [`clock::Clock`], the disk is an [`engine::Engine`]. That is why the same code runs in the server (package
-//! `tinykv-server`) and in the deterministic simulation (package `cluster-tests`).
+//! This crate never opens a socket, reads the system clock or sleeps. The network is a
+//! [`raftstore::context::Transport`], time is ticks and a [`clock::Clock`], and the disk is an
+//! [`engine::Engine`]. The same code therefore runs in the server (package `tinykv-server`) and in the
+//! deterministic simulation (package `cluster-tests`).
 
 pub mod batch;
 pub mod client;

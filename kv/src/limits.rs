@@ -1,26 +1,28 @@
-//! Every limit in bytes of a store, in one place: what each is for, and what they come to together.
+//! A list of all of a store's limits in bytes, with the purpose of each and their total.
 //!
-//! Nothing that a client, a peer or a slow disk can make grow is bounded by count alone.
+//! Everything that a client, a peer or a slow disk can cause to grow has a limit in bytes, not only a limit
+//! on the number of items.
 
 use std::fmt::Write as _;
 
 use crate::config::RaftStoreConfig;
 use crate::engine::{Cf, FjallOptions};
 
-/// What a limit holds for.
+/// The scope to which a limit applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Per {
-    /// Memory: once in a store.
+    /// A memory limit for the whole store.
     Store,
-    /// Memory: for each region of the store.
+    /// A memory limit for each region on the store.
     Region,
-    /// Memory: for each other store that shares a region with this one.
+    /// A memory limit for each other store that shares a region with this one.
     OtherStore,
-    /// One message or entry; what is bounded elsewhere consists of such.
+    /// A size limit for one message or entry. It does not add to the total, because other limits bound the
+    /// queues that hold such items.
     Piece,
-    /// Room on the disk, for each region.
+    /// A disk space limit for each region.
     DiskOfRegion,
-    /// Room on the disk.
+    /// A disk space limit for the whole store.
     Disk,
 }
 
@@ -37,18 +39,18 @@ impl Per {
     }
 }
 
-/// A limit.
+/// One limit in bytes, with its name, scope and description.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limit {
-    /// The option that sets it.
+    /// The name of the configuration option that sets the limit.
     pub name: &'static str,
-    /// How much it is.
+    /// The value of the limit, in bytes.
     pub bytes: u64,
-    /// How much more there may be, as a piece is never cut.
+    /// The number of bytes by which the limit can be exceeded, because an entry or message is never split.
     pub over: u64,
-    /// What it holds for.
+    /// The scope to which the limit applies.
     pub per: Per,
-    /// What it bounds, and what happens beyond it.
+    /// A description of the data that the limit bounds.
     pub what: &'static str,
 }
 
@@ -57,7 +59,7 @@ pub struct Limit {
 pub struct Limits(Vec<Limit>);
 
 impl Limits {
-    /// Those of the raftstore, and of the engines below it.
+    /// Returns the limits of a raftstore with this configuration, and of its engines.
     pub fn of(config: &RaftStoreConfig) -> Limits {
         let (entry, message) = (config.raft_entry_bytes_max, config.raft_message_bytes_max);
         let piece = entry.saturating_add(message);
@@ -94,7 +96,7 @@ impl Limits {
         limits
     }
 
-    /// What a round of a poller works on.
+    /// Adds the limits on the work in one round of a poller, and on the entry cache.
     fn add_rounds(&mut self, config: &RaftStoreConfig, piece: u64) {
         let entry = config.raft_entry_bytes_max;
         self.add_over(
@@ -123,7 +125,7 @@ impl Limits {
         );
     }
 
-    /// What the databases keep.
+    /// Adds the memory limits of the two engines: memtables and block caches.
     fn add_engines(&mut self) {
         let engine = FjallOptions::default();
         let memtables = engine.memtable_bytes.saturating_mul(Cf::ALL.len() as u64 + 1);
@@ -141,7 +143,7 @@ impl Limits {
         );
     }
 
-    /// What is kept on disk.
+    /// Adds the disk space limits for Raft logs and snapshot files.
     fn add_disk(&mut self, config: &RaftStoreConfig) {
         self.add(
             "raft_log_gc_bytes_limit",
@@ -158,23 +160,24 @@ impl Limits {
         self.add("snap_bytes_max", config.snap_bytes_max, Per::Disk, "all snapshot files");
     }
 
-    /// One more.
+    /// Adds a limit that is never exceeded.
     pub fn add(&mut self, name: &'static str, bytes: u64, per: Per, what: &'static str) {
         self.add_over(name, (bytes, 0), per, what);
     }
 
-    /// One more, with how much more than that there may be.
+    /// Adds a limit of `bytes` that can be exceeded by up to `over` bytes.
     pub fn add_over(&mut self, name: &'static str, (bytes, over): (u64, u64), per: Per, what: &'static str) {
         self.0.push(Limit { name, bytes, over, per, what });
     }
 
-    /// All of them.
+    /// Returns all limits, in the order in which they were added.
     pub fn all(&self) -> &[Limit] {
         &self.0
     }
 
-    /// Memory that a store with so many regions, and so many other stores to talk to, may take for what is bounded here, in
-    /// bytes. Code, threads and requests that are being read come on top of it.
+    /// Returns the sum of the memory limits, in bytes, for a store that has `regions` regions and talks to
+    /// `other_stores` other stores. The sum excludes code, threads, and requests that are still being
+    /// received.
     pub fn total(&self, regions: u64, other_stores: u64) -> u64 {
         let times = |per| match per {
             Per::Store => 1,
@@ -189,7 +192,7 @@ impl Limits {
         parts.fold(0, u64::saturating_add)
     }
 
-    /// A table in Markdown.
+    /// Formats the limits as a Markdown table.
     pub fn table(&self) -> String {
         let mut table = "| option | limit | applies to | what it bounds |\n|---|---|---|---|\n".to_owned();
         for Limit { name, bytes, over, per, what } in &self.0 {
@@ -202,7 +205,7 @@ impl Limits {
     }
 }
 
-/// Bytes in the largest unit that leaves a whole number.
+/// Formats a byte count in the largest unit (GiB, MiB, KiB or bytes) that divides it exactly.
 pub fn human(bytes: u64) -> String {
     let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
     let fitting = units.iter().find(|(shift, _)| bytes > 0 && bytes.is_multiple_of(1 << shift));

@@ -1,10 +1,11 @@
-//! One change of data: what handlers ask for, what a command carries, and what is carried out.
+//! A single change to the data. Request handlers produce changes, Raft commands carry them, and the store
+//! applies them.
 
 use bytes::Bytes;
 
 use crate::engine::Cf;
 
-/// What a change takes in memory beside its keys and its value, in bytes.
+/// Approximate memory overhead of one change in bytes, excluding its keys and value.
 const OVERHEAD_BYTES: usize = 64;
 
 /// One change that a request asks for.
@@ -12,33 +13,33 @@ const OVERHEAD_BYTES: usize = 64;
 pub enum Modify {
     /// Sets a key.
     Put {
-        /// Where.
+        /// The column family to write to.
         cf: Cf,
-        /// Key.
+        /// The key to set.
         key: Bytes,
-        /// Value.
+        /// The new value.
         value: Bytes,
     },
     /// Removes a key.
     Delete {
-        /// Where.
+        /// The column family to delete from.
         cf: Cf,
-        /// Key.
+        /// The key to delete.
         key: Bytes,
     },
     /// Removes all keys of `start..end`. Removes from `start` to the end of the region if `end` is empty.
     DeleteRange {
-        /// Where.
+        /// The column family to delete from.
         cf: Cf,
-        /// First key.
+        /// Start key (inclusive).
         start: Bytes,
-        /// Key behind the last.
+        /// End key (exclusive).
         end: Bytes,
     },
 }
 
 impl Modify {
-    /// About how many bytes of memory it takes.
+    /// Returns the approximate memory use of this change, in bytes.
     pub fn bytes(&self) -> u64 {
         let text = match self {
             Modify::Put { key, value, .. } => key.len() + value.len(),

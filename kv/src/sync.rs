@@ -1,5 +1,6 @@
-//! The locks and threads of the two thread drivers: those of `std`, or in proofs (feature `shuttle`, tests only) those of
-//! the model checker, which runs the same code under every order of steps that it can think of.
+//! The locks and threads that the thread drivers of `batch` and `worker` use. They normally come from `std`.
+//! In tests with the `shuttle` feature they come from the Shuttle model checker, which runs the same code
+//! under many thread interleavings.
 
 #[cfg(not(all(test, feature = "shuttle")))]
 pub(crate) use std::{
@@ -13,7 +14,7 @@ pub(crate) use shuttle::{
     thread,
 };
 
-/// Locks. Our locks guard a few lines that call nobody else's code, so none of them is ever left poisoned.
+/// Locks `mutex`. The critical sections are short and call no external code, so a mutex is never poisoned.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("nothing panics while it holds this lock")
 }

@@ -4,9 +4,11 @@ use bytes::Bytes;
 
 use crate::codec::encode_key;
 
-/// Keys and values of one request, in bytes; one pair always fits.
+/// Maximum total length of the keys and values in one request, in bytes. The first pair is allowed regardless
+/// of its length.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
-/// Keys of one request: locks and write records take more than the keys.
+/// Maximum number of keys in one request. It is limited separately, because each key's lock and write record
+/// take more space than the key.
 pub(super) const REQUEST_KEYS_MAX: usize = 4096;
 
 /// Returns how many leading `keys` fit into one request to the region that ends at `end`, and at least 1.

@@ -9,33 +9,34 @@ use crate::storage::Callback;
 
 /// A request to the leader of a region.
 pub trait Call: prost::Message + Clone + 'static {
-    /// What comes back.
+    /// The response type for this request.
     type Answer: prost::Message + Default + 'static;
 
-    /// Where the network delivers it.
+    /// The gRPC method path of this request.
     const PATH: &'static str;
-    /// Whether it changes nothing, so that it may be repeated.
+    /// Whether the request is read-only, so that a failed attempt cannot have changed any data.
     const IS_READ: bool;
-    /// Whether a second time leaves the same as the first, and is answered in the same way.
+    /// Whether the request is idempotent: a duplicate has no further effect and gets the same response.
     const MAY_REPEAT: bool;
 
-    /// Says which region is meant.
+    /// Sets the context, which addresses the request to a region and peer.
     fn set_context(&mut self, context: Context);
 
-    /// This request as one of many that share a stream. Itself, if it has a stream of its own: the protocol has no place for it, or it asks
-    /// for so much that others would have to wait for their answers.
+    /// Converts the request into a command for the shared `BatchCommands` stream.
     ///
     /// # Errors
-    /// The request.
+    /// Returns the request itself if it must be sent as a separate RPC, either because `BatchCommands` does
+    /// not support it, or because it can be large enough to delay other responses.
     fn into_command(self) -> Result<requests::request::Cmd, Self>;
 
-    /// The answer to one of many; `None` if it is that to another kind of request.
+    /// Extracts this request's response from a `BatchCommands` response. Returns `None` if that is a response
+    /// of another type.
     fn from_command(answer: responses::response::Cmd) -> Option<Self::Answer>;
 
-    /// Has a store serve it.
+    /// Passes the request to the matching method of `service`, without a network in between.
     fn serve(self, service: &KvService, answer: Callback<Self::Answer>);
 
-    /// Why this was not the right place for it, if it was not.
+    /// Removes and returns the region error of a response, if it has one.
     fn take_region_error(answer: &mut Self::Answer) -> Option<errorpb::Error>;
 }
 
@@ -82,7 +83,8 @@ macro_rules! calls {
     )*};
 }
 
-// Request, answer, method; name on the wire; changes nothing; may be repeated; name on a stream with others.
+// Columns: request, response, service method, gRPC method, `IS_READ`, `MAY_REPEAT`, and the variant in
+// `BatchCommands`, if any.
 calls! {
     RawGetRequest RawGetResponse raw_get "RawGet" true true RawGet;
     RawPutRequest RawPutResponse raw_put "RawPut" false true RawPut;

@@ -3,24 +3,24 @@
 use bytes::Bytes;
 use proto::kvrpcpb::KeyError;
 
-/// Why a transaction has ended.
+/// The reason why a transaction failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Another transaction was in the way. Nothing of this one has taken effect: begin anew.
+    /// The transaction conflicted with another one and had no effect. Restart it.
     #[error("another transaction was in the way: {0}")]
     Conflict(String),
-    /// The cluster does not answer. Nothing of this transaction has taken effect.
+    /// The cluster did not respond in time. The transaction had no effect.
     #[error("no answer in time: {0}")]
     Timeout(String),
-    /// The request itself is wrong. Nothing of this transaction has taken effect, and trying again does not help.
+    /// The cluster rejected a request as invalid. The transaction had no effect, and retrying will not help.
     #[error("refused: {0}")]
     Refused(String),
-    /// The cluster does not answer, and nobody knows whether this transaction is committed.
+    /// The cluster did not respond to the commit, so the transaction may or may not be committed.
     #[error("outcome unknown: {0}")]
     Unknown(String),
 }
 
-/// Result of a transaction, or of a step of it.
+/// The result of a transaction, or of one of its steps.
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// Formats the error of a key for an [`Error`].

@@ -1,4 +1,4 @@
-//! What a client needs of the world.
+//! The client's interface to the network, the timestamp oracle and the clock.
 
 use std::future::Future;
 
@@ -6,32 +6,35 @@ use bytes::Bytes;
 
 use super::Call;
 
-/// A way to a cluster. Keys are encoded ([`crate::codec::encode_key`]), as those of regions are.
+/// A client's connection to a cluster. Its methods take encoded keys ([`crate::codec::encode_key`]), like
+/// region boundaries.
 pub trait Link: Send {
-    /// A timestamp of the scheduler, greater than all that anybody has got before.
+    /// Gets a timestamp from the scheduler. It is greater than every timestamp issued before.
     fn timestamp(&mut self) -> impl Future<Output = Result<u64, Lost>> + Send;
 
-    /// Where the region ends that holds `key`, as far as is known; empty: nowhere. Right after an answer for `key`, that is the region that
-    /// has given it.
+    /// Returns the end key of the region that holds `key`, according to the region cache. An empty key means
+    /// unbounded. Directly after a response for `key`, the cached region is the one that responded.
     fn region_end(&mut self, key: &[u8]) -> impl Future<Output = Result<Bytes, Lost>> + Send;
 
-    /// Has the region that holds `key` serve a request.
+    /// Sends `call` to the leader of the region that holds `key`, and returns the response.
     fn send<C: Call>(&mut self, key: &[u8], call: C) -> impl Future<Output = Result<C::Answer, Lost>> + Send;
 
-    /// Milliseconds by a clock of this client that never goes back.
+    /// Returns the time on the client's monotonic clock, in milliseconds.
     fn now_ms(&self) -> u64;
 
-    /// Waits a little before the next attempt, longer after more of them. `false`: it is time to give up.
+    /// Backs off before the next attempt, for longer as `attempts` grows. Returns `false` if the caller
+    /// should give up.
     fn rest(&mut self, attempts: u32) -> impl Future<Output = bool> + Send;
 }
 
-/// There is no answer.
+/// The error for a request that failed or got no response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lost {
-    /// What was asked for may have happened all the same, or still happen. Otherwise it has not, and never will.
+    /// Whether the request may have taken effect, or may still do so. If `false`, it certainly has no effect.
     pub may_have_effect: bool,
-    /// It was looked at, and cannot be, or asks for too much: to ask for the same again does not help.
+    /// Whether the store rejected the request as invalid or too large, so that retrying it unchanged will not
+    /// help.
     pub is_refused: bool,
-    /// What has become of it, in words.
+    /// A human-readable description of the failure.
     pub why: String,
 }

@@ -10,7 +10,7 @@ use super::retry::{region_end, rest, timestamp};
 use crate::codec::{encode_key, first_key_from};
 use crate::txn::time::physical_ms;
 
-/// Locks that one request looks for.
+/// Maximum number of locks that one `ScanLock` request asks for.
 const LOCKS_AT_ONCE: u32 = 256;
 
 /// Repeats [`send_once`] until no lock blocks the request.
@@ -57,8 +57,9 @@ pub(super) async fn send_once<C: Call>(
     Ok(blocked_by.map_or(Ok(answer), Err))
 }
 
-/// Brings a lock to the end that its transaction has come to, if it has come to one. Returns whether it has. `caller_ts` is when the
-/// transaction began that has met it.
+/// Checks the status of the transaction that holds `lock`, and commits or rolls back the lock if that
+/// transaction has finished. Returns whether it has finished. `caller_ts` is the start timestamp of the
+/// transaction that the lock blocks.
 async fn resolve(link: &mut impl Link, lock: &LockInfo, caller_ts: u64) -> std::result::Result<bool, Lost> {
     let current_ts = link.timestamp().await?;
     let request = CheckTxnStatusRequest {
@@ -66,7 +67,7 @@ async fn resolve(link: &mut impl Link, lock: &LockInfo, caller_ts: u64) -> std::
         lock_ts: lock.lock_version,
         caller_start_ts: caller_ts,
         current_ts,
-        // Its client may not have come to the primary key yet.
+        // The lock's owner may not have prewritten its primary key yet.
         rollback_if_not_exist: physical_ms(current_ts)
             >= physical_ms(lock.lock_version).saturating_add(lock.lock_ttl),
         ..CheckTxnStatusRequest::default()
@@ -84,11 +85,11 @@ async fn resolve(link: &mut impl Link, lock: &LockInfo, caller_ts: u64) -> std::
     link.send(&encode_key(&lock.key), request).await.map(|response| response.error.is_none())
 }
 
-/// Brings all transactions to their end, at all of their keys, that began at `safe_point` or before it. Returns up to when all have ended:
-/// `safe_point`, or less if one of them still lives.
+/// Resolves the locks of all transactions that started at or before `safe_point`, in all regions. Returns the
+/// timestamp up to which no locks remain: `safe_point`, or a lower one if such a transaction is still active.
 ///
 /// # Errors
-/// [`Error::Timeout`], [`Error::Refused`].
+/// [`Error::Timeout`] if the cluster does not respond, or [`Error::Refused`] if it rejects a request.
 pub async fn resolve_locks(link: &mut impl Link, mut safe_point: u64) -> Result<u64> {
     let (caller_ts, mut from) = (timestamp(link).await?, Bytes::new());
     loop {
@@ -116,7 +117,8 @@ pub async fn resolve_locks(link: &mut impl Link, mut safe_point: u64) -> Result<
     }
 }
 
-/// The first locks of the region that holds `from`, from there on, and how many were asked for.
+/// Scans the region that holds `from` for locks, starting at `from`. Returns the locks and the limit that the
+/// request used.
 async fn locks_from(link: &mut impl Link, from: &Bytes, max_version: u64) -> Result<(Vec<LockInfo>, u32)> {
     let mut request = ScanLockRequest {
         max_version,
@@ -129,7 +131,7 @@ async fn locks_from(link: &mut impl Link, from: &Bytes, max_version: u64) -> Res
         match link.send(&encode_key(from), request.clone()).await {
             Ok(ScanLockResponse { error: None, locks, .. }) => return Ok((locks, request.limit)),
             Ok(ScanLockResponse { error: Some(error), .. }) => return Err(Error::Refused(error.abort)),
-            // Their keys are too long for one answer.
+            // The locks' keys are too long to fit into one response.
             Err(Lost { is_refused: true, .. }) if request.limit > 1 => request.limit /= 2,
             Err(Lost { is_refused: true, why, .. }) => return Err(Error::Refused(why)),
             Err(Lost { why, .. }) => rest(link, &mut attempts, why).await?,

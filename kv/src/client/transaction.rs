@@ -16,57 +16,60 @@ use crate::codec::{encode_key, first_key_from};
 
 pub use commit::Committed;
 
-/// Others may take this client for dead so long after it has begun to commit, in milliseconds, unless told otherwise.
+/// Default lock TTL in milliseconds, counted from the start of the commit. After it expires, other clients
+/// may roll the transaction back.
 const LOCK_TTL_MS: u64 = 3_000;
-/// Pairs that one request scans.
+/// Maximum number of pairs that one scan request asks for.
 const SCAN_LIMIT: usize = 1_024;
 
-/// A transaction. It sees the cluster as it was when it began, and its own writes. Others see nothing of those before the commit, and then all
-/// of them at once. It fails if another one has written one of the same keys meanwhile.
+/// An optimistic transaction with snapshot isolation. It reads the data as of its start timestamp, plus its
+/// own writes. Its writes become visible to others atomically when it commits. The commit fails if another
+/// transaction has written one of the same keys since the start.
 pub struct Transaction<'a, L> {
     link: &'a mut L,
     start_ts: u64,
     began_ms: u64,
     lock_ttl_ms: u64,
-    /// What keys are to be; nothing: they go.
+    /// The buffered writes: the new value of each key, or `None` for a deletion.
     writes: BTreeMap<Bytes, Option<Bytes>>,
 }
 
 impl<'a, L: Link> Transaction<'a, L> {
-    /// Begins now.
+    /// Starts a transaction with a new timestamp from the scheduler.
     ///
     /// # Errors
-    /// [`Error::Timeout`].
+    /// [`Error::Timeout`] if the scheduler does not respond.
     pub async fn begin(link: &'a mut L) -> Result<Transaction<'a, L>> {
         let (began_ms, start_ts) = (link.now_ms(), timestamp(link).await?);
         Ok(Transaction { link, start_ts, began_ms, lock_ttl_ms: LOCK_TTL_MS, writes: BTreeMap::new() })
     }
 
-    /// When it began.
+    /// Returns the transaction's start timestamp.
     pub fn start_ts(&self) -> u64 {
         self.start_ts
     }
 
-    /// Others take this client for dead so long after it has begun to commit, in milliseconds.
+    /// Sets the TTL of the transaction's locks, in milliseconds from the start of the commit. After it
+    /// expires, other clients may roll the transaction back.
     pub fn set_lock_ttl(&mut self, lock_ttl_ms: u64) {
         // The age of the transaction is added later, which must not overflow.
         self.lock_ttl_ms = lock_ttl_ms.min(u64::MAX / 2);
     }
 
-    /// Sets `key`.
+    /// Buffers a write of `value` to `key` until the commit.
     pub fn put(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) {
         self.writes.insert(key.into(), Some(value.into()));
     }
 
-    /// Removes `key`.
+    /// Buffers a deletion of `key` until the commit.
     pub fn delete(&mut self, key: impl Into<Bytes>) {
         self.writes.insert(key.into(), None);
     }
 
-    /// The value of `key`, if it has one.
+    /// Returns the value of `key` as this transaction sees it, or `None` if the key does not exist.
     ///
     /// # Errors
-    /// [`Error::Timeout`], [`Error::Refused`].
+    /// [`Error::Timeout`] if the cluster does not respond, or [`Error::Refused`] if it rejects the request.
     pub async fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>> {
         if let Some(written) = self.writes.get(key) {
             return Ok(written.clone());
@@ -78,17 +81,17 @@ impl<'a, L: Link> Transaction<'a, L> {
         Ok((!found.not_found).then_some(found.value))
     }
 
-    /// The values of `keys`, in their order; `None` where there is none.
+    /// Returns the values of `keys` in the same order, with `None` for each key that does not exist.
     ///
     /// # Errors
-    /// [`Error::Timeout`], [`Error::Refused`].
+    /// [`Error::Timeout`] if the cluster does not respond, or [`Error::Refused`] if it rejects a request.
     pub async fn get_all(&mut self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
         let wanted: BTreeSet<&Bytes> = keys.iter().filter(|key| !self.writes.contains_key(*key)).collect();
         let wanted: Vec<Bytes> = wanted.into_iter().cloned().collect();
         let (mut found, mut left, mut attempts) = (BTreeMap::new(), &wanted[..], 0);
         let mut at_once = REQUEST_KEYS_MAX;
         while let Some(first) = left.first() {
-            // Anew after each attempt: the region may have split.
+            // Group the keys again for each attempt, because the region may have split.
             let count = self.first_group(left).await?.min(at_once);
             let request = BatchGetRequest {
                 keys: left[..count].to_vec(),
@@ -102,7 +105,7 @@ impl<'a, L: Link> Transaction<'a, L> {
                     left = &left[count..];
                 }
                 Ok(Err(why)) => rest(self.link, &mut attempts, why).await?,
-                // The values are too long for one answer.
+                // The values are too long to fit into one response.
                 Err(Error::Refused(_)) if count > 1 => at_once = count / 2,
                 Err(error) => return Err(error),
             }
@@ -111,16 +114,16 @@ impl<'a, L: Link> Transaction<'a, L> {
         Ok(keys.iter().map(value).collect())
     }
 
-    /// The first `limit` pairs of `start..end`, in order; an empty end is none.
+    /// Returns the first `limit` pairs of `start..end` in key order. An empty `end` means unbounded.
     ///
     /// # Errors
-    /// [`Error::Timeout`], [`Error::Refused`].
+    /// [`Error::Timeout`] if the cluster does not respond, or [`Error::Refused`] if it rejects a request.
     pub async fn scan(&mut self, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>> {
         let own = self.writes.range(Bytes::copy_from_slice(start)..);
         let own = own.take_while(|(key, _)| end.is_empty() || key[..] < *end);
         let own: BTreeMap<Bytes, Option<Bytes>> =
             own.map(|(key, value)| (key.clone(), value.clone())).collect();
-        // Of what is there, some may be gone by our own doing.
+        // This transaction's buffered deletions may hide some of the stored pairs, so ask for more.
         let wanted = limit.saturating_add(own.len());
         let (mut found, mut from) = (BTreeMap::new(), Bytes::copy_from_slice(start));
         let mut at_once_max = SCAN_LIMIT;
@@ -136,14 +139,14 @@ impl<'a, L: Link> Transaction<'a, L> {
             let errors = |answer: &mut ScanResponse| errors_of(&mut answer.error, &mut answer.pairs);
             let answer = match send_until_unlocked(self.link, self.start_ts, &from, request, errors).await {
                 Ok(answer) => answer,
-                // The values are too long for one answer.
+                // The values are too long to fit into one response.
                 Err(Error::Refused(_)) if at_once > 1 => {
                     at_once_max = at_once / 2;
                     continue;
                 }
                 Err(error) => return Err(error),
             };
-            // Asked before, it could be that of a region that has split meanwhile.
+            // Look up the region's end after the response. An earlier lookup could predate a split.
             let region_end = region_end(self.link, &encode_key(&from)).await?;
             let is_full = answer.pairs.len() == at_once;
             found.extend(answer.pairs.into_iter().map(|pair| (pair.key, pair.value)));
@@ -165,18 +168,19 @@ impl<'a, L: Link> Transaction<'a, L> {
         Ok(found.into_iter().take(limit).collect())
     }
 
-    /// How many of the first of `keys` one request can name: those that one region holds, up to a certain length.
+    /// Returns how many leading `keys` can go into one request: they must be in one region, and within the
+    /// request size limits.
     async fn first_group(&mut self, keys: &[Bytes]) -> Result<usize> {
         let Some(first) = keys.first() else { return Ok(0) };
         let end = region_end(self.link, &encode_key(first)).await?;
-        // Each lock names the primary key.
+        // Every lock stores a copy of the primary key.
         let primary = self.writes.first_key_value().map_or(0, |(key, _)| key.len());
         let more = |value: &Option<Bytes>| primary + value.as_ref().map_or(0, Bytes::len);
         Ok(group(keys, &end, |key| self.writes.get(key).map_or(0, more)))
     }
 }
 
-/// What is in the way of an answer with pairs.
+/// Takes the key errors out of a response: its own error, and those of its pairs.
 fn errors_of(error: &mut Option<KeyError>, pairs: &mut [KvPair]) -> Vec<KeyError> {
     error
         .take()

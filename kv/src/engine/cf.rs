@@ -1,25 +1,25 @@
-//! Column families: separate key spaces of one engine that share its batches.
+//! Column families: separate key spaces in one engine. A write batch is atomic across all of them.
 
 /// A column family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Cf {
-    /// Raw values, and values of transactions.
+    /// Raw values, and transactional values that are too long to inline.
     Default,
     /// Locks of transactions.
     Lock,
-    /// Commit records of transactions.
+    /// Write records of transactions: commits and rollbacks.
     Write,
-    /// What the raftstore keeps for itself; closed to users.
+    /// The raftstore's own data, such as Raft logs and region states. Clients cannot access it.
     Raft,
 }
 
 impl Cf {
-    /// All of them, in a fixed order.
+    /// All column families, in a fixed order.
     pub const ALL: [Cf; 4] = [Cf::Default, Cf::Lock, Cf::Write, Cf::Raft];
-    /// Those that hold user data: what a snapshot of a region carries.
+    /// The column families that hold user data. A region's snapshot contains these.
     pub const DATA: [Cf; 3] = [Cf::Default, Cf::Lock, Cf::Write];
 
-    /// Its name on the wire and on disk.
+    /// Returns the name of the column family, as used in requests and on disk.
     pub fn name(self) -> &'static str {
         match self {
             Cf::Default => "default",
@@ -29,7 +29,8 @@ impl Cf {
         }
     }
 
-    /// The family that a client means by `name`; an empty name means `default`, and `raft` is not for clients.
+    /// Parses a column family name from a client. An empty name means `default`. Returns `None` for an
+    /// unknown name, and for `raft`, which clients cannot access.
     pub fn of_client(name: &str) -> Option<Cf> {
         if name.is_empty() {
             return Some(Cf::Default);

@@ -1,8 +1,8 @@
-//! What every engine must do: one case for each sentence of the durability contract, run against any engine that comes with a
-//! [`Rig`]. A case panics when a promise is broken.
+//! The conformance suite for engines: one test case for each guarantee of the durability contract. It runs
+//! against any engine that has a [`Rig`]. A case panics if a guarantee is violated.
 //!
-//! What an engine cannot be put through (nothing survives in memory; nobody pulls the plug of a real machine) its rig says by
-//! answering `false`, and the case ends there.
+//! If a rig cannot inject a fault, such as a restart of an in-memory engine or a power loss on a real disk,
+//! its method returns `false`, and the case ends early.
 //!
 //! An engine with background threads should also run the suite with memtables of a few kilobytes, so that
 //! flushes and compactions finish while the cases write and read.
@@ -16,36 +16,36 @@ use bytes::Bytes;
 
 use super::{Cf, Engine, Error, KEY_BYTES_MAX, Read, WriteBatch};
 
-/// An engine with all column families and nothing in it, and what can happen to it.
+/// A test fixture that provides an empty engine with all column families, and injects faults into it.
 pub trait Rig {
-    /// The engine as it runs now.
+    /// Returns the currently running engine.
     fn engine(&self) -> Arc<dyn Engine>;
 
-    /// Ends the engine as the death of its process does, and starts it again.
+    /// Simulates a process crash and reopens the engine. Returns `false` if the rig cannot do that.
     fn kill(&mut self) -> bool {
         false
     }
 
-    /// Ends the engine as a power cut does, and starts it again.
+    /// Simulates a power loss and reopens the engine. Returns `false` if the rig cannot do that.
     fn cut_power(&mut self) -> bool {
         false
     }
 
-    /// Lets the next write fail.
+    /// Makes the next write fail. Returns `false` if the rig cannot do that.
     fn break_writes(&mut self) -> bool {
         false
     }
 
-    /// Lets the next sync fail.
+    /// Makes the next sync fail. Returns `false` if the rig cannot do that.
     fn break_syncs(&mut self) -> bool {
         false
     }
 }
 
-/// One case.
+/// A conformance test case, which panics on failure.
 pub type Case = fn(&mut dyn Rig);
 
-/// All cases, by name. Each wants a rig of its own.
+/// All test cases, with their names. Each needs a fresh rig.
 #[rustfmt::skip]
 pub const CASES: &[(&str, Case)] = &[
     ("a_batch_is_visible_at_once_and_everywhere", a_batch_is_visible_at_once_and_everywhere),

@@ -1,14 +1,15 @@
-//! The directory of an engine on disk: whose it is, who has it open, which format it has.
+//! An engine's directory on disk: its layout, its lock file, and its format version.
 //!
 //! ```text
 //! <path>/lock          locked by the process that has the engine open
-//! <path>/data/format   which format, and which column families: see below
+//! <path>/data/format   the format version and the column families
 //! <path>/data/db/      the database
-//! <path>/making        empty; there while `data` is being made
+//! <path>/making        an empty marker that exists while `data` is being created
 //! ```
 //!
-//! Whoever dies while making `data` leaves `making`, and the next start throws both away. `making` is gone, durably, before
-//! `data` is in use. So nothing that was ever in use is thrown away, and a half-made engine is never taken for an engine.
+//! If the process crashes while it creates `data`, the marker `making` remains, and the next start creates
+//! `data` from scratch. The marker is durably removed before `data` is used. So data that was in use is never
+//! discarded, and a partly created engine is never opened.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
@@ -16,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use super::{Cf, Error, Result};
 
-/// Version of the format of the directory. A program refuses what is newer than its own.
+/// The format version of the directory. Opening a directory with a newer version fails.
 const FORMAT: u32 = 1;
 /// First line of the format file.
 const MAGIC: &str = "tinykv engine";
@@ -27,28 +28,30 @@ const MAKING: &str = "making";
 const FORMAT_FILE: &str = "format";
 const DB: &str = "db";
 
-/// A directory that this process has to itself for as long as this lives.
+/// An engine directory that this process has locked exclusively. Dropping the value unlocks it.
 #[derive(Debug)]
 pub(super) struct Directory {
     path: PathBuf,
-    /// The operating system lets go of the lock when the process dies.
+    /// The lock file. The operating system releases the lock if the process dies.
     lock: File,
 }
 
 impl Drop for Directory {
     fn drop(&mut self) {
-        // Closing the file is not enough: a process that is being started at this moment has a copy of it, until it runs its
-        // own program. If this fails, closing is all that can be done.
+        // Closing the file is not enough: a child process that was just forked shares the descriptor until it
+        // calls exec. If unlocking fails, closing is the only option left.
         let _ = self.lock.unlock();
     }
 }
 
 impl Directory {
-    /// Takes the directory at `path`, for an engine with the column families `cfs`. If there is no engine in it yet, `make` is
-    /// called with the place for a new database, and what it returns is returned: the database, open.
+    /// Locks the directory at `path` for an engine with the column families `cfs`. If the directory has no
+    /// engine yet, calls `make` with the path for a new database, and also returns the open database that
+    /// `make` created.
     ///
     /// # Errors
-    /// [`Error::Foreign`], [`Error::Locked`], [`Error::NewerFormat`], [`Error::Corrupt`], or what the file system says.
+    /// [`Error::Foreign`], [`Error::Locked`], [`Error::NewerFormat`], [`Error::Corrupt`], or a file system
+    /// error.
     pub(super) fn take<T>(
         path: &Path,
         cfs: &[Cf],
@@ -65,12 +68,12 @@ impl Directory {
         Ok((directory, None))
     }
 
-    /// The whole directory.
+    /// Returns the path of the engine's top-level directory.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Where the database is.
+    /// Returns the path of the database inside the directory.
     pub(super) fn db(&self) -> PathBuf {
         self.path.join(DATA).join(DB)
     }
@@ -104,7 +107,7 @@ impl Directory {
     }
 }
 
-/// An error of the file system that says where.
+/// Converts a file system error into an engine error that includes `path`.
 pub(super) fn at(path: &Path, error: io::Error) -> Error {
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Error::Full(path.to_owned()),
@@ -148,7 +151,7 @@ fn create<T>(path: &Path, cfs: &[Cf], make: impl FnOnce(&Path) -> Result<T>) -> 
     let text = format!("{MAGIC}\nformat {FORMAT}\n{}\n", holds(cfs));
     let written = fs::write(&file, text).and_then(|()| File::open(&file)?.sync_all());
     written.map_err(|error| at(&file, error))?;
-    // First all that there is, then the sign that it is complete.
+    // Persist all files first, and only then remove the marker, which declares the engine complete.
     sync_directory(&data)?;
     sync_directory(path)?;
     fs::remove_file(&making).map_err(|error| at(&making, error))?;

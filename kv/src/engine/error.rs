@@ -1,38 +1,38 @@
-//! What can go wrong in an engine.
+//! The errors of storage engines.
 
 use std::path::PathBuf;
 
-/// Result of engine calls.
+/// The result of an engine call.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// What to do about a store whose data is damaged.
+/// Advice for the administrator of a store whose data is corrupt. It is appended to error messages.
 pub const AFTER_DAMAGE: &str = "keep its directory, and start a new store with an empty one: the others serve while they \
     are a majority, and fill the new one. `tinykv-ctl inspect` shows what is left of this one";
 
-/// What went wrong. All but [`Error::InvalidKey`] are fatal for the store.
+/// An engine error. All variants except [`Error::InvalidKey`] are fatal for the store.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The caller's fault; nothing was written, and the engine goes on.
+    /// The caller passed an empty or oversized key. Nothing was written, and the engine remains usable.
     #[error("invalid key of {bytes} bytes: keys are 1 to 65535 bytes long")]
     InvalidKey {
-        /// Its length.
+        /// The length of the key, in bytes.
         bytes: usize,
     },
-    /// The operating system refused.
+    /// An I/O error from the operating system.
     #[error("disk: {0}")]
     Io(#[from] std::io::Error),
-    /// There is no room left on the disk.
+    /// The disk is full.
     #[error("no space left for {}: make room, then start this store again", .0.display())]
     Full(PathBuf),
     /// Another process has the directory open.
     #[error("{} is in use by another process: stop that one first, or give this store a directory of its own", .0.display())]
     Locked(PathBuf),
-    /// The directory was not made by an engine of this kind.
+    /// The directory contains unrelated files, or an engine with other column families.
     #[error("{} is not this engine's: {what}; give this store a directory of its own", .path.display())]
     Foreign {
         /// The directory.
         path: PathBuf,
-        /// What is there instead.
+        /// A description of the unexpected contents.
         what: String,
     },
     /// The directory was written by a newer version of this program.
@@ -40,23 +40,23 @@ pub enum Error {
     NewerFormat {
         /// The directory.
         path: PathBuf,
-        /// Its format.
+        /// The directory's format version.
         found: u32,
-        /// The newest format that we know.
+        /// The newest format version that this program supports.
         known: u32,
     },
-    /// What is on disk is not what was written.
+    /// The data on disk is corrupt.
     #[error("{place} is corrupt: {what}; {AFTER_DAMAGE}")]
     Corrupt {
-        /// Directory, database or key.
+        /// The directory, database or key that is corrupt.
         place: String,
-        /// What does not fit.
+        /// A description of the corruption.
         what: String,
     },
-    /// An earlier write or sync failed, so nobody knows what is on disk.
+    /// An earlier write or fsync failed, so the state on disk is unknown and the engine rejects all calls.
     #[error("the engine stopped after an earlier failure")]
     Poisoned,
-    /// Whatever else the database reports.
+    /// Any other error that the database reports.
     #[error("database: {0}")]
     Other(String),
 }

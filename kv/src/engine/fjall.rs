@@ -1,4 +1,4 @@
-//! The engine of production: one fjall database, with one of its keyspaces for each column family.
+//! The production engine: one fjall database, with a fjall keyspace for each column family.
 //!
 //! fjall alone does not keep the durability contract while its background thread runs. This module adds two
 //! rules:
@@ -24,45 +24,46 @@ use super::{
     Cf, Engine, Error, Iter, KEY_BYTES_MAX, Op, Read, Result, Snapshot, WriteBatch, check_key, is_empty_range,
 };
 
-/// An engine in a directory. A clone shares the database, which is closed when the last clone and the last snapshot are gone;
-/// until then the directory stays locked.
+/// An on-disk engine backed by the LSM-tree library fjall. Clones share the database. It is closed, and its
+/// directory unlocked, when the last clone and the last snapshot are dropped.
 #[derive(Clone)]
 pub struct FjallEngine(Arc<Open>);
 
-/// What an operator can set.
+/// Tuning options of a [`FjallEngine`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FjallOptions {
-    /// Threads that write memory to disk and merge files; at least 1. Keep it at 1 if the data must survive a
-    /// power loss: one thread can flush a memtable that another has sealed since the last sync of the
-    /// journal, which breaks guarantees 1 and 2.
+    /// Number of background threads for flushes and compactions; at least 1. Keep it at 1 if the data must
+    /// survive a power loss: one thread can flush a memtable that another has sealed since the last sync of
+    /// the journal, which breaks guarantees 1 and 2.
     pub worker_threads: usize,
-    /// Cache for blocks, in bytes.
+    /// Size of the block cache, in bytes.
     pub cache_bytes: u64,
-    /// Memory for each column family before it is written to a file, in bytes. Three times as much at most is waiting to be
-    /// written, and one batch; then writers wait as well.
+    /// Size in bytes at which a column family's memtable is sealed for flushing. At most three times this
+    /// much, plus one batch, is waiting to be flushed. Beyond that, writers stall.
     pub memtable_bytes: u64,
-    /// Files of data that are kept open for the next read.
+    /// Maximum number of table files that are kept open for reads.
     pub open_files: usize,
 }
 
 impl Default for FjallOptions {
     fn default() -> FjallOptions {
-        // Whoever deletes a large range fills the cache and all memtables at once.
+        // The sizes are modest, because deleting a large range fills the cache and all memtables at once.
         FjallOptions { worker_threads: 1, cache_bytes: 16 << 20, memtable_bytes: 16 << 20, open_files: 400 }
     }
 }
 
-/// An open database. Fields are dropped in order: the lock is let go last.
+/// An open database. Fields are dropped in declaration order, so the directory lock is released last.
 struct Open {
-    // Only ever used through `Open`, as a keyspace whose database is gone takes writes and forgets them.
+    // Use the keyspaces only through `Open`: a keyspace that outlives its database accepts writes and
+    // silently loses them.
     keyspaces: Keyspaces,
     /// The snapshot that readers use while a commit is in progress. The lock is never held during I/O.
     before_commit: RwLock<Option<fjall::Snapshot>>,
     db: Database,
-    /// Why it is not used any more: the first write, sync or read that has failed (guarantee 7). fjall has a flag of that kind, but not for
-    /// all failures.
+    /// The error of the first write, sync or read that failed. Once it is set, all calls fail (guarantee 7).
+    /// fjall's own poison flag does not cover all failures.
     failure: OnceLock<String>,
-    /// See [`FjallOptions`].
+    /// The size at which a memtable is sealed, from [`FjallOptions`].
     memtable_bytes: u64,
     /// One lock per column family, taken in the order of [`Cf::ALL`]. A writer holds the locks of its batch's
     /// column families from `make_room` to the end of the commit.
@@ -75,19 +76,20 @@ struct Open {
 }
 
 impl FjallEngine {
-    /// Opens the engine at `path` with the column families `cfs`; makes it if there is none.
+    /// Opens the engine at `path` with the column families `cfs`, and creates it if it does not exist.
     ///
     /// # Errors
-    /// [`Error::Locked`], [`Error::Foreign`] (also if it was made with other column families), [`Error::NewerFormat`],
-    /// [`Error::Corrupt`], [`Error::Full`], or what the operating system says. No data is changed then.
+    /// [`Error::Locked`], [`Error::Foreign`] (also for an engine with other column families),
+    /// [`Error::NewerFormat`], [`Error::Corrupt`], [`Error::Full`], or an I/O error. No data is changed on an
+    /// error.
     pub fn open(path: impl AsRef<Path>, cfs: &[Cf]) -> Result<FjallEngine> {
         FjallEngine::open_with(path, cfs, &FjallOptions::default())
     }
 
-    /// As `open`, with options.
+    /// Opens or creates an engine like [`FjallEngine::open`], with the given options.
     ///
     /// # Errors
-    /// As `open`.
+    /// The same as [`FjallEngine::open`].
     pub fn open_with(path: impl AsRef<Path>, cfs: &[Cf], options: &FjallOptions) -> Result<FjallEngine> {
         let path = path.as_ref();
         let make = |db: &Path| make_database(path, db, cfs, options);
@@ -116,10 +118,11 @@ impl FjallEngine {
 
 type Keyspaces = [Option<Keyspace>; Cf::ALL.len()];
 
-/// Makes a database at `db`, with its keyspaces. Errors name `path`.
+/// Creates a database and its keyspaces at `db`. `path` is the engine's directory, for error messages.
 ///
-/// It is used as it is, and not opened again: a journal that fjall has made has its 64 MiB from the beginning, one that it
-/// found again grows with each write, and to sync a file that has grown costs the file system a transaction of its own.
+/// The new database is used directly, without reopening it. fjall preallocates 64 MiB for a new journal,
+/// whereas a recovered journal grows with each write, and an fsync of a file that has grown costs an extra
+/// file system transaction.
 fn make_database(
     path: &Path,
     db: &Path,
@@ -131,7 +134,7 @@ fn make_database(
     Ok((database, keyspaces))
 }
 
-/// Opens the database at `db`, which was made before. Errors name `path`.
+/// Opens the existing database at `db`. `path` is the engine's directory, for error messages.
 fn open_database(
     path: &Path,
     db: &Path,
@@ -139,15 +142,16 @@ fn open_database(
     options: &FjallOptions,
 ) -> Result<(Database, Keyspaces)> {
     let corrupt = |what: String| Error::Corrupt { place: path.display().to_string(), what };
-    // A database always has a journal; without one, fjall goes on with what had reached other files.
+    // A database always has a journal. If it is missing, fjall would silently continue with only the flushed
+    // data.
     if !has_journal(db).map_err(|error| from_io(path, error))? {
         return Err(corrupt("its journal is gone".to_owned()));
     }
-    // fjall answers most damage with an error, and some with a panic.
+    // fjall reports most corruption as an error, but panics on some.
     let opened = panic::catch_unwind(|| builder(db, options).open());
     let opened = opened.map_err(|_| corrupt("its journal or a file of it cannot be read".to_owned()))?;
     let database = opened.map_err(|error| convert(path, error))?;
-    // If its files are gone, fjall takes the database for a new one, and would begin again with nothing.
+    // If the database's files are missing, fjall treats it as new, and would start empty.
     if let Some(gone) = cfs.iter().find(|cf| !database.keyspace_exists(cf.name())) {
         return Err(corrupt(format!("its column family {} is gone", gone.name())));
     }
@@ -164,9 +168,9 @@ fn has_journal(db: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// All journals of a database together, in bytes. One goes when all that is in it is in other files. A family that is hardly written
-/// to, as that of the Raft states beside the data, would keep the last 512 MiB of them if fjall were not told otherwise: they take
-/// room, and are read at each start.
+/// Maximum total size of a database's journals, in bytes. A journal is deleted once all of its data is
+/// flushed. With fjall's default, a rarely written column family, such as `raft` in the data engine, would
+/// retain 512 MiB of journals, which take disk space and are replayed at every start.
 const JOURNALS_BYTES: u64 = 128 << 20;
 
 fn builder(db: &Path, options: &FjallOptions) -> fjall::DatabaseBuilder<Database> {
@@ -177,7 +181,8 @@ fn builder(db: &Path, options: &FjallOptions) -> fjall::DatabaseBuilder<Database
         .max_cached_files(Some(options.open_files.max(1)))
 }
 
-/// The keyspaces for `cfs`, made if they are not there. Errors name `path`.
+/// Opens the keyspaces for `cfs`, and creates those that are missing. `path` is the engine's directory, for
+/// error messages.
 fn open_keyspaces(path: &Path, database: &Database, cfs: &[Cf], options: &FjallOptions) -> Result<Keyspaces> {
     let settings = || KeyspaceCreateOptions::default().max_memtable_size(options.memtable_bytes);
     let mut keyspaces = Keyspaces::default();
@@ -190,8 +195,8 @@ fn open_keyspaces(path: &Path, database: &Database, cfs: &[Cf], options: &FjallO
 
 impl Read for FjallEngine {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
-        // Through a snapshot: a plain get could see one key of a batch that is still being written, and the next get not yet
-        // see another.
+        // Read through a snapshot. A plain get could see one key of a batch that is still being written,
+        // while the next get misses another.
         self.view().get(cf, key)
     }
 
@@ -208,8 +213,8 @@ impl Engine for FjallEngine {
             return Ok(());
         }
         let mut written = self.0.db.batch().durability(Some(PersistMode::Buffer));
-        // Copies: what is handed over may be a piece of something larger, as a key that was read is of its block, and would keep all
-        // of that in memory until it is in a file.
+        // Copy the keys and values. A `Bytes` may be a slice of a larger buffer, such as the block that a key
+        // was read from, and would keep that buffer in memory until the memtable is flushed.
         for op in batch.ops() {
             match op {
                 Op::Put { cf, key, value } => written.insert(self.0.keyspace(*cf)?, &key[..], &value[..]),
@@ -235,7 +240,8 @@ impl Engine for FjallEngine {
         Arc::new(self.view())
     }
 
-    /// fjall tells of the death of its worker only to those who write. This mode writes nothing that was not written before.
+    /// fjall reports the failure of its background thread only to writers, so this calls `persist` in a mode
+    /// that writes nothing new.
     fn check_health(&self) -> Result<()> {
         if let Some(why) = self.0.failure.get() {
             return Err(Error::Other(why.clone()));
@@ -245,7 +251,7 @@ impl Engine for FjallEngine {
 }
 
 impl FjallEngine {
-    /// What fjall knows of a column family.
+    /// Returns the fjall keyspace of a column family, for tests.
     #[cfg(test)]
     pub(super) fn keyspace_of(&self, cf: Cf) -> &Keyspace {
         self.0.keyspace(cf).expect("tests ask for families that are there")
@@ -265,15 +271,16 @@ impl FjallEngine {
     }
 }
 
-/// So many memtables of a column family may wait for being written to files. fjall has a limit of its own, of 4, where it
-/// waits without a look at whether anybody writes.
+/// Maximum number of sealed memtables per column family that wait to be flushed. It is below fjall's own
+/// limit of 4, at which fjall stalls without checking that its flush thread is still alive.
 const WAITING_MAX: usize = 2;
-/// So many files that were memtables may wait for being merged. From 20 on fjall holds writers up, in the same way.
+/// Maximum number of level-0 runs that wait for compaction. From 20 on, fjall stalls writers without checking
+/// that its thread is still alive.
 const UNMERGED_MAX: usize = 16;
-/// What a change takes in a memtable beyond what fjall counts: its links in the skip list, counts of references to its key and its value, and what
-/// the allocator rounds up. For a deletion that is as much again.
+/// Memory per memtable entry that fjall does not count, in bytes: skip list links, the reference counts of
+/// key and value, and allocator rounding. For a deletion, this doubles the size.
 const UNCOUNTED_BYTES: u64 = 128;
-/// Between two looks whether one of them is written.
+/// The interval at which a stalled writer checks whether a flush or compaction has finished.
 const WAIT: Duration = Duration::from_millis(5);
 
 impl Open {
@@ -309,9 +316,10 @@ impl Open {
         self.poison_if_failed(self.db.persist(PersistMode::Buffer))
     }
 
-    /// If a family's memory is full, passes it on to be written to a file, after those that are waiting already if they are too many.
-    /// So a writer cannot be faster than the disk for long, whatever it writes. fjall itself passes it on by a message to its
-    /// threads, and until they have merged the files that they are at, the memory would grow without bound.
+    /// Applies backpressure before a write. If the column family's memtable is full, seals it for flushing,
+    /// after waiting for earlier flushes if too many are pending. A writer therefore cannot outrun the disk
+    /// for long. fjall itself seals a memtable through a message to its background thread, so memory would
+    /// grow without bound while that thread is compacting.
     ///
     /// The journal is synced before a memtable is sealed or flushed. Otherwise a power loss could keep one
     /// column family's part of a batch in a table, and lose the rest with the journal. The background
@@ -324,7 +332,8 @@ impl Open {
         };
         while is_full() {
             let unmerged = keyspace.tree.l0_run_count();
-            // One at a time takes less memory, and is less to wait for; but it makes twice as many files.
+            // Allowing only one sealed memtable uses less memory and shortens stalls, but creates twice as
+            // many files.
             let waiting_max = if unmerged < UNMERGED_MAX / 2 { 1 } else { WAITING_MAX };
             if keyspace.sealed_memtable_count() < waiting_max {
                 self.sync()?;
@@ -338,15 +347,16 @@ impl Open {
                 )]
                 thread::sleep(WAIT);
             }
-            // The threads that write files may have died. This mode writes nothing that was not written before.
+            // Check that the background threads have not failed. This `persist` mode writes nothing new.
             self.check_usable()?;
             self.poison_if_failed(self.db.persist(PersistMode::Buffer))?;
         }
         Ok(())
     }
 
-    /// Writes the memtables that wait to a file. fjall's thread would, after the merge that it is at; but that may take seconds, and a leader
-    /// that waits so long for its log is deposed. A second thread of fjall's is no help: it spins while the first one merges.
+    /// Flushes the sealed memtables on the calling thread. fjall's thread would do so after its current
+    /// compaction, but that can take seconds, and a leader whose log stalls that long loses its leadership. A
+    /// second fjall thread does not help, because it spins while the first one compacts.
     fn flush(&self, keyspace: &Keyspace) -> Result<()> {
         let one_at_a_time = keyspace.tree.get_flush_lock();
         self.sync()?;
@@ -362,14 +372,14 @@ impl Open {
     fn poison_if_failed<T>(&self, result: fjall::Result<T>) -> Result<T> {
         result.map_err(|error| {
             let error = match error {
-                // Its own threads met the failure before us.
+                // A background thread of fjall failed first.
                 fjall::Error::Poisoned if self.failure.get().is_none() => Error::Other(format!(
                     "{}: writing files in the background failed, the log says why",
                     self.directory.path().display()
                 )),
                 error => self.convert(error),
             };
-            // Whoever was first has said why.
+            // Only the first failure is recorded.
             let _ = self.failure.set(error.to_string());
             error
         })
@@ -385,9 +395,9 @@ impl Open {
     }
 }
 
-/// One moment of an engine. Keeps the database open.
+/// A snapshot of the engine. It keeps the database open.
 struct View {
-    // Before the database: what it pins is let go while the database is still there.
+    // Declared before `open`, so that the snapshot is dropped while the database is still open.
     snapshot: fjall::Snapshot,
     open: Arc<Open>,
 }
@@ -435,7 +445,7 @@ impl Read for View {
     }
 }
 
-/// What a failure of fjall, in the directory `path`, means to us.
+/// Converts a fjall error into an engine error for the directory `path`.
 fn convert(path: &Path, error: fjall::Error) -> Error {
     use fjall::Error as Fjall;
     let corrupt = |what: String| Error::Corrupt { place: path.display().to_string(), what };
@@ -465,8 +475,8 @@ fn from_tree(path: &Path, error: fjall::LsmError) -> Error {
 
 fn from_io(path: &Path, error: io::Error) -> Error {
     match error.kind() {
-        // A database misses no file, and no end of a file, unless somebody took it away; and if what is gone is the file that
-        // says that there is a database, fjall stumbles over the others.
+        // These errors mean that a file of the database was removed or truncated. `AlreadyExists` occurs if
+        // the file that marks the database is missing, so that fjall tries to create the others again.
         ErrorKind::NotFound
         | ErrorKind::UnexpectedEof
         | ErrorKind::InvalidData

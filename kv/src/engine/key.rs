@@ -2,13 +2,13 @@
 
 use crate::engine::{Error, Result};
 
-/// Longest key that an engine takes, in bytes.
+/// Maximum length of a key in an engine, in bytes.
 pub const KEY_BYTES_MAX: usize = 65_535;
 
-/// Checks the length of a key.
+/// Checks that a key is 1 to [`KEY_BYTES_MAX`] bytes long.
 ///
 /// # Errors
-/// [`Error::InvalidKey`].
+/// [`Error::InvalidKey`] if the key is empty or too long.
 pub fn check_key(key: &[u8]) -> Result<()> {
     match key.len() {
         1..=KEY_BYTES_MAX => Ok(()),

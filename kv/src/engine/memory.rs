@@ -1,4 +1,5 @@
-//! An engine in memory: ordered maps, and nothing survives. It is the oracle that the other engines are compared with.
+//! An in-memory engine that is built on ordered maps and persists nothing. Tests use it as the reference for
+//! the other engines.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -13,19 +14,19 @@ type Map = BTreeMap<Bytes, Bytes>;
 /// An engine in memory. A clone shares its data.
 #[derive(Clone, Debug, Default)]
 pub struct MemEngine {
-    // Readers take the `Arc` out and let go of the lock, so an iterator never holds a writer up. A writer copies a map only
-    // while somebody still looks at the old one.
+    // Copy-on-write: a reader clones the `Arc` and releases the lock, so an iterator never blocks a writer. A
+    // writer copies a map only while a reader still holds the old one.
     data: Arc<RwLock<Arc<Data>>>,
 }
 
-/// The data of one moment.
+/// The contents of all column families at one point in time.
 #[derive(Clone, Debug, Default)]
 struct Data {
     cfs: [Arc<Map>; Cf::ALL.len()],
 }
 
 impl MemEngine {
-    /// An empty engine.
+    /// Creates an empty engine.
     pub fn new() -> MemEngine {
         MemEngine::default()
     }
@@ -94,7 +95,8 @@ impl Read for Data {
     }
 }
 
-/// What is left of a range. It owns its map, and so cannot keep an iterator of it: each step looks its place up again.
+/// An iterator over the remaining part of a range. It owns its map and so cannot also borrow from it: each
+/// step seeks to its position again.
 struct Pairs {
     map: Arc<Map>,
     lower: Bound<Bytes>,

@@ -1,21 +1,24 @@
-//! Ordered key-value engines with column families: what a store keeps its data in.
+//! Ordered key-value engines with column families, in which a store keeps its data.
 //!
 //! # Durability contract
 //!
-//! Every engine keeps these promises, the raftstore relies on no others, and the conformance suite and the simulated disk
-//! hold engines and raftstore to exactly them:
+//! Every engine provides the following guarantees, and the raftstore relies on no others. The conformance
+//! suite checks that the engines provide them, and the simulated disk checks that the raftstore needs no
+//! more.
 //!
-//! 1. **Atomic.** A [`WriteBatch`] is visible and durable as a whole or not at all, over all column families.
-//! 2. **Ordered.** What a crash or a power cut takes away is a suffix of whole batches: if a batch survives, so does every
-//!    batch written before it to the same engine.
-//! 3. **Synced means safe.** What was written before [`Engine::sync`] returned `Ok` survives a power cut.
-//! 4. **Written means visible.** After [`Engine::write`] returns, every later read of any thread sees the batch; it also
-//!    survives the death of the process, but not a power cut.
-//! 5. **Independent.** Two engines of one store lose their suffixes independently of each other.
-//! 6. **Snapshots stand still.** A [`Snapshot`] shows exactly the batches written before it was taken, for as long as it lives.
-//! 7. **Failed means stopped.** After `write` or `sync` has returned an error, every later call fails too: nobody knows what
-//!    is on the disk any more, so the store must stop without another message or answer.
-//! 8. Of several operations on one key in one batch, the last wins.
+//! 1. **Atomic.** A [`WriteBatch`] is visible and durable as a whole or not at all, across all column
+//!    families.
+//! 2. **Ordered.** A crash or power loss loses only a suffix of whole batches: if a batch survives, so does
+//!    every batch written before it to the same engine.
+//! 3. **Durable after sync.** Everything written before a successful [`Engine::sync`] survives a power loss.
+//! 4. **Visible after write.** After [`Engine::write`] returns, every later read on any thread sees the
+//!    batch. The batch also survives a process crash, but not necessarily a power loss.
+//! 5. **Independent.** The two engines of a store lose their suffixes independently of each other.
+//! 6. **Stable snapshots.** A [`Snapshot`] shows exactly the batches written before it was taken, until it is
+//!    dropped.
+//! 7. **Fail-stop.** After `write` or `sync` has returned an error, every later call fails too. The state on
+//!    disk is then unknown, so the store must stop without sending another message or response.
+//! 8. **Last write wins.** If a batch has several operations on one key, the last one takes effect.
 //!
 //! Keys are 1 to [`KEY_BYTES_MAX`] bytes long; an empty key is [`Error::InvalidKey`]. Values may be empty.
 
@@ -43,50 +46,54 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// Pairs of a range in key order; `.rev()` runs backwards.
+/// An iterator over the pairs of a range, in key order. Use `.rev()` to scan backwards.
 pub type Iter<'a> = Box<dyn DoubleEndedIterator<Item = Result<(Bytes, Bytes)>> + Send + 'a>;
 
-/// Reading, from an engine as it is now or from a [`Snapshot`] of it. Once a read of the engine has seen one
+/// Read access to an engine's current state, or to a [`Snapshot`]. Once a read of the engine has seen one
 /// change of a batch, every later read of the engine sees the whole batch.
 pub trait Read: Send + Sync {
-    /// The value of `key`, if there is one.
+    /// Returns the value of `key` in the column family `cf`, or `None` if the key does not exist.
     ///
     /// # Errors
-    /// An engine that cannot read, or found a corrupt block.
+    /// Returns an error if the key is invalid, the read fails, or a block is corrupt.
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>>;
 
-    /// All pairs with keys between the bounds. On an engine, the iterator sees one moment, that of this call.
+    /// Returns an iterator over the pairs whose keys are between the bounds. On an engine, the iterator sees
+    /// a snapshot taken at this call.
     ///
     /// # Errors
-    /// As `get`; errors met later come out of the iterator.
+    /// Returns an error if the engine cannot be read. Errors during the scan are returned by the iterator.
     fn range(&self, cf: Cf, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> Result<Iter<'_>>;
 }
 
 /// A consistent view of all column families. Pins old versions on disk: drop it as soon as it has been read.
 pub type Snapshot = Arc<dyn Read>;
 
-/// An engine; see the durability contract above. Shared by all threads of a store.
+/// A storage engine that fulfils the module's durability contract. All threads of a store share it.
 pub trait Engine: Read {
-    /// Writes a batch, guarantees 1, 2 and 4. An empty batch is a no-op.
+    /// Writes a batch atomically and makes it visible, without an fsync (guarantees 1, 2 and 4 of the
+    /// module's durability contract). An empty batch is a no-op.
     ///
     /// # Errors
-    /// [`Error::InvalidKey`] leaves the engine usable and nothing written; after any other error see guarantee 7.
+    /// After [`Error::InvalidKey`], nothing was written and the engine remains usable. After any other error,
+    /// all later calls fail (guarantee 7).
     fn write(&self, batch: WriteBatch) -> Result<()>;
 
-    /// Makes everything written so far safe, guarantee 3.
+    /// Makes all earlier writes durable, so that they survive a power loss (guarantee 3).
     ///
     /// # Errors
-    /// See guarantee 7.
+    /// Returns an error if the fsync fails. All later calls then fail too (guarantee 7).
     fn sync(&self) -> Result<()>;
 
-    /// A view of this moment, guarantee 6.
+    /// Returns a consistent snapshot of the current state, which later writes do not change (guarantee 6).
     fn snapshot(&self) -> Snapshot;
 
-    /// Asks whether the engine can go on. An engine with threads of its own may fail between two calls, and a write that waits for
-    /// those threads would then wait for ever: whoever keeps an engine open asks now and then. Waits for a sync that is under way.
+    /// Checks that the engine has not failed. An engine's background threads can fail between calls, and a
+    /// write that waits for them would then block forever, so the engine's owner must call this periodically.
+    /// Blocks while a sync is in progress.
     ///
     /// # Errors
-    /// The failure that nobody has been told of, or [`Error::Poisoned`]; see guarantee 7.
+    /// A background failure that has not been reported yet, or [`Error::Poisoned`] (guarantee 7).
     fn check_health(&self) -> Result<()> {
         Ok(())
     }
@@ -95,13 +102,14 @@ pub trait Engine: Read {
 /// The two databases of a store.
 #[derive(Clone)]
 pub struct Engines {
-    /// Raft logs and `RaftLocalState`s, all in [`Cf::Raft`].
+    /// The engine for Raft logs and `RaftLocalState`s, all in [`Cf::Raft`].
     pub raft: Arc<dyn Engine>,
-    /// User data, and what was applied: region and apply states in [`Cf::Raft`].
+    /// The engine for user data. It also holds the region states and apply states, in [`Cf::Raft`].
     pub kv: Arc<dyn Engine>,
 }
 
-/// Whether no key at all lies between the bounds, since they exclude each other.
+/// Returns whether the range is empty because `lower` is after `upper`, or equal to it with one of them
+/// excluded.
 pub fn is_empty_range(lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> bool {
     match (lower, upper) {
         (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,

@@ -1,40 +1,41 @@
-//! Changes that take effect together.
+//! Write batches: lists of changes that an engine applies atomically.
 
 use bytes::Bytes;
 use prost::Message;
 
 use super::{Cf, Result, check_key};
 
-/// One change.
+/// One operation in a [`WriteBatch`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
     /// Sets a key.
     Put {
-        /// Where.
+        /// The column family to write to.
         cf: Cf,
-        /// Key.
+        /// The key to set.
         key: Bytes,
-        /// Value.
+        /// The new value.
         value: Bytes,
     },
     /// Removes a key, if it is there.
     Delete {
-        /// Where.
+        /// The column family to delete from.
         cf: Cf,
-        /// Key.
+        /// The key to delete.
         key: Bytes,
     },
 }
 
 impl Op {
-    /// Column family whose key it changes.
+    /// Returns the column family that this operation changes.
     pub fn cf(&self) -> Cf {
         let (Op::Put { cf, .. } | Op::Delete { cf, .. }) = self;
         *cf
     }
 }
 
-/// Changes that an engine makes all at once or not at all. The last change of a key wins.
+/// A list of changes that an engine applies atomically. If a key is changed several times, the last change
+/// wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteBatch {
     ops: Vec<Op>,
@@ -42,7 +43,7 @@ pub struct WriteBatch {
 }
 
 impl WriteBatch {
-    /// An empty batch.
+    /// Creates an empty batch.
     pub fn new() -> WriteBatch {
         WriteBatch::default()
     }
@@ -54,7 +55,7 @@ impl WriteBatch {
         self.ops.push(Op::Put { cf, key, value });
     }
 
-    /// Sets `key` to an encoded message.
+    /// Sets `key` to the protobuf encoding of `message`.
     pub fn put_msg(&mut self, cf: Cf, key: impl Into<Bytes>, message: &impl Message) {
         self.put(cf, key, message.encode_to_vec());
     }
@@ -66,43 +67,43 @@ impl WriteBatch {
         self.ops.push(Op::Delete { cf, key });
     }
 
-    /// Adds all changes of `other` behind its own.
+    /// Appends all changes of `other` to this batch.
     pub fn append(&mut self, other: WriteBatch) {
         self.bytes += other.bytes;
         self.ops.extend(other.ops);
     }
 
-    /// The changes, in order.
+    /// Returns the batch's operations, in the order in which they were added.
     pub fn ops(&self) -> &[Op] {
         &self.ops
     }
 
-    /// The changes, in order.
+    /// Consumes the batch and returns its operations, in the order in which they were added.
     pub fn into_ops(self) -> Vec<Op> {
         self.ops
     }
 
-    /// Checks the keys of all changes: what every engine does before it writes anything.
+    /// Validates the length of every key in the batch. Each engine calls this before it writes anything.
     ///
     /// # Errors
-    /// [`super::Error::InvalidKey`].
+    /// [`super::Error::InvalidKey`] if a key is empty or too long.
     pub fn check_keys(&self) -> Result<()> {
         self.ops.iter().try_for_each(|op| match op {
             Op::Put { key, .. } | Op::Delete { key, .. } => check_key(key),
         })
     }
 
-    /// Whether there is nothing to write.
+    /// Returns whether the batch has no operations.
     pub fn is_empty(&self) -> bool {
         self.ops.is_empty()
     }
 
-    /// Length of all keys and values, in bytes.
+    /// Returns the total length of all keys and values, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Forgets all changes, and keeps the memory.
+    /// Removes all operations, but keeps the allocated capacity.
     pub fn clear(&mut self) {
         self.ops.clear();
         self.bytes = 0;

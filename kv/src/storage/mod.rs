@@ -1,7 +1,9 @@
-//! Storage as the request handlers see it: a snapshot to read from, and batches of changes to write.
+//! The storage interface that request handlers use: snapshots to read from, and atomic batches of changes to
+//! write.
 //!
-//! Two implementations: standalone, on one engine and without Raft (what part 1 of the course builds), and `raft`, which sends
-//! everything through the raftstore. Answers come by callback, because a store must never wait.
+//! There are two implementations. [`StandaloneStorage`] uses a single engine without Raft, and is built in
+//! part 1 of the course. The `raft` module sends every request through the raftstore. Results are delivered
+//! by callback, because a store's threads must never block on a request.
 
 pub mod raft;
 pub mod region_reader;
@@ -18,61 +20,65 @@ use proto::kvrpcpb::Context;
 use crate::engine::{self, Cf, Iter};
 pub use crate::modify::Modify;
 
-/// Keys from `start` (inclusive) to `end` (exclusive). An empty end is beyond all keys; so an empty range is all of them.
+/// The keys from `start` (inclusive) to `end` (exclusive). An empty `end` means unbounded, so the default
+/// range contains all keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyRange {
-    /// First key.
+    /// Start key (inclusive).
     pub start: Bytes,
-    /// Key behind the last.
+    /// End key (exclusive). Empty means unbounded.
     pub end: Bytes,
 }
 
 impl KeyRange {
-    /// Whether `key` is in it.
+    /// Returns whether `key` is in the range.
     pub fn contains(&self, key: &[u8]) -> bool {
         key >= &self.start[..] && (self.end.is_empty() || key < &self.end[..])
     }
 
-    /// Whether no key can be in it.
+    /// Returns whether the range contains no keys, because `start` is not before a bounded `end`.
     pub fn is_empty(&self) -> bool {
         !self.end.is_empty() && self.start >= self.end
     }
 
-    /// Whether some key could be in both.
+    /// Returns whether the two ranges have a key in common.
     pub fn overlaps(&self, other: &KeyRange) -> bool {
         let begins_in_time = |a: &KeyRange, b: &KeyRange| b.end.is_empty() || a.start < b.end;
         !self.is_empty() && !other.is_empty() && begins_in_time(self, other) && begins_in_time(other, self)
     }
 
-    /// Whether all keys of `other` are in it.
+    /// Returns whether this range contains every key of `other`.
     pub fn covers(&self, other: &KeyRange) -> bool {
         let ends_late = self.end.is_empty() || (!other.end.is_empty() && other.end <= self.end);
         other.is_empty() || (self.start <= other.start && ends_late)
     }
 
-    /// Its bounds. Only a range that is not empty has some that a map takes.
+    /// Returns the range as a pair of `Bound`s. Check [`KeyRange::is_empty`] first, because `BTreeMap::range`
+    /// panics if the start is after the end.
     pub fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
         let end = if self.end.is_empty() { Bound::Unbounded } else { Bound::Excluded(&self.end[..]) };
         (Bound::Included(&self.start[..]), end)
     }
 }
 
-/// Why a request was not served.
+/// The reason why a storage request failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
-    /// The client should look for the region elsewhere, or try again: it travels in the answer's `region_error`.
+    /// A region error: the client should retry, possibly on another region or store. It is returned in the
+    /// response's `region_error` field.
     #[error("{}", .0.message)]
     Region(Box<errorpb::Error>),
-    /// The request itself is wrong, and trying again does not help.
+    /// The request is invalid, and retrying it will not help.
     #[error("{0}")]
     Invalid(String),
-    /// The answer would be too large; a smaller request of the same kind would be served.
+    /// The response would exceed the size limit. A smaller request of the same kind would succeed.
     #[error("{0}")]
     TooLarge(String),
     /// The engine failed; the store is about to stop.
     #[error("{0}")]
     Engine(String),
-    /// Nobody can tell whether the request took effect, or ever will: this store has lost sight of it.
+    /// The outcome is unknown: the store has lost track of the request, which may have taken effect or may
+    /// still do so.
     #[error("outcome unknown: {0}")]
     Undetermined(String),
 }
@@ -87,51 +93,53 @@ impl From<engine::Error> for Error {
 }
 
 impl From<errorpb::Error> for Error {
-    /// What has a field in kvproto's message is for the client's region cache to deal with; the rest is only words.
+    /// Converts a kvproto error. One with a structured field becomes a region error, which the client's
+    /// region cache handles. One with only a message becomes [`Error::Invalid`].
     fn from(error: errorpb::Error) -> Error {
         let words = errorpb::Error { message: error.message.clone(), ..errorpb::Error::default() };
         if words == error { Error::Invalid(error.message) } else { Error::Region(Box::new(error)) }
     }
 }
 
-/// Result of storage calls.
+/// The result of a storage call.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Reads of one moment.
+/// A reader of a consistent, point-in-time snapshot.
 pub trait Reader: Send {
-    /// The value of `key`, if there is one.
+    /// Returns the value of `key` in the column family `cf`, or `None` if the key does not exist.
     ///
     /// # Errors
-    /// [`Error::Region`] if the region behind this reader does not hold `key`.
+    /// [`Error::Region`] if `key` is outside the reader's region.
     fn get_cf(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>>;
 
-    /// Pairs from `start` on (inclusive) up to `end` (exclusive), within the region. An empty bound means that of the region.
-    /// `.rev()` runs backwards.
+    /// Returns an iterator over the pairs from `start` (inclusive) to `end` (exclusive), limited to the
+    /// reader's region. An empty bound means the region's bound. Use `.rev()` to scan backwards.
     ///
     /// # Errors
-    /// The engine's.
+    /// Returns an error if the engine fails to read.
     fn scan_cf(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<Iter<'_>>;
 
-    /// Raft term in which this was read; 0 without Raft.
+    /// Returns the Raft term in which the snapshot was taken, or 0 for a storage without Raft.
     fn term(&self) -> u64;
 }
 
-/// Called with the answer, exactly once.
+/// A callback that receives the result of a request. It is called exactly once.
 pub type Callback<T> = Box<dyn FnOnce(Result<T>) + Send>;
 
-/// Where requests read and write.
+/// The storage that client requests read and write, either standalone or replicated through Raft.
 pub trait Storage: Send + Sync {
-    /// Hands a reader to `callback` that sees every write acknowledged before this call.
+    /// Passes `callback` a reader that sees every write acknowledged before this call.
     fn async_snapshot(&self, context: &Context, callback: Callback<Box<dyn Reader>>);
 
-    /// Makes all changes at once or none, then tells `callback`. With `guard_term` other than 0, fails with `StaleCommand`
-    /// unless the write is proposed in exactly that Raft term.
+    /// Applies `modifies` atomically, and then calls `callback`. If `guard_term` is not 0, the write fails
+    /// with `StaleCommand` unless it is proposed in exactly that Raft term.
     fn async_write(&self, context: &Context, guard_term: u64, modifies: Vec<Modify>, callback: Callback<()>);
 
-    /// The range of the region that `context` means, for a write that is about to wait for its turn. Looks only at what is known
-    /// at once: a store that leads no more may not know it yet, so [`Storage::async_write`] has the last word.
+    /// Returns the key range of the region in `context`, as an early check before a write queues for its
+    /// latches. Uses only local state, which may be stale: a deposed leader can pass this check, and
+    /// [`Storage::async_write`] then rejects the write.
     ///
     /// # Errors
-    /// [`Error::Region`] if the write could not take effect here anyway.
+    /// [`Error::Region`] if the write is already known to fail on this store.
     fn writable_range(&self, context: &Context) -> Result<KeyRange>;
 }

@@ -1,4 +1,5 @@
-//! Storage through Raft: requests become commands of the raftstore, and its answers become those of the storage layer.
+//! Storage that is replicated through Raft: converts requests into raftstore commands, and their results into
+//! storage results.
 
 use std::sync::Arc;
 
@@ -13,13 +14,13 @@ use crate::raftstore::command::{Command, CommandBody, ReadOp};
 use crate::raftstore::context::Commands;
 use crate::raftstore::msg::{self, CmdResult, Dropped, RaftCommand};
 
-/// Storage on the regions of this store. Which of them is meant stands in each request's context.
+/// A storage on top of this store's regions. The context of each request selects the region.
 pub struct RaftStorage {
     commands: Arc<dyn Commands>,
 }
 
 impl RaftStorage {
-    /// Storage that sends its commands there.
+    /// Creates a storage that sends its commands to the raftstore through `commands`.
     pub fn new(commands: Arc<dyn Commands>) -> RaftStorage {
         RaftStorage { commands }
     }
@@ -64,7 +65,8 @@ impl Storage for RaftStorage {
     }
 }
 
-/// What a command's answer means. An answer that never came says nothing about the command.
+/// Converts a command's result into a storage result. If the callback was dropped without a response, the
+/// outcome is undetermined.
 fn outcome(result: std::result::Result<CmdResult, Dropped>) -> Result<CmdResult> {
     let Ok(result) = result else {
         let why = "the store stopped, or a snapshot overtook the command";

@@ -1,4 +1,4 @@
-//! Reads of one region, at one moment.
+//! A snapshot reader that is limited to one region's key range.
 
 use std::ops::Bound;
 
@@ -10,13 +10,13 @@ use crate::raftstore;
 use crate::raftstore::meta::region::check_key_in_region;
 use crate::raftstore::msg::RegionSnapshot;
 
-/// A view of one region. The store holds other regions' keys as well; they are not to be seen through it.
+/// A reader of one region's snapshot. It hides the keys of the other regions that share the store's engine.
 pub struct RegionReader {
     view: RegionSnapshot,
 }
 
 impl RegionReader {
-    /// Reads from this view.
+    /// Creates a reader of the region snapshot `view`.
     pub fn new(view: RegionSnapshot) -> RegionReader {
         RegionReader { view }
     }

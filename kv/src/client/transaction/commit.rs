@@ -11,21 +11,24 @@ use crate::client::locks::send_once;
 use crate::client::retry::{region_end, rest, timestamp};
 use crate::codec::encode_key;
 
-/// A transaction that is committed.
+/// A committed transaction, whose secondary keys may still be locked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// When: transactions that begin later see all of it, earlier ones see nothing. 0 if it has written nothing.
+    /// The commit timestamp, or 0 if the transaction wrote nothing. Transactions that start later see all of
+    /// its writes, and earlier ones see none.
     pub commit_ts: u64,
-    /// Keys that are still locked. They are as good as written: whoever meets them brings them to their end.
+    /// The secondary keys that are still locked. Their writes are committed: any client that finds one of the
+    /// locks resolves it.
     left: Vec<Bytes>,
     start_ts: u64,
 }
 
 impl<L: Link> Transaction<'_, L> {
-    /// Commits it.
+    /// Commits the transaction with two-phase commit.
     ///
     /// # Errors
-    /// [`Error::Conflict`], [`Error::Timeout`], [`Error::Refused`]: nothing of it has taken effect. [`Error::Unknown`].
+    /// [`Error::Conflict`], [`Error::Timeout`] or [`Error::Refused`] if the transaction had no effect.
+    /// [`Error::Unknown`] if it may or may not be committed.
     pub async fn commit(mut self) -> Result<Committed> {
         let start_ts = self.start_ts;
         let mut keys: Vec<Bytes> = self.writes.keys().cloned().collect();
@@ -49,7 +52,7 @@ impl<L: Link> Transaction<'_, L> {
 
     async fn prewrite(&mut self, keys: &[Bytes]) -> Result<()> {
         let (mut left, mut attempts) = (keys, 0);
-        // The age of a lock counts from the start of its transaction.
+        // A lock's TTL counts from the start timestamp, so add the transaction's age.
         let lock_ttl = self.lock_ttl_ms + self.link.now_ms().saturating_sub(self.began_ms);
         while let Some(first) = left.first() {
             let count = self.first_group(left).await?;
@@ -73,14 +76,15 @@ impl<L: Link> Transaction<'_, L> {
         Ok(())
     }
 
-    /// The moment of the commit: the first of `keys` is the primary one. Those of the same region are committed with it, in one step. Asks until
-    /// there is an answer, since nobody else can tell what has become of it. Returns the keys that are left.
+    /// Commits the primary key, which is the first of `keys`. This is the transaction's commit point. Keys in
+    /// the same region are committed atomically with it. Retries until it gets a response or times out,
+    /// because only the primary's region knows the outcome. Returns the keys that are still locked.
     async fn commit_primary(&mut self, keys: &mut Vec<Bytes>, commit_version: u64) -> Result<Vec<Bytes>> {
         let (key, mut attempts, mut may_have_effect) = (encode_key(&keys[0]), 0, false);
         loop {
             let count = match self.link.region_end(&key).await {
                 Ok(end) => group(keys, &end, |_| 0),
-                // The primary key decides, wherever the others are.
+                // The primary key alone decides the outcome, whichever regions hold the other keys.
                 Err(_) => 1,
             };
             let request = CommitRequest {
@@ -91,7 +95,7 @@ impl<L: Link> Transaction<'_, L> {
             };
             let why = match self.link.send(&key, request).await {
                 Ok(CommitResponse { error: None, .. }) => return Ok(keys.split_off(count)),
-                // Somebody has taken this client for dead, and rolled the transaction back.
+                // Another client found the lock expired, and rolled the transaction back.
                 Ok(CommitResponse { error: Some(error), .. }) => {
                     return Err(Error::Conflict(describe(&error)));
                 }
@@ -107,7 +111,8 @@ impl<L: Link> Transaction<'_, L> {
         }
     }
 
-    /// Takes the locks away, as far as that is possible at once. Others would do it, but only after a while.
+    /// Rolls back the locks on `keys`, best effort. Other clients roll back any remaining locks, but only
+    /// after their TTL has expired.
     async fn roll_back(&mut self, keys: &[Bytes]) {
         let mut left = keys;
         while let Some(first) = left.first() {
