@@ -21,11 +21,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(FILES.map(|name| format!("proto/{name}.proto")), ["proto"])?;
     let mut config = prost_build::Config::new();
     config.bytes(["."]);
-    // One message may name any number of requests without content, and a request takes the room of the largest.
+    // Box the command to bound memory: a message can hold any number of empty requests, and each would
+    // otherwise take the size of the largest variant.
     config.boxed(".tikvpb.BatchCommandsRequest.Request.cmd");
-    // The same of pairs: two bytes of a request are an empty one.
+    // Box the error for the same reason: an empty pair takes only two bytes on the wire.
     config.boxed(".kvrpcpb.KvPair.error");
-    // Repeated messages keep prost from deriving these, and the model checker hashes whole Raft messages.
+    // prost does not derive these for messages with repeated message fields, but the exhaustive search hashes
+    // whole Raft messages.
     config.type_attribute("eraftpb.Message", "#[derive(Eq, Hash)]");
     config.compile_fds(descriptors)?;
     export_sources()

@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-/// Packages whose messages `tinykv-proto` has.
+/// The protobuf packages whose message types `tinykv-proto` already generates.
 const PACKAGES: [&str; 9] = [
     "eraftpb",
     "metapb",

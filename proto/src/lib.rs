@@ -1,24 +1,25 @@
 //! Wire and disk messages, one module for each protobuf package.
 //!
-//! | module | what travels in it |
+//! | module | contents |
 //! |---|---|
 //! | [`eraftpb`] | messages between Raft peers, log entries, hard state, snapshots |
 //! | [`metapb`] | stores, regions, peers |
-//! | [`raft_serverpb`] | what a store keeps on disk, and the envelope around a Raft message |
+//! | [`raft_serverpb`] | a store's on-disk states, and the envelope around a Raft message |
 //! | [`raft_cmdpb`] | commands inside the Raft log |
 //! | [`disk_usage`] | how full a store's disk is |
 //! | [`errorpb`] | region errors |
-//! | [`kvrpcpb`] | the client's requests and answers |
+//! | [`kvrpcpb`] | client requests and responses |
 //! | [`pdpb`] | requests to the scheduler |
-//! | [`tikvpb`] | many of the client's requests in one message |
+//! | [`tikvpb`] | batches of client requests and responses |
 //! | [`recoverypb`] | reports between stores and the scheduler, and forced recovery; not part of kvproto |
 //!
-//! Every other name and number is the one that kvproto and raft-rs use, so that the official clients understand us; what we
-//! do not need is not declared. The handouts' word *schedulerpb* is an alias of [`pdpb`]. The gRPC services of `tikvpb.proto`
-//! and `pdpb.proto` are checked at build time; code for them belongs to the server, so that the Raft part of the course
-//! never compiles a gRPC stack.
+//! All other names and field numbers match kvproto and raft-rs, so that the official TiKV clients work with
+//! TinyKV. Unused messages and fields are omitted. The name `schedulerpb`, which the handouts use, is an
+//! alias of [`pdpb`]. The gRPC services in `tikvpb.proto` and `pdpb.proto` are checked at build time, but
+//! their code is generated in `tinykv-rpc`, so that the Raft part of the course never compiles a gRPC stack.
 
-/// Where this tree is. Only read, so that cargo tells two trees apart that share a target folder: see `.cargo/config.toml`.
+/// The path of this source tree. It is read only so that cargo can distinguish two trees that share a target
+/// directory; see `.cargo/config.toml`.
 const _: Option<&str> = option_env!("TINYKV_TREE");
 
 /// Declares one module per protobuf package, filled with the code that `build.rs` generated.
@@ -43,32 +44,32 @@ packages! {
     disk_usage,
     /// Region errors.
     errorpb,
-    /// The client's requests and answers.
+    /// Client requests and responses, both raw and transactional.
     kvrpcpb,
     /// Commands inside the Raft log.
     raft_cmdpb,
-    /// What a store keeps on disk, and the envelope around a Raft message.
+    /// A store's on-disk states, and the envelope around a Raft message.
     raft_serverpb,
     /// Requests to the scheduler.
     pdpb,
-    /// Many of the client's requests in one message.
+    /// Batches of client requests and responses, for the `BatchCommands` stream.
     tikvpb,
 }
 
 pub use pdpb as schedulerpb;
 
 impl metapb::Peer {
-    /// A peer that votes.
+    /// Creates a peer with the voter role.
     pub const fn voter(id: u64, store_id: u64) -> metapb::Peer {
         metapb::Peer { id, store_id, role: metapb::PeerRole::Voter as i32 }
     }
 
-    /// A peer that only receives the log.
+    /// Creates a peer with the learner role: it receives the log, but does not vote.
     pub const fn learner(id: u64, store_id: u64) -> metapb::Peer {
         metapb::Peer { id, store_id, role: metapb::PeerRole::Learner as i32 }
     }
 
-    /// Whether it only receives the log.
+    /// Returns whether this peer is a learner, which receives the log but does not vote.
     pub fn is_learner(&self) -> bool {
         self.role() == metapb::PeerRole::Learner
     }

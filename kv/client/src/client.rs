@@ -26,14 +26,15 @@ use proto::metapb::Region;
 use crate::pd::{self, Pd};
 use store::Store;
 
-/// How patient a client is.
+/// A client's timeouts and retry policy.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Longest time for one operation, all attempts together.
+    /// The timeout for one operation, including all retries.
     pub timeout: Duration,
-    /// Longest wait for one answer.
+    /// The timeout for a single attempt.
     pub attempt_timeout: Duration,
-    /// Whether a put or a delete is repeated when nobody knows whether it took effect. Harmless if nobody else writes the key.
+    /// Whether to retry a put or delete whose outcome is unknown. The write may then be applied twice, which
+    /// is harmless if no other client writes the key.
     pub repeat_unknown: bool,
 }
 
@@ -47,31 +48,31 @@ impl Default for Options {
     }
 }
 
-/// Why an operation failed.
+/// The reason why a raw operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It has had no effect.
+    /// No attempt succeeded before the timeout. The operation had no effect.
     #[error("no answer within {seconds:.0} s; the last attempt failed so: {last}")]
     Timeout {
-        /// How long it was tried.
+        /// The time spent on all attempts, in seconds.
         seconds: f64,
         /// Why the last attempt failed.
         last: String,
     },
-    /// Nobody knows whether it took effect.
+    /// The operation may or may not have taken effect.
     #[error("outcome unknown: {0}")]
     Unknown(String),
-    /// The request itself is wrong.
+    /// The cluster rejected the request as invalid. Retrying will not help.
     #[error("refused: {0}")]
     Refused(String),
 }
 
-/// A client. One operation at a time; clone it for more.
+/// A gRPC client of a cluster. It runs one operation at a time; clone it for concurrent operations.
 #[derive(Clone)]
 pub struct Client {
     pd: Pd,
     began: Instant,
-    /// When the first of several attempts ended.
+    /// The time at which the first attempt of the current retry loop failed. The timeout counts from it.
     first_attempt: Instant,
     options: Options,
     regions: RegionCache,
@@ -79,15 +80,15 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of the cluster whose scheduler is at `address`.
+    /// Connects to the cluster whose scheduler is at `address`.
     ///
     /// # Errors
-    /// A scheduler that does not answer.
+    /// Returns an error if the address is invalid or the scheduler does not respond.
     pub async fn connect(address: &str, options: Options) -> Result<Client, pd::Error> {
         Ok(Client::new(Pd::connect(address).await?, options))
     }
 
-    /// A client of the cluster of this scheduler.
+    /// Creates a client that uses the existing scheduler connection `pd`.
     pub fn new(pd: Pd, options: Options) -> Client {
         Client {
             pd,
@@ -99,7 +100,7 @@ impl Client {
         }
     }
 
-    /// Its connection to the scheduler.
+    /// Returns the client's connection to the scheduler.
     pub fn pd(&mut self) -> &mut Pd {
         &mut self.pd
     }
@@ -112,10 +113,10 @@ impl Client {
         }
     }
 
-    /// The value of `key`, if there is one.
+    /// Returns the value of the raw key `key` in the column family `cf`, or `None` if it does not exist.
     ///
     /// # Errors
-    /// See [`Error`]; so for all operations.
+    /// See [`Error`].
     pub async fn get(&mut self, cf: &str, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let request = RawGetRequest { context: None, key: key.to_vec().into(), cf: cf.to_owned() };
         let answer = self.call(key, request).await?;
@@ -133,7 +134,7 @@ impl Client {
         refused(&self.call(key, request).await?.error)
     }
 
-    /// Removes `key`, if it is there.
+    /// Deletes the raw key `key`. Succeeds even if it does not exist.
     ///
     /// # Errors
     /// See [`Error`].
@@ -142,7 +143,8 @@ impl Client {
         refused(&self.call(key, request).await?.error)
     }
 
-    /// Sets `key` to `value` if it is `previous` (`None`: not there). Returns whether it was, and what it was.
+    /// Atomically sets `key` to `value` if its current value is `previous`, where `None` means that the key
+    /// must not exist. Returns whether the swap happened, and the value that was found.
     ///
     /// # Errors
     /// See [`Error`].
@@ -166,7 +168,8 @@ impl Client {
         Ok((answer.succeed, (!answer.previous_not_exist).then_some(answer.previous_value)))
     }
 
-    /// At most `limit` pairs of `start..end` in order (to the last, if `end` is empty), over as many regions as need be.
+    /// Returns at most `limit` pairs of `start..end` in key order, across region boundaries. An empty `end`
+    /// means unbounded.
     ///
     /// # Errors
     /// See [`Error`].
@@ -188,7 +191,7 @@ impl Client {
             };
             let answer = self.call(&from, request).await?;
             found.extend(answer.kvs.into_iter().map(|pair| (pair.key, pair.value)));
-            // The region that answered is still in the cache.
+            // The region that responded is still in the cache.
             let region_end =
                 self.regions.route(&from, 0).map(|route| route.region.end_key).unwrap_or_default();
             let is_last = region_end.is_empty() || (!end.is_empty() && region_end.as_ref() >= end);
@@ -199,7 +202,8 @@ impl Client {
         }
     }
 
-    /// Sends `request` to the leader of the region that holds `key`, again and again until it is answered.
+    /// Sends `request` to the leader of the region that holds `key`, and retries until it succeeds, times out
+    /// or cannot safely be retried.
     async fn call<R: Call>(&mut self, key: &[u8], request: R) -> Result<R::Answer, Error> {
         let start = Instant::now();
         let mut retry = Retry::new(R::IS_READ, self.options.repeat_unknown && R::MAY_REPEAT);
@@ -254,7 +258,8 @@ impl Client {
         self.regions.route(key, 0).ok_or_else(|| Failure::NoEffect(format!("region {id} has no leader")))
     }
 
-    /// A connection to a store. It is made before anything is sent: a failure here has no effect.
+    /// Returns the cached connection to a store, or opens one. No request has been sent yet, so a failure
+    /// here means no effect.
     async fn store(&mut self, store_id: u64) -> Result<Store, Failure> {
         if let Some(known) = self.stores.get(&store_id) {
             return Ok(known.clone());

@@ -1,4 +1,5 @@
-//! Talking to the scheduler: what a store, and `tinykv-ctl`, ask it. If there are several, the one that leads is asked.
+//! The client for the scheduler (PD), used by stores, clients and `tinykv-ctl`. With several schedulers, it
+//! sends requests to their leader.
 
 mod error;
 mod leader;
@@ -22,10 +23,10 @@ pub use error::{Error, Result};
 use leader::{Leader, TIMEOUT};
 use timestamps::Timestamps;
 
-/// Heartbeats that may wait to be sent.
+/// Maximum number of region heartbeats that are queued for sending.
 const STREAM_BUFFER: usize = 64;
 
-/// A connection to the scheduler, which comes back by itself after a break, and follows if another one leads. Cheap to clone.
+/// A connection to the scheduler. It reconnects automatically and follows leader changes. Cheap to clone.
 #[derive(Clone)]
 pub struct Pd {
     leader: Leader,
@@ -33,20 +34,21 @@ pub struct Pd {
     timestamps: Timestamps,
 }
 
-/// What the scheduler knows of a region.
+/// A region and its leader, as the scheduler knows them.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RegionInfo {
-    /// The region.
+    /// The region's metadata: key range, epoch and peers.
     pub region: Region,
-    /// Its leader, if one has made itself known.
+    /// The region's leader, or `None` if no leader has reported to the scheduler.
     pub leader: Option<Peer>,
 }
 
 impl Pd {
-    /// Asks the scheduler at `address` which cluster it serves. Of several, commas separate the addresses; some of them are enough.
+    /// Connects to the scheduler at `address` and fetches the cluster id. For several schedulers, `address`
+    /// is a comma-separated list, which need not be complete.
     ///
     /// # Errors
-    /// An address that is none, or a scheduler that does not answer.
+    /// Returns an error if an address is invalid or the scheduler does not respond.
     pub async fn connect(address: &str) -> Result<Pd> {
         let (leader, timestamps) = (Leader::among(address)?, Timestamps::default());
         let mut pd = Pd { leader, header: RequestHeader::default(), timestamps };
@@ -65,23 +67,23 @@ impl Pd {
         PlacementClient::new(self.leader.channel().await)
     }
 
-    /// The cluster that the scheduler serves.
+    /// Returns the id of the cluster that the scheduler serves.
     pub fn cluster_id(&self) -> u64 {
         self.header.cluster_id
     }
 
-    /// Where the scheduler is that leads, as far as is known.
+    /// Returns the address of the last known scheduler leader.
     pub fn leader(&self) -> String {
         self.leader.address().to_string()
     }
 
-    /// A timestamp, greater than all that anybody has got before.
+    /// Gets a timestamp that is greater than every timestamp issued before.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn timestamp(&mut self) -> Result<u64> {
         let timestamps = self.timestamps.clone();
-        // The stream may have ended while nobody asked: then another scheduler may lead.
+        // The stream may have ended while it was idle, for example after a leader change, so retry once.
         if let Ok(timestamp) = timestamps.next(self.client().await, self.header).await {
             return Ok(timestamp);
         }
@@ -90,10 +92,10 @@ impl Pd {
         again.map_err(|status| self.unavailable(&status))
     }
 
-    /// A new id, for a store.
+    /// Allocates a cluster-wide unique id, which a new store uses as its store id.
     ///
     /// # Errors
-    /// See [`Error`]; so for all other questions.
+    /// See [`Error`].
     pub async fn alloc_id(&mut self) -> Result<u64> {
         let answer = self.client().await.alloc_id(AllocIdRequest { header: Some(self.header) }).await;
         let answer = answer.map_err(|status| self.unavailable(&status))?.into_inner();
@@ -111,7 +113,7 @@ impl Pd {
         check(answer.map_err(|status| self.unavailable(&status))?.into_inner().header)
     }
 
-    /// The region that holds `key`.
+    /// Returns the region that holds `key`, with its leader.
     ///
     /// # Errors
     /// See [`Error`].
@@ -121,7 +123,7 @@ impl Pd {
         region_of(answer.map_err(|status| self.unavailable(&status))?.into_inner())
     }
 
-    /// The store with this id.
+    /// Returns the metadata of the store `store_id`, including its address.
     ///
     /// # Errors
     /// See [`Error`].
@@ -133,7 +135,7 @@ impl Pd {
         answer.store.ok_or_else(|| Error::Refused(format!("store {store_id} is not known")))
     }
 
-    /// All stores of the cluster.
+    /// Returns all stores of the cluster, except tombstones.
     ///
     /// # Errors
     /// See [`Error`].
@@ -145,7 +147,7 @@ impl Pd {
         Ok(answer.stores)
     }
 
-    /// Ids for `count` regions that are to be split off `region`.
+    /// Allocates region and peer ids for `count` new regions that will be split off `region`.
     ///
     /// # Errors
     /// See [`Error`].
@@ -171,7 +173,7 @@ impl Pd {
         }
     }
 
-    /// The region with this id.
+    /// Returns the region `region_id`, with its leader.
     ///
     /// # Errors
     /// See [`Error`].
@@ -181,7 +183,7 @@ impl Pd {
         region_of(answer.map_err(|status| self.unavailable(&status))?.into_inner())
     }
 
-    /// Regions in the order of their keys, from the one that holds `start` on; not all at once.
+    /// Returns one page of regions in key order, starting with the region that holds `start`.
     ///
     /// # Errors
     /// See [`Error`].
@@ -219,7 +221,8 @@ impl Pd {
         }
     }
 
-    /// Tells how a store is, and returns the regions led from there of which the scheduler wants something.
+    /// Sends a store heartbeat. Returns the ids of the regions led by that store for which the scheduler has
+    /// a pending operator.
     ///
     /// # Errors
     /// See [`Error`].
@@ -230,7 +233,7 @@ impl Pd {
         check(answer.header).map(|()| answer.told_of)
     }
 
-    /// Has a store leave for good, or stay after all.
+    /// Starts decommissioning a store, or cancels it if `leaving` is `false`.
     ///
     /// # Errors
     /// See [`Error`].
@@ -240,7 +243,8 @@ impl Pd {
         Ok(())
     }
 
-    /// What the scheduler does about the balance and missing replicas, and what it has done.
+    /// Returns the scheduler's running and finished operators, which rebalance regions and replace missing
+    /// replicas.
     ///
     /// # Errors
     /// See [`Error`].
@@ -249,7 +253,7 @@ impl Pd {
         Ok(answer.map_err(|status| self.unavailable(&status))?.into_inner())
     }
 
-    /// How eagerly regions are moved.
+    /// Returns the scheduler's runtime options, which control how aggressively it moves regions.
     ///
     /// # Errors
     /// See [`Error`].
@@ -258,7 +262,8 @@ impl Pd {
         Ok(answer.map_err(|status| self.unavailable(&status))?.into_inner().settings)
     }
 
-    /// Changes that for good; no value: back to what the scheduler was started with.
+    /// Sets a runtime option of the scheduler persistently. A `value` of `None` restores the value that the
+    /// scheduler was started with.
     ///
     /// # Errors
     /// See [`Error`].
@@ -269,7 +274,7 @@ impl Pd {
         Ok(())
     }
 
-    /// Has a region move to the stores that bear least.
+    /// Asks the scheduler to move a region's peers to the least loaded stores.
     ///
     /// # Errors
     /// See [`Error`].
@@ -280,7 +285,8 @@ impl Pd {
         check(answer.map_err(|status| self.unavailable(&status))?.into_inner().header)
     }
 
-    /// What transactions saw that began at this timestamp or before it may be gone; 0: nothing is.
+    /// Returns the GC safe point, or 0 if there is none. Versions that only transactions started at or before
+    /// it could read may have been deleted.
     ///
     /// # Errors
     /// See [`Error`].
@@ -291,7 +297,8 @@ impl Pd {
         check(answer.header).map(|()| answer.safe_point)
     }
 
-    /// Moves that to `safe_point`, never back. Returns where it is then.
+    /// Advances the GC safe point to `safe_point`, and returns its resulting value. The safe point never
+    /// decreases.
     ///
     /// # Errors
     /// See [`Error`].
@@ -302,7 +309,8 @@ impl Pd {
         check(answer.header).map(|()| answer.new_safe_point)
     }
 
-    /// Opens a stream for news of the regions that a store leads. That it ends is how a store learns that the scheduler has gone.
+    /// Opens the stream on which a store sends heartbeats for the regions that it leads. The stream ends if
+    /// the scheduler becomes unavailable, which is how the store detects that.
     ///
     /// # Errors
     /// See [`Error`].
@@ -331,7 +339,7 @@ impl Pd {
     }
 }
 
-/// A stream of region heartbeats, each of which is answered.
+/// A stream of region heartbeats. The scheduler responds to each heartbeat.
 pub struct Heartbeats {
     pd: Pd,
     requests: mpsc::Sender<RegionHeartbeatRequest>,
@@ -339,11 +347,12 @@ pub struct Heartbeats {
 }
 
 impl Heartbeats {
-    /// Tells about regions, and returns when the scheduler has taken note of all: those answers that ask for something.
+    /// Sends region heartbeats and waits for all responses. Returns the responses that request a membership
+    /// change or a leader transfer.
     ///
     /// # Errors
-    /// See [`Error`]; the stream is of no use then. That a heartbeat is stale is no error: whoever sent it will hear of the
-    /// newer leader by itself.
+    /// See [`Error`]. The stream is unusable after an error. A stale heartbeat is not an error, because the
+    /// peer that sent it will learn of the newer leader through Raft.
     pub async fn tell(
         &mut self,
         heartbeats: Vec<RegionHeartbeatRequest>,
@@ -351,7 +360,7 @@ impl Heartbeats {
         let (count, header, requests) = (heartbeats.len(), Some(self.pd.header), self.requests.clone());
         let send = async move {
             for heartbeat in heartbeats {
-                // A stream that has ended says so by its answers.
+                // Ignore send errors: if the stream has ended, the receiving side reports it.
                 let _ = requests.send(RegionHeartbeatRequest { header, ..heartbeat }).await;
             }
         };
@@ -374,7 +383,7 @@ impl Heartbeats {
         receive.await
     }
 
-    /// Returns when the stream has ended, with the reason.
+    /// Waits until the stream ends, and returns the reason.
     pub async fn ended(&mut self) -> Error {
         loop {
             if let Err(error) = self.answer().await {
@@ -403,7 +412,7 @@ fn check(header: Option<ResponseHeader>) -> Result<()> {
     let Some(error) = header.and_then(|header| header.error) else { return Ok(()) };
     match error.r#type() {
         ErrorType::Ok => Ok(()),
-        // A region that nobody has told of yet may be told of soon.
+        // A region that is unknown now may be reported by a heartbeat soon.
         ErrorType::NotBootstrapped | ErrorType::RegionNotFound => Err(Error::NotYet(error.message)),
         _ => Err(Error::Refused(error.message)),
     }

@@ -1,19 +1,20 @@
-//! The gRPC services of the store and of the scheduler, apart from their messages so that the Raft part of the course never
-//! compiles a gRPC stack.
+//! The gRPC services of the store and the scheduler. They are in a separate crate from their messages, so
+//! that the Raft part of the course never compiles a gRPC stack.
 //!
-//! | module | service | who serves it |
+//! | module | service | served by |
 //! |---|---|---|
 //! | [`tikvpb`] | `Tikv`: raw and transactional requests of clients, and the streams between stores | every store |
-//! | [`controlpb`] | `Control`: what `tinykv-ctl` asks of a region's peer | every store |
-//! | [`controlpb`] | `Placement`: stores that leave, and what is being moved | the scheduler |
+//! | [`controlpb`] | `Control`: admin commands from `tinykv-ctl` to a region's peer | every store |
+//! | [`controlpb`] | `Placement`: decommissioning, operators and scheduling options | the scheduler |
 //! | [`recoverypb`] | `SchedulerRecovery`: reports of stores, lost stores, holds on the GC safe point | the scheduler |
 //! | [`recoverypb`] | `StoreRecovery`: forced recovery of replicas | every store |
 //! | [`pdpb`] | `PD`: members, timestamps, ids, stores and regions | the scheduler |
-//! | [`etcdserverpb`] | `KV` and `Lease`: where several schedulers keep their state, and elect one of them | etcd |
+//! | [`etcdserverpb`] | `KV` and `Lease`: shared state and leader election for schedulers | etcd |
 //!
 //! [`streams`] has the metadata that the streams between stores carry.
 //!
-//! Names are kvproto's, so that official clients find them; the handouts' words *tinykvpb* and *schedulerpb* are aliases.
+//! The names match kvproto, so that the official TiKV clients find the services. `tinykvpb` and
+//! `schedulerpb`, which the handouts use, are aliases.
 
 mod released;
 pub mod streams;
@@ -29,7 +30,7 @@ pub mod tikvpb {
     include!(concat!(env!("OUT_DIR"), "/tikvpb.rs"));
 }
 
-/// What operators ask a store, `Control`, and the scheduler, `Placement`.
+/// The administration services: `Control` on a store, and `Placement` on the scheduler.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]
 pub mod controlpb {
     include!(concat!(env!("OUT_DIR"), "/controlpb.rs"));

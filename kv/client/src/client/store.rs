@@ -1,7 +1,8 @@
-//! A store, and two ways to it: calls, and a stream that many requests share.
+//! A connection to one store. It sends a request either as a unary RPC, or on the `BatchCommands` stream that
+//! many requests share.
 //!
-//! The second one costs both sides a fraction of the first. Whoever waits for the connection anyway is waited for: what has come
-//! meanwhile leaves in one message, and what is answered by then comes back in one.
+//! The stream is much cheaper for both sides. It batches without adding delay: the requests that queue up
+//! while the connection is busy are sent in one message, and the responses that are ready come back in one.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -24,17 +25,18 @@ use tonic_prost::ProstCodec;
 
 use super::verdict::verdict;
 
-/// Longest wait for a connection.
+/// The timeout for connecting to a store.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Longest answer.
+/// Maximum size of a response, in bytes.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
-/// Requests that leave together.
+/// Maximum number of requests in one `BatchCommands` message.
 const TOGETHER_MAX: usize = 128;
-/// Longer requests do not share a stream: others would have to wait for them.
+/// Maximum size in bytes of a request on the shared stream. A larger one is sent as a unary RPC, so that it
+/// does not delay others.
 const SHARED_BYTES_MAX: usize = 16 << 10;
-/// A store that says nothing for so long is asked whether it is there, …
+/// The time without traffic after which the client sends an HTTP/2 keepalive ping.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// … and the connection is given up if it does not answer for so long.
+/// The time that the client waits for a response to a keepalive ping before it closes the connection.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection to a store. Cheap to clone.
@@ -44,7 +46,8 @@ pub(super) struct Store {
     commands: mpsc::UnboundedSender<Waiting>,
 }
 
-/// A request, and who waits for its answer. If that is dropped instead, no store has looked at the request.
+/// A queued request and the channel for its response. If the channel is dropped without a response, the store
+/// has not processed the request.
 struct Waiting {
     command: Cmd,
     answer: Answered,
@@ -56,7 +59,8 @@ impl Store {
     /// Connects to the store at `address`.
     ///
     /// # Errors
-    /// Why there is no connection. Nothing was asked for yet.
+    /// Returns an error if the address is invalid or the connection fails. No request has been sent in that
+    /// case.
     pub(super) async fn connect(address: &str) -> Result<Store, Failure> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| Failure::Rejected(error.to_string()))?
@@ -76,7 +80,7 @@ impl Store {
         Ok(Store { calls: Grpc::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX), commands })
     }
 
-    /// Has the store answer `request`, within `timeout`.
+    /// Sends `request` to the store, and waits at most `timeout` for the response.
     pub(super) async fn send<R: Call>(&self, request: R, timeout: Duration) -> Result<R::Answer, Failure> {
         let answer = async {
             if request.encoded_len() > SHARED_BYTES_MAX {
@@ -118,7 +122,8 @@ impl Store {
     }
 }
 
-/// The messages to a store. Each has all requests that wait when the connection is ready for it.
+/// The outgoing stream of `BatchCommands` messages. Each message batches the requests that are queued when
+/// the connection is ready to send.
 struct Leaving {
     queue: mpsc::UnboundedReceiver<Waiting>,
     taken: Vec<Waiting>,
@@ -133,7 +138,7 @@ impl Stream for Leaving {
         let taken = ready!(this.queue.poll_recv_many(context, &mut this.taken, TOGETHER_MAX));
         let mut sent = this.sent.lock();
         if taken == 0 || sent.is_over {
-            // Nobody asks any more, or nobody answers.
+            // All clones of the connection were dropped, or the response stream has ended.
             return Poll::Ready(None);
         }
         let mut message = BatchCommandsRequest::default();
@@ -148,7 +153,7 @@ impl Stream for Leaving {
     }
 }
 
-/// What was sent and has no answer yet.
+/// The requests in flight: sent on the stream, and waiting for their responses.
 #[derive(Clone, Default)]
 struct Sent(Arc<Mutex<SentState>>);
 
@@ -164,13 +169,14 @@ impl Sent {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Gives out the answers until the stream ends. What has none then may have taken effect, unless the store has ended it in good order:
-    /// then it has answered all that it has looked at.
+    /// Delivers responses to their callers until the stream ends. Requests that are still in flight then have
+    /// an unknown outcome, unless the store closed the stream gracefully: in that case it has responded to
+    /// every request that it processed.
     async fn hear(self, mut answers: Streaming<BatchCommandsResponse>) {
         let broken = loop {
             match answers.message().await {
                 Ok(Some(message)) => self.answer(message),
-                // Without its last words, it was not the store that has ended it.
+                // Without gRPC trailers, the stream was cut off rather than closed by the store.
                 Ok(None) => match answers.trailers().await {
                     Ok(Some(_)) => break None,
                     _ => break Some("the connection has ended".to_owned()),
@@ -184,7 +190,7 @@ impl Sent {
         drop(sent);
         let Some(why) = broken else { return };
         for answer in waiting.into_values() {
-            // An error means that nobody waits any more.
+            // Sending fails only if the caller has stopped waiting.
             let _ = answer.send(Err(Status::unavailable(&why)));
         }
     }

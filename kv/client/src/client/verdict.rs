@@ -1,22 +1,23 @@
-//! What a failed request may have done.
+//! Classifies gRPC errors by whether the failed request may have taken effect.
 
 use std::error::Error as _;
 
 use kv::client::Failure;
 use tonic::{Code, Status};
 
-/// How far a request came that failed.
+/// The furthest point that a failed request is known to have reached.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Reached {
-    /// There was no connection: not a byte of it was sent.
+    /// No connection was established, so nothing was sent.
     Nothing,
-    /// The connection broke, or time was up: it may have arrived, or not.
+    /// The connection broke or timed out, so the request may or may not have arrived.
     Wire,
-    /// The store, whose words these are.
+    /// The store received the request and returned this status.
     Store,
 }
 
-/// Errors of a connection come from whatever broke it; a status that a store sent has no other cause.
+/// Determines how far a request got from its status. A transport error has a source error, whereas a status
+/// that the store sent has none.
 fn reached(status: &Status) -> Reached {
     let mut cause = status.source();
     if cause.is_none() {
@@ -31,21 +32,22 @@ fn reached(status: &Status) -> Reached {
     Reached::Wire
 }
 
-/// What a failed request may have done: unknown, unless the error proves that it did nothing.
+/// Classifies a failed request. Its outcome is unknown unless the error proves that it had no effect.
 ///
-/// | reached | code | verdict |
+/// | reached | code | result |
 /// |---|---|---|
-/// | nothing | any | no effect, try again |
-/// | the wire | any: tonic makes them of HTTP/2's, and `ResourceExhausted` of any GOAWAY that says so | unknown |
-/// | the store | `InvalidArgument`, `Unimplemented`, `OutOfRange` | refused: said before the request is looked into |
-/// | the store | `ResourceExhausted` | no effect, if it was a read: try again |
+/// | nothing | any | no effect; retry |
+/// | the wire | any: tonic derives it from HTTP/2 errors, even `ResourceExhausted` from a GOAWAY | unknown |
+/// | the store | `InvalidArgument`, `Unimplemented`, `OutOfRange` | rejected before it was executed |
+/// | the store | `ResourceExhausted` | for a read: no effect; retry |
 /// | the store | any other | unknown |
 pub(super) fn verdict(status: &Status, is_read: bool) -> Failure {
     let why = status.message().to_owned();
     match (reached(status), status.code()) {
         (Reached::Nothing, _) => Failure::NoEffect(why),
         (Reached::Wire, _) => Failure::Unknown(why),
-        // `OutOfRange` is tonic's for a request that is too long; answers to writes are short.
+        // tonic returns `OutOfRange` for an oversized message. For a write, that can only be the request,
+        // because its response is short.
         (Reached::Store, Code::InvalidArgument | Code::Unimplemented | Code::OutOfRange) => {
             Failure::Rejected(why)
         }

@@ -1,23 +1,24 @@
 //! The errors of requests to the scheduler.
 
-/// Result of questions to the scheduler.
+/// The result of a request to the scheduler.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Why the scheduler did not answer as hoped.
+/// The reason why a request to the scheduler failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It cannot be reached, or is too slow: ask again later.
+    /// The scheduler is unreachable or timed out. Retry later.
     #[error("the scheduler at {address} does not answer ({why}): is it running?")]
     Unavailable {
-        /// Where it should be.
+        /// The address at which the scheduler was contacted.
         address: String,
-        /// What happened instead.
+        /// The underlying error message.
         why: String,
     },
-    /// Not yet: the cluster waits for more stores, or it is not decided whether this one may move. Ask again later.
+    /// The scheduler cannot serve the request yet, for example because the cluster is waiting for more
+    /// stores, or a store's change of address is still undecided. Retry later.
     #[error("{0}")]
     NotYet(String),
-    /// It refuses: asking again does not help.
+    /// The scheduler rejected the request. Retrying will not help.
     #[error("the scheduler refuses: {0}")]
     Refused(String),
 }

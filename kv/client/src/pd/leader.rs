@@ -1,4 +1,4 @@
-//! The way to the scheduler that leads, if there are several.
+//! Finds the leader among the schedulers, and keeps a connection to it.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,38 +11,39 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::error::{Error, Result};
 
-/// The longest wait for a response of the scheduler.
+/// The timeout for a response from the scheduler.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
-/// Longest wait for a connection.
+/// The timeout for connecting to a scheduler.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// A silent connection is asked for a sign of life so often, and given up if there is none within [`TIMEOUT`].
+/// The interval between keepalive pings on an idle connection. The connection is closed if a ping gets no
+/// response within [`TIMEOUT`].
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// Longest wait for a word about who leads.
+/// The timeout for the `GetMembers` request that asks a scheduler for the current leader.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(1);
-/// How a scheduler begins to refuse that does not lead.
+/// The prefix of the error message with which a scheduler that is not the leader rejects requests.
 const NOT_LEADER: &str = "not leader";
 
-/// Where the leader is, as far as is known. All clones know the same.
+/// The last known scheduler leader and the connection to it. Clones share this state.
 #[derive(Clone)]
 pub(super) struct Leader {
     known: Arc<Mutex<Known>>,
-    /// Held by whoever looks for the leader.
+    /// A lock that lets only one task search for the leader at a time.
     search: Arc<tokio::sync::Mutex<()>>,
 }
 
 struct Known {
-    /// All schedulers that anybody has told of.
+    /// The addresses of all schedulers, both configured and discovered.
     addresses: Vec<String>,
-    /// Where the leader was last, …
+    /// The address of the last known leader.
     address: Arc<str>,
-    /// … and the connection to it.
+    /// The connection to the last known leader.
     channel: Channel,
-    /// It may be another one by now.
+    /// Whether the leader may have changed, so that the next request must search for it first.
     is_doubtful: bool,
 }
 
 impl Leader {
-    /// One of the schedulers at `addresses`, which commas separate.
+    /// Creates the state for a comma-separated list of scheduler addresses, any of which may be the leader.
     pub(super) fn among(addresses: &str) -> Result<Leader> {
         let addresses: Vec<String> = addresses.split(',').map(|address| address.trim().to_owned()).collect();
         for address in &addresses {
@@ -54,11 +55,12 @@ impl Leader {
         Ok(Leader { known: Arc::new(Mutex::new(known)), search: Arc::default() })
     }
 
-    /// The connection to the leader. If there is doubt, one looks for it first, and all wait for what is found.
+    /// Returns the connection to the leader. If the leader may have changed, one task searches for it first,
+    /// and the others wait for the result.
     pub(super) async fn channel(&self) -> Channel {
         if self.lock().is_doubtful {
             let _search = self.search.lock().await;
-            // Another may have found it meanwhile.
+            // Another task may have found the leader while this one waited for the lock.
             let doubted =
                 Some(self.lock()).filter(|known| known.is_doubtful).map(|known| known.addresses.clone());
             if let Some(addresses) = doubted {
@@ -85,18 +87,20 @@ impl Leader {
         }
     }
 
-    /// Where the leader is.
+    /// Returns the address of the last known leader.
     pub(super) fn address(&self) -> Arc<str> {
         self.lock().address.clone()
     }
 
-    /// What was asked has failed like this: there may be another leader.
+    /// Records that a request failed with `status`. The next request searches for the leader if there are
+    /// several schedulers, or if the error was "not leader".
     pub(super) fn doubt(&self, status: &Status) {
         let mut known = self.lock();
         known.is_doubtful |= known.addresses.len() > 1 || status.message().starts_with(NOT_LEADER);
     }
 
-    /// Returns whether somebody leads.
+    /// Updates the known addresses and the leader from a `GetMembers` response. Returns whether the response
+    /// names a leader.
     pub(super) fn learn(&self, members: &GetMembersResponse) -> bool {
         let address = |member: &proto::pdpb::Member| {
             let url = member.client_urls.first()?;
@@ -104,7 +108,8 @@ impl Leader {
         };
         let Some(leader) = members.leader.as_ref().and_then(address) else { return false };
         let mut known = self.lock();
-        // One that is alone is found where we were told, which may not be what it says of itself.
+        // With a single scheduler, keep the configured address, which may differ from the one that it
+        // advertises.
         if known.addresses.len() == 1 && members.members.len() < 2 && *known.address != *leader {
             return true;
         }
@@ -127,7 +132,7 @@ impl Leader {
     }
 }
 
-/// A connection that is made when it is used, and again after a break.
+/// Returns a lazy channel to `address`, which connects on first use and reconnects after a failure.
 fn connect(address: &str) -> Result<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| Error::Refused(format!("{address} is no address: {error}")))?;

@@ -1,4 +1,5 @@
-//! Timestamps over one stream for all who ask. Those who ask while a question is under way share the next one.
+//! The client of the timestamp oracle (TSO). All callers share one stream, and those that arrive while a
+//! request is in flight are batched into the next request.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -11,23 +12,24 @@ use tonic::transport::Channel;
 
 use super::leader::TIMEOUT;
 
-/// Bits of a timestamp behind its milliseconds.
+/// Number of low bits of a timestamp that hold the logical counter.
 const LOGICAL_BITS: u32 = 18;
-/// Most timestamps that are asked for at once.
+/// Maximum number of timestamps in one request.
 const AT_ONCE_MAX: usize = 4096;
 
-/// Gets its timestamp, or nothing if the stream breaks.
+/// The channel on which a caller receives its timestamp. It is dropped if the stream breaks.
 type Waiting = oneshot::Sender<u64>;
 
-/// Whoever asks for timestamps: a task that keeps the stream, once somebody has asked. A clone shares it.
+/// A handle to the background task that owns the TSO stream. The task starts on first use, and clones share
+/// it.
 #[derive(Clone, Default)]
 pub(super) struct Timestamps(Arc<Mutex<Option<mpsc::UnboundedSender<Waiting>>>>);
 
 impl Timestamps {
-    /// A timestamp.
+    /// Gets a new timestamp, and opens the stream first if necessary.
     ///
     /// # Errors
-    /// What the stream says, or that it has ended.
+    /// `Unavailable` if the stream ends or times out before the timestamp arrives.
     pub async fn next(&self, client: PdClient<Channel>, header: RequestHeader) -> Result<u64, Status> {
         let (sender, receiver) = oneshot::channel();
         let refused = match self.asks() {
@@ -35,7 +37,7 @@ impl Timestamps {
             None => Some(sender),
         };
         if let Some(sender) = refused {
-            // Nobody has asked before, or the stream has broken since.
+            // This is the first request, or the stream has broken: start a new task.
             let (asks, asked) = mpsc::unbounded_channel();
             let _ = asks.send(sender);
             *self.lock() = Some(asks);
@@ -53,7 +55,8 @@ impl Timestamps {
     }
 }
 
-/// Answers until [`stream`] ends. Whoever waits then hears of it, as his sender is dropped.
+/// Serves timestamp requests until [`stream`] returns. Then drops the senders of the waiting callers, which
+/// makes their requests fail.
 async fn answer(
     client: PdClient<Channel>,
     header: RequestHeader,
@@ -61,12 +64,13 @@ async fn answer(
 ) {
     let mut waiting = Vec::new();
     stream(client, header, &mut asked, &mut waiting).await;
-    // Before anybody hears of it: who asks again at once must not ask here.
+    // Close the queue before waking the callers, so that an immediate retry starts a new stream.
     drop(asked);
     drop(waiting);
 }
 
-/// Answers until the stream breaks or falls silent, or nobody is left who could ask.
+/// Requests timestamps in batches and delivers them, until the stream breaks or times out, or all handles are
+/// dropped.
 async fn stream(
     mut client: PdClient<Channel>,
     header: RequestHeader,
@@ -87,7 +91,7 @@ async fn stream(
     loop {
         let Ok(Ok(Some(answer))) = tokio::time::timeout(TIMEOUT, answers.message()).await else { return };
         let Some(last) = answer.timestamp else { return };
-        // The answer names the last one; the others are those before it.
+        // The response carries the highest timestamp of the batch. The others directly precede it.
         let first = ((last.physical as u64) << LOGICAL_BITS) + last.logical as u64 + 1 - waiting.len() as u64;
         for (ts, sender) in (first..).zip(waiting.drain(..)) {
             let _ = sender.send(ts);
@@ -108,7 +112,8 @@ mod tests {
 
     use super::*;
 
-    /// Tells whether a new stream is begun by whoever asks as soon as he hears of the end of the old one.
+    /// A waker that reports whether a caller would start a new stream if it retried the moment that it was
+    /// woken.
     struct AsksAgain {
         timestamps: Timestamps,
         begins_anew: mpsc::UnboundedSender<bool>,
@@ -125,7 +130,7 @@ mod tests {
         let timestamps = Timestamps::default();
         let (begins_anew, mut told) = mpsc::unbounded_channel();
         let asker = Waker::from(Arc::new(AsksAgain { timestamps: timestamps.clone(), begins_anew }));
-        // Nobody listens at port 1.
+        // Nothing listens on port 1.
         let nobody = PdClient::new(Channel::from_static("http://127.0.0.1:1").connect_lazy());
         let mut question = Box::pin(timestamps.next(nobody, RequestHeader::default()));
         assert!(question.as_mut().poll(&mut Context::from_waker(&asker)).is_pending());
