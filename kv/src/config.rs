@@ -221,20 +221,20 @@ impl RaftStoreConfig {
         problems.extend(self.misfits());
         if self.raft_log_gc_count_limit < self.raft_log_gc_threshold {
             problems.push(format!(
-                "raft_log_gc_count_limit is {}, below raft_log_gc_threshold ({}), so every log would be cut off under \
+                "raft_log_gc_count_limit is {}, below raft_log_gc_threshold ({}), so logs would be truncated even for \
                  followers that keep up: raise it",
                 self.raft_log_gc_count_limit, self.raft_log_gc_threshold
             ));
         }
         if self.region_bytes_max > 0 && self.region_split_bytes > self.region_bytes_max {
             problems.push(format!(
-                "region_split_bytes is {}, more than region_bytes_max ({}), so a region that is too large could not be cut: lower it",
+                "region_split_bytes is {}, more than region_bytes_max ({}), so a region that is too large could not be split: lower it",
                 self.region_split_bytes, self.region_bytes_max
             ));
         }
         if self.raft_log_bytes_max < self.raft_log_gc_bytes_limit {
             problems.push(format!(
-                "raft_log_bytes_max is {}, below raft_log_gc_bytes_limit ({}), so no log would be kept behind a snapshot: raise it",
+                "raft_log_bytes_max is {}, below raft_log_gc_bytes_limit ({}), so the entries after a snapshot in flight would not be kept: raise it",
                 self.raft_log_bytes_max, self.raft_log_gc_bytes_limit
             ));
         }
@@ -242,7 +242,7 @@ impl RaftStoreConfig {
             [("store_pool_size", self.store_pool_size), ("apply_pool_size", self.apply_pool_size)]
         {
             if size > POOL_SIZE_LIMIT {
-                problems.push(format!("{name} is {size}: {POOL_SIZE_LIMIT} threads are the most"));
+                problems.push(format!("{name} is {size}, but the limit is {POOL_SIZE_LIMIT} threads"));
             }
         }
         if problems.is_empty() { Ok(()) } else { Err(InvalidConfig(problems)) }
@@ -321,7 +321,7 @@ impl RaftStoreConfig {
             ("raft_heartbeat_ticks", self.raft_heartbeat_ticks.into(), "a leader would flood its followers"),
             ("snap_sending_max", self.snap_sending_max as u64, "a follower that lags would never catch up"),
             ("snap_receiving_max", self.snap_receiving_max as u64, "a peer that lags would never catch up"),
-            ("snap_bytes_max", self.snap_bytes_max, "no snapshot would have room"),
+            ("snap_bytes_max", self.snap_bytes_max, "no snapshot would fit"),
             ("raft_message_bytes_max", self.raft_message_bytes_max, "every entry would travel alone"),
             (
                 "raft_inflight_messages_max",
@@ -332,15 +332,15 @@ impl RaftStoreConfig {
             ("raft_uncommitted_bytes_max", self.raft_uncommitted_bytes_max, "writes would go one by one"),
             ("raft_unapplied_bytes_max", self.raft_unapplied_bytes_max, "nothing would ever be applied"),
             ("raft_entry_bytes_max", self.raft_entry_bytes_max, "every write would be refused"),
-            ("raft_log_gc_ticks", self.raft_log_gc_ticks.into(), "the log would be looked at all the time"),
+            ("raft_log_gc_ticks", self.raft_log_gc_ticks.into(), "log GC would run constantly"),
             ("raft_log_gc_threshold", self.raft_log_gc_threshold, "every follower would need snapshots"),
-            ("raft_log_gc_bytes_limit", self.raft_log_gc_bytes_limit, "every log would be cut off at once"),
+            ("raft_log_gc_bytes_limit", self.raft_log_gc_bytes_limit, "logs would be truncated constantly"),
             ("apply_batch_bytes_max", self.apply_batch_bytes_max as u64, "each entry would be written alone"),
-            ("region_split_bytes", self.region_split_bytes, "a region would be cut at each of its keys"),
-            ("split_check_ticks", self.split_check_ticks.into(), "regions would be looked at all the time"),
+            ("region_split_bytes", self.region_split_bytes, "a region would be split at every key"),
+            ("split_check_ticks", self.split_check_ticks.into(), "split checks would run constantly"),
             ("leader_missing_ticks", self.leader_missing_ticks.into(), "the scheduler would be flooded"),
             ("peer_down_ticks", self.peer_down_ticks.into(), "every follower would be down"),
-            ("snap_gc_ticks", self.snap_gc_ticks.into(), "snapshot files would be looked at all the time"),
+            ("snap_gc_ticks", self.snap_gc_ticks.into(), "snapshot GC would run constantly"),
             ("snap_keep_ms", self.snap_keep_ms, "snapshots would be deleted before they are sent"),
             ("store_heartbeat_ticks", self.store_heartbeat_ticks.into(), "the scheduler would be flooded"),
             ("region_heartbeat_ticks", self.region_heartbeat_ticks.into(), "the scheduler would be flooded"),

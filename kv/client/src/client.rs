@@ -1,7 +1,7 @@
 //! A client of a cluster: it finds regions and leaders through the scheduler, and retries where that is safe.
 //!
-//! This module does the I/O. The decisions are made by [`RegionCache`] and [`Retry`], which the simulator runs
-//! under faults too.
+//! This module does the I/O. The decisions are made by [`RegionCache`] and [`Retry`], which the simulator
+//! runs under faults too.
 //!
 //! | failure | what the client does |
 //! |---|---|
@@ -52,7 +52,7 @@ impl Default for Options {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// No attempt succeeded before the timeout. The operation had no effect.
-    #[error("no answer within {seconds:.0} s; the last attempt failed so: {last}")]
+    #[error("no answer within {seconds:.0} s; the last attempt failed with: {last}")]
     Timeout {
         /// The time spent on all attempts, in seconds.
         seconds: f64,

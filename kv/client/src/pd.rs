@@ -160,7 +160,8 @@ impl Pd {
         Ok(answer.ids)
     }
 
-    /// Returns whether the scheduler is of the first release, which is the only one without `BatchScanRegions`.
+    /// Returns whether the scheduler is of the first release, which is the only one without
+    /// `BatchScanRegions`.
     ///
     /// # Errors
     /// See [`Error`].
@@ -368,7 +369,7 @@ impl Heartbeats {
             let mut wishes = Vec::new();
             for _ in 0..count {
                 let answer = tokio::time::timeout(TIMEOUT, self.answer()).await;
-                let answer = answer.map_err(|_| self.pd.broken("it takes no heartbeats"))??;
+                let answer = answer.map_err(|_| self.pd.broken("a region heartbeat timed out"))??;
                 if answer.change_peer.is_some() || answer.transfer_leader.is_some() {
                     wishes.push(answer);
                 }
@@ -394,7 +395,7 @@ impl Heartbeats {
 
     async fn answer(&mut self) -> Result<RegionHeartbeatResponse> {
         let answer = self.answers.message().await.map_err(|status| self.pd.unavailable(&status))?;
-        let answer = answer.ok_or_else(|| self.pd.broken("it has ended the stream of heartbeats"))?;
+        let answer = answer.ok_or_else(|| self.pd.broken("it closed the heartbeat stream"))?;
         if let Err(refused) = check(answer.header.clone()) {
             log::info!("heartbeat of region {}: {refused}", answer.region_id);
         }

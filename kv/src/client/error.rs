@@ -7,10 +7,10 @@ use proto::kvrpcpb::KeyError;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The transaction conflicted with another one and had no effect. Restart it.
-    #[error("another transaction was in the way: {0}")]
+    #[error("conflict with another transaction: {0}")]
     Conflict(String),
     /// The cluster did not respond in time. The transaction had no effect.
-    #[error("no answer in time: {0}")]
+    #[error("timed out: {0}")]
     Timeout(String),
     /// The cluster rejected a request as invalid. The transaction had no effect, and retrying will not help.
     #[error("refused: {0}")]
@@ -28,15 +28,15 @@ pub(super) fn describe(error: &KeyError) -> String {
     let name = |key: &Bytes| key.escape_ascii().to_string();
     match error {
         KeyError { locked: Some(lock), .. } => {
-            format!("{} is locked by the transaction of {}", name(&lock.key), lock.lock_version)
+            format!("{} is locked by the transaction that started at {}", name(&lock.key), lock.lock_version)
         }
         KeyError { conflict: Some(conflict), .. } => format!(
-            "{} was written by the transaction of {}, at {}",
+            "{} was written by the transaction that started at {} and committed at {}",
             name(&conflict.key),
             conflict.conflict_ts,
             conflict.conflict_commit_ts
         ),
-        KeyError { already_exist: Some(found), .. } => format!("{} is there already", name(&found.key)),
+        KeyError { already_exist: Some(found), .. } => format!("{} already exists", name(&found.key)),
         KeyError { retryable, abort, .. } => format!("{retryable}{abort}"),
     }
 }

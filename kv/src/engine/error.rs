@@ -6,8 +6,8 @@ use std::path::PathBuf;
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// Advice for the administrator of a store whose data is corrupt. It is appended to error messages.
-pub const AFTER_DAMAGE: &str = "keep its directory, and start a new store with an empty one: the others serve while they \
-    are a majority, and fill the new one. `tinykv-ctl inspect` shows what is left of this one";
+pub const AFTER_DAMAGE: &str = "keep its directory, and start a new store with an empty one: the other stores keep serving while they \
+    are a majority, and replicate the data to the new one. `tinykv-ctl inspect` shows what is left of this one";
 
 /// An engine error. All variants except [`Error::InvalidKey`] are fatal for the store.
 #[derive(Debug, thiserror::Error)]
@@ -28,7 +28,7 @@ pub enum Error {
     #[error("{} is in use by another process: stop that one first, or give this store a directory of its own", .0.display())]
     Locked(PathBuf),
     /// The directory contains unrelated files, or an engine with other column families.
-    #[error("{} is not this engine's: {what}; give this store a directory of its own", .path.display())]
+    #[error("{} is not a directory of this engine: {what}; give this store a directory of its own", .path.display())]
     Foreign {
         /// The directory.
         path: PathBuf,

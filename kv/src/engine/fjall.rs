@@ -145,7 +145,7 @@ fn open_database(
     // A database always has a journal. If it is missing, fjall would silently continue with only the flushed
     // data.
     if !has_journal(db).map_err(|error| from_io(path, error))? {
-        return Err(corrupt("its journal is gone".to_owned()));
+        return Err(corrupt("its journal is missing".to_owned()));
     }
     // fjall reports most corruption as an error, but panics on some.
     let opened = panic::catch_unwind(|| builder(db, options).open());
@@ -153,7 +153,7 @@ fn open_database(
     let database = opened.map_err(|error| convert(path, error))?;
     // If the database's files are missing, fjall treats it as new, and would start empty.
     if let Some(gone) = cfs.iter().find(|cf| !database.keyspace_exists(cf.name())) {
-        return Err(corrupt(format!("its column family {} is gone", gone.name())));
+        return Err(corrupt(format!("its column family {} is missing", gone.name())));
     }
     let keyspaces = open_keyspaces(path, &database, cfs, options)?;
     Ok((database, keyspaces))
@@ -343,7 +343,7 @@ impl Open {
             } else {
                 #[expect(
                     clippy::disallowed_methods,
-                    reason = "fjall tells nobody that it has written a file"
+                    reason = "fjall does not signal that a flush has finished"
                 )]
                 thread::sleep(WAIT);
             }

@@ -35,7 +35,7 @@ impl AnswerLimits {
             return Ok(());
         }
         Err(Error::TooLarge(format!(
-            "{count} keys are too many: ask for {} at once, or fewer",
+            "{count} keys exceed the limit: ask for {} or fewer per request",
             self.pairs_max
         )))
     }
@@ -122,7 +122,7 @@ impl Meter {
         } else if self.charge.grow(bytes + size_of::<KvPair>() as u64) {
             Ok(())
         } else {
-            Err(busy("the answers that are under way take all memory that there is for answers"))
+            Err(busy("responses in flight have used up the memory budget (answers_bytes_max)"))
         };
         match &outcome {
             Ok(()) => (tally.bytes, tally.pairs) = (all_bytes, all_pairs),
@@ -138,7 +138,7 @@ impl Meter {
     fn too_large(&self, fit: u64) -> Error {
         let AnswerLimits { bytes_max, pairs_max } = self.limits;
         Error::TooLarge(format!(
-            "the answer would be larger than {bytes_max} bytes, or {pairs_max} pairs: ask for {fit} at once, or fewer"
+            "the response would exceed {bytes_max} bytes or {pairs_max} pairs: ask for {fit} or fewer per request"
         ))
     }
 

@@ -87,7 +87,7 @@ impl CallerState {
 
 /// Returns the error with which a cancelled request ends. No client receives it.
 pub(super) fn nobody_waits() -> Error {
-    Error::Undetermined("nobody waits for the answer".to_owned())
+    Error::Undetermined("the client cancelled the request".to_owned())
 }
 
 /// Wraps `reader` so that its reads stop once `caller` cancels the request. The response limits do not bound

@@ -53,7 +53,7 @@ pub fn check_txn_scan_key(key: &[u8]) -> Result<()> {
     }
     let bytes = key.len();
     Err(Error::Invalid(format!(
-        "the key is {bytes} bytes long, and keys of transactions have {TXN_KEY_BYTES_MAX} at most"
+        "the key is {bytes} bytes long, but the limit in a transaction is {TXN_KEY_BYTES_MAX}"
     )))
 }
 
@@ -65,7 +65,7 @@ pub fn check_scan_key(key: &[u8]) -> Result<()> {
     if key.len() <= KEY_BYTES_MAX {
         return Ok(());
     }
-    Err(Error::Invalid(format!("the key is {} bytes long, and keys have {KEY_BYTES_MAX} at most", key.len())))
+    Err(Error::Invalid(format!("the key is {} bytes long, but the limit is {KEY_BYTES_MAX}", key.len())))
 }
 
 /// Validates the limit of a scan, and returns it as a number of pairs.
@@ -90,6 +90,6 @@ pub fn check_ttl(ttl: u64) -> Result<()> {
     if ttl == 0 {
         Ok(())
     } else {
-        Err(Error::Invalid("values with a time to live are not supported".to_owned()))
+        Err(Error::Invalid("a TTL (time to live) is not supported: set ttl to 0".to_owned()))
     }
 }

@@ -72,7 +72,10 @@ mod tests {
 
         fn async_write(&self, _: &Context, _: u64, modifies: Vec<Modify>, callback: Callback<()>) {
             let names_its_key = |modify: &Modify| matches!(modify, Modify::Delete { .. });
-            assert!(modifies.iter().all(names_its_key), "a batch must name its keys, or every replica has to scan for them");
+            assert!(
+                modifies.iter().all(names_its_key),
+                "a batch must name its keys, or every replica has to scan for them"
+            );
             if self.pieces.lock().unwrap().len() == self.good {
                 let stale = Some(errorpb::StaleCommand {});
                 let error = errorpb::Error { stale_command: stale, ..errorpb::Error::default() };

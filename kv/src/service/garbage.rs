@@ -49,7 +49,7 @@ impl SafePoint {
             return Ok(());
         }
         Err(Error::Invalid(format!(
-            "the transaction of {ts} is too old: what keys were up to {safe_point} is not kept. Begin a new one"
+            "start timestamp {ts} is too old: the GC safe point is {safe_point}. Start a new transaction"
         )))
     }
 }

@@ -281,7 +281,7 @@ impl KvService {
         let queued = self.latches.acquire(wanted, bytes, move |held| match held {
             Ok(held) => run(modifies, held, answer),
             Err(Full) => {
-                answer(settle(Err(busy("the writes that wait for their turn are too many, or too long"))))
+                answer(settle(Err(busy("too many writes, or too many bytes, are waiting for latches"))))
             }
         });
         if let (Some(id), Some(caller)) = (queued, &self.caller) {

@@ -116,7 +116,7 @@ impl Pieces {
         let callback: Callback<()> = Box::new(move |result| match result {
             Ok(()) if is_last => self.finish(Ok(())),
             Ok(()) if !(self.go_on)() => {
-                self.finish(Err(Error::Undetermined("nobody waits for the answer".to_owned())));
+                self.finish(Err(Error::Undetermined("the client cancelled the request".to_owned())));
             }
             Ok(()) => done(self),
             Err(error) => self.finish(Err(error)),

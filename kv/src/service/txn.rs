@@ -199,7 +199,7 @@ impl KvService {
                 let is_forgotten = Q::ENDS && safe_point.check(request.start_ts()).is_err();
                 answered.or_else(|error| match error {
                     txn::Error::Key(_) if is_forgotten => Err(Error::Undetermined(
-                        "the transaction is too old: what has become of it is not kept".to_owned(),
+                        "the transaction is too old: its records may have been garbage collected".to_owned(),
                     )),
                     error => Ok((settle_txn(Err(error))?, Vec::new())),
                 })
@@ -287,7 +287,9 @@ fn invalid<T>(why: impl Into<String>) -> Result<T> {
 
 fn check_start(start_ts: u64) -> Result<()> {
     match start_ts {
-        0 | u64::MAX => invalid(format!("{start_ts} is no start timestamp: ask the scheduler for one")),
+        0 | u64::MAX => {
+            invalid(format!("{start_ts} is not a valid start timestamp: ask the scheduler for one"))
+        }
         _ => Ok(()),
     }
 }
@@ -297,7 +299,7 @@ fn check_commit(start_ts: u64, commit_ts: u64) -> Result<()> {
         return Ok(());
     }
     invalid(format!(
-        "a transaction of {start_ts} cannot be committed at {commit_ts}: ask for a later timestamp"
+        "a transaction that started at {start_ts} cannot commit at {commit_ts}: ask for a later timestamp"
     ))
 }
 
@@ -320,7 +322,7 @@ impl TxnWrite for PrewriteRequest {
 
     fn check(&self) -> Result<()> {
         if self.use_async_commit || self.try_one_pc {
-            return invalid("commits in one phase (async commit, 1PC) are not supported: commit in two");
+            return invalid("async commit and 1PC are not supported: use two-phase commit");
         }
         if self.for_update_ts != 0 {
             return invalid("pessimistic transactions are not supported: begin an optimistic one");
@@ -330,7 +332,7 @@ impl TxnWrite for PrewriteRequest {
         // Check the raw value, because the generated getter treats an unknown operation as a put.
         if let Some(unknown) = self.mutations.iter().find(|mutation| Op::try_from(mutation.op).is_err()) {
             return invalid(format!(
-                "operation {} is not supported: put, delete, lock or insert",
+                "operation {} is not supported: use put, delete, lock or insert",
                 unknown.op
             ));
         }
@@ -339,7 +341,7 @@ impl TxnWrite for PrewriteRequest {
             check_txn_key(key)?;
             if !seen.insert(key) {
                 return invalid(format!(
-                    "{} is to change twice: say once what becomes of it",
+                    "key {} occurs twice in the prewrite: send one mutation per key",
                     key.escape_ascii()
                 ));
             }
@@ -417,7 +419,7 @@ impl TxnWrite for ResolveLockRequest {
 
     fn check(&self) -> Result<()> {
         if !self.txn_infos.is_empty() {
-            return invalid("keys are of one transaction: name it by start_version, and leave txn_infos out");
+            return invalid("keys cannot be combined with txn_infos: name one transaction in start_version");
         }
         check_resolve(self)?;
         self.keys.iter().try_for_each(|key| check_txn_key(key))

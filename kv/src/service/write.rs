@@ -118,7 +118,7 @@ fn check_bytes(limits: &ServiceLimits, context: &Context, bytes: u64) -> Result<
     }
     let (region_id, max) = (context.region_id, limits.write_bytes_max);
     Err(Error::Region(Box::new(errorpb::Error {
-        message: format!("a write of {bytes} bytes is too large: {max} are the most, so cut it up"),
+        message: format!("a write of {bytes} bytes is too large: the limit is {max}, so split it up"),
         raft_entry_too_large: Some(errorpb::RaftEntryTooLarge { region_id, entry_size: bytes }),
         ..errorpb::Error::default()
     })))

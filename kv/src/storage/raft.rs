@@ -69,7 +69,7 @@ impl Storage for RaftStorage {
 /// outcome is undetermined.
 fn outcome(result: std::result::Result<CmdResult, Dropped>) -> Result<CmdResult> {
     let Ok(result) = result else {
-        let why = "the store stopped, or a snapshot overtook the command";
+        let why = "the store stopped, or a snapshot replaced the command's log entry";
         return Err(Error::Undetermined(why.to_owned()));
     };
     match result.response.header.as_ref().and_then(|header| header.error.clone()) {
@@ -79,7 +79,8 @@ fn outcome(result: std::result::Result<CmdResult, Dropped>) -> Result<CmdResult>
 }
 
 fn reader(result: CmdResult) -> Result<Box<dyn Reader>> {
-    let snapshot = result.snapshot.ok_or_else(|| Error::Invalid("the answer has no data".to_owned()))?;
+    let snapshot =
+        result.snapshot.ok_or_else(|| Error::Invalid("the response has no snapshot".to_owned()))?;
     Ok(Box::new(RegionReader::new(snapshot)))
 }
 

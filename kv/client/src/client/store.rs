@@ -74,7 +74,8 @@ impl Store {
         let leaving = Leaving { queue, taken: Vec::new(), sent: sent.clone() };
         let mut client = TikvClient::new(channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
         let answers = tokio::time::timeout(CONNECT_TIMEOUT, client.batch_commands(leaving)).await;
-        let answers = answers.unwrap_or_else(|_| Err(Status::unavailable("it is silent")));
+        let answers =
+            answers.unwrap_or_else(|_| Err(Status::unavailable("opening the request stream timed out")));
         let answers = answers.map_err(|status| Failure::NoEffect(status.message().to_owned()))?;
         tokio::spawn(sent.hear(answers.into_inner()));
         Ok(Store { calls: Grpc::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX), commands })
@@ -92,7 +93,7 @@ impl Store {
             }
         };
         let in_time = tokio::time::timeout(timeout, answer).await;
-        in_time.unwrap_or_else(|_| Err(Failure::Unknown("it does not answer in time".to_owned())))
+        in_time.unwrap_or_else(|_| Err(Failure::Unknown("the request timed out".to_owned())))
     }
 
     async fn call<R: Call>(&self, request: R, timeout: Duration) -> Result<R::Answer, Failure> {
@@ -118,7 +119,7 @@ impl Store {
             return Err(verdict(&status, R::IS_READ));
         }
         let answer = answer.cmd.and_then(R::from_command);
-        answer.ok_or_else(|| Failure::Unknown("it answers what was not asked".to_owned()))
+        answer.ok_or_else(|| Failure::Unknown("the response does not match the request's type".to_owned()))
     }
 }
 

@@ -19,6 +19,6 @@ pub enum Error {
     #[error("{0}")]
     NotYet(String),
     /// The scheduler rejected the request. Retrying will not help.
-    #[error("the scheduler refuses: {0}")]
+    #[error("the scheduler rejected the request: {0}")]
     Refused(String),
 }

@@ -121,7 +121,7 @@ impl Leader {
         if *known.address != *leader
             && let Ok(channel) = connect(&leader)
         {
-            log::info!("the scheduler at {leader} leads");
+            log::info!("the scheduler at {leader} is the leader");
             (known.address, known.channel) = (leader.into(), channel);
         }
         true
@@ -135,7 +135,7 @@ impl Leader {
 /// Returns a lazy channel to `address`, which connects on first use and reconnects after a failure.
 fn connect(address: &str) -> Result<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| Error::Refused(format!("{address} is no address: {error}")))?;
+        .map_err(|error| Error::Refused(format!("{address} is not a valid address: {error}")))?;
     let endpoint = endpoint.timeout(TIMEOUT).connect_timeout(CONNECT_TIMEOUT);
     let endpoint = endpoint.http2_keep_alive_interval(KEEPALIVE_INTERVAL).keep_alive_timeout(TIMEOUT);
     Ok(endpoint.keep_alive_while_idle(true).connect_lazy())

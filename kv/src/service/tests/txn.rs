@@ -56,15 +56,15 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
     let long = vec![b'x'; TXN_KEY_BYTES_MAX + 1];
     let usual = || prewrite(vec![put("k")]);
     for (request, told) in [
-        (PrewriteRequest { start_version: 0, ..usual() }, "no start timestamp"),
-        (PrewriteRequest { start_version: u64::MAX, ..usual() }, "no start timestamp"),
-        (PrewriteRequest { use_async_commit: true, ..usual() }, "commit in two"),
-        (PrewriteRequest { try_one_pc: true, ..usual() }, "commit in two"),
+        (PrewriteRequest { start_version: 0, ..usual() }, "not a valid start timestamp"),
+        (PrewriteRequest { start_version: u64::MAX, ..usual() }, "not a valid start timestamp"),
+        (PrewriteRequest { use_async_commit: true, ..usual() }, "use two-phase commit"),
+        (PrewriteRequest { try_one_pc: true, ..usual() }, "use two-phase commit"),
         (PrewriteRequest { for_update_ts: 11, ..usual() }, "begin an optimistic one"),
         (PrewriteRequest { primary_lock: Bytes::new(), ..usual() }, "key"),
         (prewrite(vec![put("")]), "key"),
         (prewrite(vec![put(long.clone())]), "key"),
-        (prewrite(vec![put("a"), put("b"), put("a")]), "change twice"),
+        (prewrite(vec![put("a"), put("b"), put("a")]), "occurs twice"),
         (prewrite(vec![Mutation { op: 77, ..put("a") }]), "operation 77"),
     ] {
         let answer = ask(&service, KvService::kv_prewrite, request).unwrap();
@@ -75,7 +75,7 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
         (commit(vec![key.clone()], 10, 10), "later timestamp"),
         (commit(vec![key.clone()], 10, 9), "later timestamp"),
         (commit(vec![key.clone()], 10, u64::MAX), "later timestamp"),
-        (commit(vec![key.clone()], 0, 20), "no start timestamp"),
+        (commit(vec![key.clone()], 0, 20), "not a valid start timestamp"),
         (commit(vec![long.into()], 10, 20), "key"),
     ] {
         let error = ask(&service, KvService::kv_commit, request).unwrap().error.unwrap_or_default();

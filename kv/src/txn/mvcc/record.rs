@@ -70,7 +70,10 @@ impl Encoder {
     pub fn finish(mut self, short_value: Option<&Bytes>) -> Bytes {
         if let Some(value) = short_value {
             let length = u8::try_from(value.len());
-            self.0.extend([SHORT_VALUE, length.expect("a value over 255 bytes must be stored in the default column family")]);
+            self.0.extend([
+                SHORT_VALUE,
+                length.expect("a value over 255 bytes must be stored in the default column family"),
+            ]);
             self.0.extend_from_slice(value);
         }
         self.0.into()
@@ -121,7 +124,7 @@ impl Decoder {
 /// same column family.
 fn corrupt() -> Error {
     Error::Invalid(
-        "what is kept of the key was not written by a transaction: raw requests and transactions cannot share a column family"
+        "the key's record was not written by a transaction: raw requests and transactions cannot share a column family"
             .to_owned(),
     )
 }
