@@ -30,9 +30,9 @@ pub fn check(root: &Path) -> Result<u8> {
     }
     let parts = &stamper.course().parts;
     let holes: usize = parts.iter().map(|part| part.holes.len()).sum();
-    let animals = zoo::animals(root, &stamper)?.len() - holes;
+    let injections = zoo::injections(root, &stamper)?.len() - holes;
     println!(
-        "check: {} parts, {holes} holes, {animals} bugs and variants: {} problems",
+        "check: {} parts, {holes} holes, {injections} bugs and variants: {} problems",
         parts.len(),
         complaints.len()
     );

@@ -196,15 +196,15 @@ pub fn run(root: &Path, command: Staff) -> Result<u8> {
         Staff::BenchEdit { part } => wait::measure(root, &part),
         Staff::Mutants(wanted) => mutants::run(root, &wanted),
         Staff::Zoo => {
-            let zoo = zoo::Zoo::open(root, &Stamper::new(root)?)?;
-            for animal in &zoo.animals {
+            let zoo = zoo::SwitchableBuild::open(root, &Stamper::new(root)?)?;
+            for injection in &zoo.injections {
                 println!(
                     "{:4}  {:8} {:7} {:42} {}",
-                    animal.number,
-                    format!("{:?}", animal.kind),
-                    animal.part,
-                    animal.id,
-                    animal.title
+                    injection.number,
+                    format!("{:?}", injection.kind),
+                    injection.part,
+                    injection.id,
+                    injection.title
                 );
             }
             Ok(0)

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use verdict::{Layers, TestKind};
 
 use super::selftest::{cause, judge, patience};
-use super::zoo::{self, Animal, Kind, Zoo};
+use super::zoo::{self, Injection, Kind, SwitchableBuild};
 use labs::grade::{Options, Silent, TestResult, run_part};
 use labs::report::scorecard::short;
 use labs::stamp::Stamper;
@@ -101,8 +101,8 @@ impl Done {
 /// are also run with 100 base seeds.
 pub fn run(root: &Path, only: Option<&str>, sure: bool) -> Result<u8> {
     let stamper = Stamper::new(root)?;
-    let zoo = Zoo::open(root, &stamper)?;
-    let bugs: Vec<&Animal> =
+    let zoo = SwitchableBuild::open(root, &stamper)?;
+    let bugs: Vec<&Injection> =
         zoo.of(Kind::Bug).filter(|bug| only.is_none_or(|o| bug.id.contains(o))).collect();
     let rows = all_rows(root, &stamper, &zoo, &bugs, sure)?;
     let table = render(&bugs, &rows);
@@ -120,17 +120,23 @@ pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     let table = std::fs::read_to_string(root.join(FILE)).with_context(|| format!("cannot read {FILE}"))?;
     let listed: BTreeSet<&str> =
         table.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
-    let all = zoo::animals(root, stamper)?;
+    let all = zoo::injections(root, stamper)?;
     let planted = all.iter().filter(|bug| bug.kind == Kind::Bug).map(|bug| bug.id.as_str()).collect();
     let complain = |id| format!("{FILE} is out of date for the bug `{id}`: run `make bugs`");
     Ok(listed.symmetric_difference(&planted).map(complain).collect())
 }
 
 /// Returns the rows of `bugs` in order. Reuses the saved rows, and computes the others on two threads.
-fn all_rows(root: &Path, stamper: &Stamper, zoo: &Zoo, bugs: &[&Animal], sure: bool) -> Result<Vec<Row>> {
+fn all_rows(
+    root: &Path,
+    stamper: &Stamper,
+    zoo: &SwitchableBuild,
+    bugs: &[&Injection],
+    sure: bool,
+) -> Result<Vec<Row>> {
     let file = root.join("target/bugs.json");
     let done = Mutex::new(Done::load(&file, format!("{} {sure}", zoo.digest()?)));
-    let open = |bug: &Animal| !lock(&done).rows.contains_key(&bug.id);
+    let open = |bug: &Injection| !lock(&done).rows.contains_key(&bug.id);
     let left = Mutex::new(bugs.iter().copied().filter(|bug| open(bug)).collect::<VecDeque<_>>());
     let progress = Progress::new("planted bugs", bugs.len() as u64);
     let work = || -> Result<()> {
@@ -155,7 +161,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn row(stamper: &Stamper, zoo: &Zoo, bug: &Animal, sure: bool) -> Result<Row> {
+fn row(stamper: &Stamper, zoo: &SwitchableBuild, bug: &Injection, sure: bool) -> Result<Row> {
     let part = stamper.course().part(&bug.part)?;
     let options =
         |kind| Options { kinds: vec![kind], limit: Some(patience(kind)), jobs: 1, ..Options::bare() };
@@ -190,7 +196,7 @@ fn row(stamper: &Stamper, zoo: &Zoo, bug: &Animal, sure: bool) -> Result<Row> {
     Ok(Row { exact, random, alone, search, bases })
 }
 
-fn render(bugs: &[&Animal], rows: &[Row]) -> String {
+fn render(bugs: &[&Injection], rows: &[Row]) -> String {
     let mut text = String::new();
     let count = |test: &dyn Fn(&Row) -> bool| rows.iter().filter(|row| test(row)).count();
     let _ = writeln!(

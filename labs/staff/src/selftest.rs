@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use verdict::TestKind;
 
 use super::shard::Shard;
-use super::zoo::{self, Animal, Kind, Only, Zoo};
+use super::zoo::{self, Injection, Kind, Only, SwitchableBuild};
 use labs::grade::build::{self, Build};
 use labs::grade::untouched::Untouched;
 use labs::grade::worker::Program;
@@ -58,10 +58,10 @@ pub fn patience(kind: TestKind) -> Duration {
 /// Checks that each planted bug fails its part with the default seeds. Returns the exit status.
 pub fn bugs(root: &Path, shard: Shard) -> Result<u8> {
     let stamper = Stamper::new(root)?;
-    let zoo = Zoo::open(root, &stamper)?;
+    let zoo = SwitchableBuild::open(root, &stamper)?;
     let bugs =
         zoo.of(Kind::Bug).enumerate().filter(|(n, _)| shard.contains(*n)).map(|(_, bug)| bug).collect();
-    let tell = |bug: &Animal, by: Option<&TestResult>| match by {
+    let tell = |bug: &Injection, by: Option<&TestResult>| match by {
         Some(by) => {
             say('✔', &bug.id, &format!("{}  {} ({})", bug.part, short(&by.info.name), cause(by)));
         }
@@ -77,24 +77,24 @@ pub fn bugs(root: &Path, shard: Shard) -> Result<u8> {
 /// test caught.
 fn notice(
     stamper: &Stamper,
-    zoo: &Zoo,
-    animals: Vec<&Animal>,
-    tell: impl Fn(&Animal, Option<&TestResult>) + Sync,
+    zoo: &SwitchableBuild,
+    injections: Vec<&Injection>,
+    tell: impl Fn(&Injection, Option<&TestResult>) + Sync,
 ) -> Result<(usize, usize)> {
     let looks = [vec![TestKind::Unit], vec![TestKind::Simulation, TestKind::Search]];
     let looks = looks.map(|kinds| Options { stop_early: true, kinds, jobs: 1, ..Options::bare() });
     let (next, missed) = (AtomicUsize::new(0), AtomicUsize::new(0));
     let look = || -> Result<()> {
-        while let Some(animal) = animals.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let part = stamper.course().part(&animal.part)?;
+        while let Some(injection) = injections.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let part = stamper.course().part(&injection.part)?;
             let mut by = None;
             for options in &looks {
                 if by.is_none() {
-                    by = judge(stamper, part, zoo.with(animal, part), options)?.first;
+                    by = judge(stamper, part, zoo.with(injection, part), options)?.first;
                 }
             }
             missed.fetch_add(usize::from(by.is_none()), Ordering::Relaxed);
-            tell(animal, by.as_ref());
+            tell(injection, by.as_ref());
         }
         Ok(())
     };
@@ -102,14 +102,14 @@ fn notice(
         let threads: Vec<_> = (0..Options::bare().jobs).map(|_| scope.spawn(look)).collect();
         threads.into_iter().try_for_each(|thread| thread.join().expect("nothing panics there"))
     })?;
-    Ok((animals.len(), missed.into_inner()))
+    Ok((injections.len(), missed.into_inner()))
 }
 
 /// Checks that legal variants pass: those whose ids contain `only`, in `part` or in every part. Returns the
 /// exit status.
 pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>) -> Result<u8> {
     let stamper = Stamper::new(root)?;
-    let zoo = Zoo::open(root, &stamper)?;
+    let zoo = SwitchableBuild::open(root, &stamper)?;
     let (mut failed, mut tried) = (0, 0);
     for variant in zoo.of(Kind::Variant).filter(|variant| variant.id.contains(only)) {
         let mut accused = Vec::new();
@@ -146,7 +146,7 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
 /// code without recording the call would fail every student in the instructor's grader.
 pub fn judges(root: &Path) -> Result<u8> {
     let stamper = Stamper::new(root)?;
-    let zoo = Zoo::open(root, &stamper)?;
+    let zoo = SwitchableBuild::open(root, &stamper)?;
     let kinds = vec![TestKind::Unit, TestKind::Simulation];
     let options = Options { kinds, seeds: Some(3), judges: zoo.judges(), ..Options::bare() };
     let mut is_fine = true;
@@ -162,11 +162,11 @@ pub fn judges(root: &Path) -> Result<u8> {
 }
 
 /// Returns whether the worker of `suite` links a crate that the injection changes.
-fn is_linked(root: &Path, stamper: &Stamper, animal: &Animal, suite: &str) -> Result<bool> {
+fn is_linked(root: &Path, stamper: &Stamper, injection: &Injection, suite: &str) -> Result<bool> {
     let manifest: toml::Table =
         toml::from_str(&std::fs::read_to_string(root.join(build::suite_manifest(suite)))?)?;
     let needs = manifest.get("dependencies").context("a suite depends on what it tests")?;
-    let changed = zoo::bodies(stamper, animal)?;
+    let changed = zoo::bodies(stamper, injection)?;
     Ok(changed.keys().filter_map(|path| path.split("::").next()).any(|name| needs.get(name).is_some()))
 }
 
@@ -174,9 +174,9 @@ fn is_linked(root: &Path, stamper: &Stamper, animal: &Animal, suite: &str) -> Re
 /// earlier part needs the hole, because all later holes are open in its trees.
 pub fn holes(root: &Path, only: Option<&str>) -> Result<u8> {
     let stamper = Stamper::new(root)?;
-    let zoo = Zoo::open(root, &stamper)?;
-    let wanted = |hole: &&Animal| only.is_none_or(|part| hole.part == part);
-    let tell = |hole: &Animal, by: Option<&TestResult>| match by {
+    let zoo = SwitchableBuild::open(root, &stamper)?;
+    let wanted = |hole: &&Injection| only.is_none_or(|part| hole.part == part);
+    let tell = |hole: &Injection, by: Option<&TestResult>| match by {
         Some(by) => say('✔', &hole.id, &format!("{}  {}", hole.part, short(&by.info.name))),
         None => say('✘', &hole.id, &format!("{} passes although this hole is open", hole.part)),
     };

@@ -38,12 +38,12 @@ use labs::grade::worker::Program;
 use labs::manifest::Part;
 use labs::stamp::{Stamper, hole_body};
 
-/// The number that [`Zoo::judges`] activates. No injection has it.
+/// The number that [`SwitchableBuild::judges`] activates. No injection has it.
 const JUDGE: u16 = u16::MAX;
 
 /// A planted bug, a legal variant or an open hole that can be activated in the switchable build.
 #[derive(Clone, Debug)]
-pub struct Animal {
+pub struct Injection {
     /// The number that activates the injection, counted from 1.
     pub number: u16,
     /// The kind of injection.
@@ -127,20 +127,20 @@ struct Entry {
 }
 
 /// The injections, and the workers that contain them.
-pub struct Zoo {
+pub struct SwitchableBuild {
     /// All injections, ordered by number.
-    pub animals: Vec<Animal>,
+    pub injections: Vec<Injection>,
     /// The path of each suite's worker.
     programs: BTreeMap<String, PathBuf>,
 }
 
-impl Zoo {
+impl SwitchableBuild {
     /// Reads the lists of injections, writes a copy of the tree to `target/zoo`, and builds its workers.
-    pub fn open(root: &Path, stamper: &Stamper) -> Result<Zoo> {
-        let animals = animals(root, stamper)?;
+    pub fn open(root: &Path, stamper: &Stamper) -> Result<SwitchableBuild> {
+        let injections = injections(root, stamper)?;
         let folder = root.join("target/zoo");
-        generate(root, stamper, &animals, &folder)?;
-        eprintln!("building the workers with {} bugs, variants and holes", animals.len());
+        generate(root, stamper, &injections, &folder)?;
+        eprintln!("building the workers with {} bugs, variants and holes", injections.len());
         let mut programs = BTreeMap::new();
         for suite in stamper.course().suites() {
             match build::build_copy(root, &folder, suite, "zoo")? {
@@ -154,12 +154,12 @@ impl Zoo {
                 }
             }
         }
-        Ok(Zoo { animals, programs })
+        Ok(SwitchableBuild { injections, programs })
     }
 
     /// Returns the worker for `part`, with the injection active.
-    pub fn with(&self, animal: &Animal, part: &Part) -> Program {
-        planted::alive(program(self.programs[&part.suite].clone()), animal.number)
+    pub fn with(&self, injection: &Injection, part: &Part) -> Program {
+        planted::alive(program(self.programs[&part.suite].clone()), injection.number)
     }
 
     /// Returns a worker for each suite that exits with status 9 as soon as it enters a hole. Such a worker
@@ -184,24 +184,24 @@ impl Zoo {
     }
 
     /// Returns the injections of one kind.
-    pub fn of(&self, kind: Kind) -> impl Iterator<Item = &Animal> {
-        self.animals.iter().filter(move |animal| animal.kind == kind)
+    pub fn of(&self, kind: Kind) -> impl Iterator<Item = &Injection> {
+        self.injections.iter().filter(move |injection| injection.kind == kind)
     }
 }
 
 /// Reads and numbers all planted bugs, legal variants and holes.
-pub fn animals(root: &Path, stamper: &Stamper) -> Result<Vec<Animal>> {
+pub fn injections(root: &Path, stamper: &Stamper) -> Result<Vec<Injection>> {
     let mut all = Vec::new();
     for entry in read(&root.join("labs/bugs"))?.bugs {
         stamper.course().part(&entry.part).with_context(|| format!("bug {}", entry.id))?;
-        all.push(animal(Kind::Bug, entry));
+        all.push(injection(Kind::Bug, entry));
     }
     for entry in read(&root.join("labs/variants"))?.variants {
-        all.push(animal(Kind::Variant, entry));
+        all.push(injection(Kind::Variant, entry));
     }
     for part in &stamper.course().parts {
         for hole in &part.holes {
-            all.push(Animal {
+            all.push(Injection {
                 number: 0,
                 kind: Kind::Hole,
                 id: hole.path.clone(),
@@ -215,19 +215,19 @@ pub fn animals(root: &Path, stamper: &Stamper) -> Result<Vec<Animal>> {
         }
     }
     let mut seen = BTreeMap::new();
-    for (number, animal) in (1..).zip(&mut all) {
-        animal.number = number;
-        if let Some(before) = seen.insert(animal.id.clone(), animal.kind) {
-            bail!("`{}` is listed twice ({before:?})", animal.id);
+    for (number, injection) in (1..).zip(&mut all) {
+        injection.number = number;
+        if let Some(before) = seen.insert(injection.id.clone(), injection.kind) {
+            bail!("`{}` is listed twice ({before:?})", injection.id);
         }
     }
     Ok(all)
 }
 
-fn animal(kind: Kind, entry: Entry) -> Animal {
+fn injection(kind: Kind, entry: Entry) -> Injection {
     let first = Change { path: entry.path, find: entry.find, replace: entry.replace };
     let first = Some(first).filter(|change| !change.path.is_empty());
-    Animal {
+    Injection {
         number: 0,
         kind,
         id: entry.id,
@@ -256,14 +256,16 @@ fn read(folder: &Path) -> Result<List> {
 }
 
 /// Writes a copy of the reference that contains all the injections to `folder`.
-pub fn generate(root: &Path, stamper: &Stamper, animals: &[Animal], folder: &Path) -> Result<()> {
+pub fn generate(root: &Path, stamper: &Stamper, injections: &[Injection], folder: &Path) -> Result<()> {
     let mut arms: BTreeMap<String, Vec<(u16, String)>> = BTreeMap::new();
-    for animal in animals {
-        for (path, body) in bodies(stamper, animal).with_context(|| format!("`{}`", animal.id))? {
-            arms.entry(path).or_default().push((animal.number, body));
+    for injection in injections {
+        for (path, body) in bodies(stamper, injection).with_context(|| format!("`{}`", injection.id))? {
+            arms.entry(path).or_default().push((injection.number, body));
         }
-        if animal.kind == Kind::Hole {
-            arms.entry(animal.id.clone()).or_default().push((JUDGE, "{ std::process::exit(9) }".to_owned()));
+        if injection.kind == Kind::Hole {
+            arms.entry(injection.id.clone())
+                .or_default()
+                .push((JUDGE, "{ std::process::exit(9) }".to_owned()));
         }
     }
     let choice = |(path, arms): (String, Vec<_>)| {
@@ -275,19 +277,20 @@ pub fn generate(root: &Path, stamper: &Stamper, animals: &[Animal], folder: &Pat
 
 /// Reports planted bugs and variants that do not match the reference's source.
 pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
-    let unfit = |animal: &Animal| Some(format!("{}: {:#}", animal.id, bodies(stamper, animal).err()?));
-    Ok(animals(root, stamper)?.iter().filter_map(unfit).collect())
+    let unfit =
+        |injection: &Injection| Some(format!("{}: {:#}", injection.id, bodies(stamper, injection).err()?));
+    Ok(injections(root, stamper)?.iter().filter_map(unfit).collect())
 }
 
 /// Returns the function bodies that an injection changes, by path.
-pub fn bodies(stamper: &Stamper, animal: &Animal) -> Result<BTreeMap<String, String>> {
+pub fn bodies(stamper: &Stamper, injection: &Injection) -> Result<BTreeMap<String, String>> {
     let mut bodies = BTreeMap::new();
-    if animal.kind == Kind::Hole {
-        let (part, hole) = stamper.course().hole(&animal.id).context("a hole is in the manifest")?;
+    if injection.kind == Kind::Hole {
+        let (part, hole) = stamper.course().hole(&injection.id).context("a hole is in the manifest")?;
         stamper.open_hole(part, hole)?;
-        bodies.insert(animal.id.clone(), format!("{{ {} }}", hole_body(part, hole)?));
+        bodies.insert(injection.id.clone(), format!("{{ {} }}", hole_body(part, hole)?));
     }
-    for change in &animal.changes {
+    for change in &injection.changes {
         let body = match bodies.remove(&change.path) {
             Some(body) => body,
             None => planted::body(stamper, &change.path)?,

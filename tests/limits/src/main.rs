@@ -142,7 +142,10 @@ async fn run(flags: Flags) -> Result<bool> {
     println!("\n{rows}");
     kept.iter().for_each(|place| println!("{place}"));
     if flags.scale < 1.0 {
-        println!("\nData and times were {} of the whole: this proves nothing yet.", flags.scale);
+        println!(
+            "\nThis run was scaled to {} of the full data and durations, so it does not verify the limits.",
+            flags.scale
+        );
     }
     Ok(rows.hold())
 }

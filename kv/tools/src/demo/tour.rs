@@ -99,7 +99,10 @@ impl Demo {
         let key: Bytes = kv::codec::encode_key(b"before-0").into();
         let parts = regions.split(std::slice::from_ref(&key)).await?;
         self.write(client, "amid", KEYS_DURING / 4).await?;
-        let half = parts.iter().find(|part| part.start_key == key).context("one part begins at the key")?;
+        let half = parts
+            .iter()
+            .find(|part| part.start_key == key)
+            .context("no region starts at the split key after the split")?;
         let next = (leader + 1) % self.cluster.stores().len();
         let to = self.store_id(client, next).await?;
         let began = Instant::now();

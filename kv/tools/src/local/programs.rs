@@ -33,7 +33,7 @@ impl Programs {
     /// A server has not been built or installed there.
     pub fn beside() -> Result<Programs> {
         let own = std::env::current_exe()?;
-        let dir = own.parent().context("a program lies in a directory")?;
+        let dir = own.parent().context("the path of this program has no parent directory")?;
         let (store, scheduler) = (dir.join("tinykv-server"), dir.join("tinyscheduler-server"));
         for program in [&store, &scheduler] {
             if !program.is_file() {

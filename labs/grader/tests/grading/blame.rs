@@ -7,7 +7,7 @@ use std::fs;
 use labs::stamp::Stamper;
 use labs::syntax::Crates;
 use staff::planted::hand_written;
-use staff::zoo::{self, Animal, Kind};
+use staff::zoo::{self, Injection, Kind};
 
 use crate::{can_grade, grader, hand_in, number, root, solve, write};
 
@@ -22,7 +22,7 @@ fn row(nth: usize) -> &'static [&'static str] {
 }
 
 /// Picks a part in `row` that comes after the bug's own part. The choice varies from bug to bug.
-fn later(row: &[&'static str], bug: &Animal) -> Option<&'static str> {
+fn later(row: &[&'static str], bug: &Injection) -> Option<&'static str> {
     let later = &row[row.iter().position(|part| *part == bug.part)? + 1..];
     later.iter().cycle().nth(bug.number.into()).copied()
 }
@@ -37,8 +37,8 @@ fn a_bug_of_an_earlier_part_is_found_where_it_is() {
     solve(&solved);
     let (stamper, crates) = (Stamper::new(&root()).unwrap(), Crates::find(&solved).unwrap());
     let course = stamper.course();
-    let animals = zoo::animals(&root(), &stamper).unwrap();
-    let bugs = animals.iter().filter(|animal| animal.kind == Kind::Bug).filter_map(|bug| {
+    let injections = zoo::injections(&root(), &stamper).unwrap();
+    let bugs = injections.iter().filter(|injection| injection.kind == Kind::Bug).filter_map(|bug| {
         let bodies = zoo::bodies(&stamper, bug).unwrap();
         // Use only bugs in functions that students write, since `grader why` blames no others.
         let is_theirs = bodies.keys().all(|path| course.hole(path).is_some());

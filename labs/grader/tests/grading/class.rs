@@ -17,7 +17,7 @@ use labs::stamp::{Open, Stamper};
 use labs::syntax::Crates;
 use staff::mutants::mutant;
 use staff::planted::hand_written;
-use staff::zoo::{self, Animal, Kind, Only};
+use staff::zoo::{self, Injection, Kind, Only};
 use tempfile::TempDir;
 
 use crate::{attacks, can_grade, grader, hand_in, number, root, solve, write};
@@ -67,13 +67,14 @@ const BROKEN: [(&str, &str); 4] = [
 /// Returns `count` students, cycling through all kinds of submissions.
 fn class(solved: &Path, parts: &[&Part], count: usize) -> Vec<Student> {
     let stamper = Stamper::new(&root()).unwrap();
-    let animals = zoo::animals(&root(), &stamper).unwrap();
+    let injections = zoo::injections(&root(), &stamper).unwrap();
     let crates = Crates::find(solved).unwrap();
     let rewritten = |bodies| Work::Solved(hand_written(solved, &crates, &bodies).unwrap());
-    let written = |animal: &Animal| rewritten(zoo::bodies(&stamper, animal).unwrap());
+    let written = |injection: &Injection| rewritten(zoo::bodies(&stamper, injection).unwrap());
     let is_asked = |part: &str| parts.iter().any(|asked| asked.id == part);
-    let variants = animals.iter().filter(|animal| animal.kind == Kind::Variant && animal.only == Only::All);
-    let bugs = animals.iter().filter(|animal| animal.kind == Kind::Bug && is_asked(&animal.part));
+    let variants =
+        injections.iter().filter(|injection| injection.kind == Kind::Variant && injection.only == Only::All);
+    let bugs = injections.iter().filter(|injection| injection.kind == Kind::Bug && is_asked(&injection.part));
     let last = parts.iter().map(|part| part.order).max().unwrap();
     let checkpoints = stamper.course().parts.iter().map(|part| {
         let deserves = if part.order > last { Deserves::Full } else { Deserves::Less };

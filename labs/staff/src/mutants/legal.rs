@@ -102,7 +102,8 @@ impl Later {
             return Ok(true);
         }
         let around = bare(&replace(body, &self.find, "\0")?);
-        let (before, after) = around.split_once('\0').context("a body holds no zero")?;
+        let (before, after) =
+            around.split_once('\0').context("the marker for `find` is missing from the body")?;
         let rest = bare(changed);
         Ok(rest.strip_prefix(before).is_some_and(|rest| rest.ends_with(after)))
     }
