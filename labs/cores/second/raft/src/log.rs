@@ -1,4 +1,4 @@
-//! The log: all of it in memory, and what is on disk is the front of it.
+//! The Raft log. All entries are kept in memory, and a prefix of them is persisted.
 
 use std::collections::VecDeque;
 
@@ -12,23 +12,23 @@ use crate::types::{Index, LogId, Term};
 #[derive(Clone, Debug, Hash)]
 pub struct RaftLog<S: Storage> {
     storage: S,
-    /// A snapshot that came in and is not installed yet.
+    /// A received snapshot that is not installed yet.
     arrived: Option<Snapshot>,
-    /// What stands right before `entries`.
+    /// The term and index of the entry just before `entries`.
     base: LogId,
     entries: Vec<Entry>,
-    /// The disk holds our entries up to here.
+    /// The highest persisted index.
     written: Index,
     committed: Index,
-    /// Highest index that was given out to be applied.
+    /// The highest index that was handed out to be applied.
     given: Index,
     applied: Index,
-    /// What was given out and is not applied: index and bytes of each.
+    /// The index and size in bytes of each entry that was handed out but is not applied yet.
     owed: VecDeque<(Index, u64)>,
 }
 
 impl<S: Storage> RaftLog<S> {
-    /// Reads what is on disk, of which everything up to `committed` is so, and up to `applied` is applied.
+    /// Loads the log from `storage`, with the given commit index and applied index.
     pub(crate) fn read(storage: S, committed: Index, applied: Index) -> Result<RaftLog<S>> {
         let (first, last) = (storage.first_index()?, storage.last_index()?);
         if first == 0 || last + 1 < first || committed > last {
@@ -55,13 +55,13 @@ impl<S: Storage> RaftLog<S> {
         })
     }
 
-    /// First index whose entry is still in the log: the caller compacts when it likes.
+    /// Returns the first index that is still in the log. The caller may compact the log at any time.
     pub(crate) fn first_index(&self) -> Index {
         let on_disk = if self.arrived.is_some() { 0 } else { self.storage.first_index().unwrap_or(0) };
         on_disk.max(self.base.index + 1)
     }
 
-    /// The last entry; if there is none, the end of the snapshot.
+    /// Returns the id of the last entry, or of the snapshot's last entry if the log is empty.
     pub(crate) fn last(&self) -> LogId {
         self.entries.last().map_or(self.base, |entry| LogId { term: entry.term, index: entry.index })
     }
@@ -76,7 +76,8 @@ impl<S: Storage> RaftLog<S> {
         self.applied
     }
 
-    /// Term of the entry at `index`. Known for the whole log, and for the last index of the snapshot before it.
+    /// Term of the entry at `index`. Known for the whole log, and for the last index of the snapshot before
+    /// it.
     ///
     /// # Errors
     /// `Compacted` below that, `Unavailable` beyond the last entry.
@@ -90,7 +91,7 @@ impl<S: Storage> RaftLog<S> {
         }
     }
 
-    /// Do we hold exactly this entry?
+    /// Returns whether the log has an entry with this index and term.
     pub(crate) fn holds(&self, id: LogId) -> bool {
         self.term(id.index) == Ok(id.term)
     }
@@ -101,25 +102,27 @@ impl<S: Storage> RaftLog<S> {
         self.entries.get(place(from.saturating_sub(1))..place(to)).unwrap_or_default()
     }
 
-    /// The entries from `from` on that fit into `bytes`; at least one if there is one. `None` if they are compacted.
+    /// Returns the entries from `from` on that fit into `bytes`, but at least one if any exists. Returns
+    /// `None` if they are compacted.
     pub(crate) fn from(&self, from: Index, bytes: u64) -> Option<Vec<Entry>> {
         let all = self.between(from, self.last().index);
         (from >= self.first_index()).then(|| all[..limit_bytes(all, bytes)].to_vec())
     }
 
-    /// Is a membership change committed, and not applied?
+    /// Returns whether a membership change is committed but not applied.
     pub(crate) fn owes_change(&self) -> bool {
         let waiting = self.between(self.applied + 1, self.committed);
         waiting.iter().any(|entry| entry.entry_type() == EntryType::EntryConfChange)
     }
 
-    /// Bytes that clients have proposed and that are not committed.
+    /// Returns the size in bytes of the uncommitted proposals.
     pub(crate) fn uncommitted_bytes(&self) -> u64 {
         let open = self.between(self.committed + 1, self.last().index);
         open.iter().map(|entry| entry.data.len() as u64).sum()
     }
 
-    /// Puts `entries` where they belong; what stood there, and all behind it, goes.
+    /// Stores `entries` at their indexes, and removes all existing entries from the first of these indexes
+    /// on.
     pub(crate) fn put(&mut self, entries: Vec<Entry>) {
         let Some(before) = entries.first().map(|first| first.index - 1) else { return };
         assert!(before >= self.committed, "entry {} would replace a committed one", before + 1);
@@ -138,15 +141,15 @@ impl<S: Storage> RaftLog<S> {
         self.between(self.written + 1, self.last().index)
     }
 
-    /// The entries up to `id` are on disk.
+    /// Marks the entries up to `id` as persisted.
     pub fn stable_to(&mut self, id: LogId) {
-        // An entry that was replaced while it was written is not ours any more.
+        // Ignore an entry that was replaced while it was being written.
         if id.index > self.written && self.holds(id) {
             self.written = id.index;
         }
     }
 
-    /// Begins anew behind a snapshot.
+    /// Discards the log and restarts it after `snapshot`.
     pub(crate) fn replace(&mut self, snapshot: Snapshot) {
         self.base = position(&snapshot);
         self.entries.clear();
@@ -156,29 +159,29 @@ impl<S: Storage> RaftLog<S> {
         self.given = self.base.index;
     }
 
-    /// The snapshot that is to be installed.
+    /// Returns the snapshot that waits to be installed.
     pub(crate) fn arrived(&self) -> Option<&Snapshot> {
         self.arrived.as_ref()
     }
 
-    /// The snapshot at `index` is installed.
+    /// Marks the snapshot at `index` as installed.
     pub(crate) fn installed(&mut self, index: Index) {
         if self.arrived.as_ref().is_some_and(|snapshot| position(snapshot).index == index) {
             self.arrived = None;
         }
     }
 
-    /// Bytes that were given out to be applied, and are not.
+    /// Returns the size in bytes of the entries that were handed out but are not applied yet.
     pub(crate) fn owed_bytes(&self) -> u64 {
         self.owed.iter().map(|(_, bytes)| bytes).sum()
     }
 
-    /// Is there something to be given out, if so many bytes may be owed?
+    /// Returns whether committed entries can be handed out, given a limit of `owed_max` unapplied bytes.
     pub(crate) fn has_more(&self, owed_max: u64) -> bool {
         self.committed > self.given && self.arrived.is_none() && self.owed_bytes() < owed_max
     }
 
-    /// Gives out committed entries, each once: as many as fit into `bytes`, and into what may be owed.
+    /// Hands out each committed entry once, limited to `bytes` per call and to `owed_max` unapplied bytes.
     pub(crate) fn give(&mut self, bytes: u64, owed_max: u64) -> Vec<Entry> {
         if !self.has_more(owed_max) {
             return Vec::new();
@@ -190,7 +193,7 @@ impl<S: Storage> RaftLog<S> {
         given
     }
 
-    /// The state machine has applied everything up to `index`.
+    /// Records that the state machine has applied all entries up to `index`.
     pub fn applied_to(&mut self, index: Index) {
         assert!(index <= self.committed, "{index} is applied, and {} is committed", self.committed);
         self.applied = self.applied.max(index);
@@ -199,7 +202,7 @@ impl<S: Storage> RaftLog<S> {
         self.forget();
     }
 
-    /// Lets go of what the caller has compacted.
+    /// Drops the entries that the caller has compacted from memory.
     fn forget(&mut self) {
         let before = self.first_index() - 1;
         if let Ok(term) = self.term(before)
@@ -211,12 +214,12 @@ impl<S: Storage> RaftLog<S> {
         }
     }
 
-    /// The disk below.
+    /// Returns the underlying storage.
     pub fn storage(&self) -> &S {
         &self.storage
     }
 
-    /// The disk below, for the caller, who writes it.
+    /// Returns the underlying storage for the caller to write to.
     pub fn storage_mut(&mut self) -> &mut S {
         &mut self.storage
     }

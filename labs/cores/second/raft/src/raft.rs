@@ -1,5 +1,5 @@
-//! One peer: what it knows, and what it answers. Each handler takes a message and returns those that it causes; they get their
-//! sender and their term in one place.
+//! The state of a Raft peer, and message dispatch. Each handler takes a message and returns the messages to
+//! send. `post` fills in their sender and term.
 
 mod change;
 mod election;
@@ -27,48 +27,48 @@ use read::Read;
 /// One peer of a Raft group.
 #[derive(Clone, Debug, Hash)]
 pub struct Raft<S: Storage> {
-    /// Its log.
+    /// The peer's log.
     pub log: RaftLog<S>,
     config: Config,
     term: Term,
     vote: PeerId,
     role: Role,
-    /// Who leads `term`; may be ourselves.
+    /// The leader of `term`, which may be this peer.
     leader: PeerId,
     group: Group,
-    /// Membership changes up to here are in `group`.
+    /// The index up to which membership changes are reflected in `group`.
     changed: Index,
     clock: Clock,
 
     // Tables. Each belongs to one role, and is empty in the others.
-    /// Who has said what to our candidacy.
+    /// The responses to this peer's campaign, by voter.
     ballots: BTreeMap<PeerId, bool>,
-    /// What we, the leader, know of the others.
+    /// The leader's replication progress for each other member.
     followers: BTreeMap<PeerId, Follower>,
-    /// Reads that wait for us to be confirmed as the leader.
+    /// Reads that wait for a quorum to confirm this peer's leadership.
     reads: Vec<Read>,
-    /// Reads that we have numbered as a leader.
+    /// The counter with which this peer numbers reads as leader.
     numbered: u64,
-    /// To whom we hand over.
+    /// The target of the leader transfer in progress.
     heir: PeerId,
-    /// No membership change is in the log behind this index.
+    /// The log has no membership change after this index.
     last_change: Index,
 
-    // On their way out.
+    // Output that waits for the caller.
     mail: Vec<Message>,
     served: Vec<ReadState>,
 }
 
-/// What a peer counts in ticks.
+/// A peer's timers, in ticks.
 #[derive(Clone, Debug, Default, Hash)]
 struct Clock {
-    /// Since there was a reason to wait; for a leader, since it counted who hears it.
+    /// Ticks since the election timer was reset. On a leader, ticks since the last quorum check.
     quiet: Ticks,
-    /// For so long a peer waits.
+    /// The randomized election timeout.
     patience: Ticks,
-    /// Since a leader's last heartbeats.
+    /// Ticks since the leader last sent heartbeats.
     beat: Ticks,
-    /// Since any leader was heard.
+    /// Ticks since the last message from any leader.
     heard: Ticks,
 }
 
@@ -84,7 +84,7 @@ impl<S: Storage> Raft<S> {
         if log.last().term > found.hard_state.term {
             return Err(Error::CorruptState(format!("the log is ahead of term {}", found.hard_state.term)));
         }
-        // Whoever voted or heard a leader before it stopped may still owe something.
+        // A peer that voted or heard from a leader before it stopped may still have to respect a lease.
         let heard =
             if config.check_quorum && !config.is_new && found.hard_state.term > 0 { 0 } else { u32::MAX };
         let mut raft = Raft {
@@ -127,9 +127,9 @@ impl<S: Storage> Raft<S> {
     /// Handles one message: from another peer, or a local one (`MsgHup`, `MsgBeat`, `MsgPropose`, ...).
     ///
     /// # Errors
-    /// `ProposalDropped`, `ConfChangePending` or `TooMuchUncommitted` for a refused proposal, `Malformed` for a message that no
-    /// correct peer can have sent. Other messages from peers never fail: what cannot be used is dropped, as the network might
-    /// have done. `Storage` if the log cannot be read.
+    /// `ProposalDropped`, `ConfChangePending` or `TooMuchUncommitted` for a rejected proposal, `Malformed`
+    /// for a message that no correct peer can have sent, and `Storage` if the log cannot be read. Other
+    /// unusable messages from peers are dropped without an error, as the network might have done.
     pub fn step(&mut self, message: Message) -> Result<()> {
         let mail = match message.msg_type() {
             MsgHup => self.stand(false),
@@ -147,7 +147,7 @@ impl<S: Storage> Raft<S> {
         Ok(())
     }
 
-    /// What is wrong with a message whatever we know.
+    /// Rejects a message that is malformed regardless of this peer's state.
     fn vet(&self, message: &Message) -> Result<()> {
         let kind = message.msg_type();
         let follows = |(at, entry): (usize, &Entry)| entry.index == message.index + 1 + at as u64;
@@ -171,12 +171,12 @@ impl<S: Storage> Raft<S> {
         Err(Error::Malformed(kind.as_str_name(), wrong))
     }
 
-    /// First the terms, then the table.
+    /// Applies the term rules to `message`, then dispatches it by type.
     fn on_message(&mut self, message: Message) -> Vec<Message> {
         let kind = message.msg_type();
         match kind {
             MsgRequestVote | MsgRequestPreVote if self.owes_a_leader(&message) => return Vec::new(),
-            // These speak of a term that nobody has entered.
+            // Pre-vote messages carry a term that has not started yet.
             MsgRequestPreVote => return self.on_question(&message),
             MsgRequestPreVoteResponse if !message.reject => return self.on_opinion(&message),
             _ => {}
@@ -189,7 +189,7 @@ impl<S: Storage> Raft<S> {
             let (was, quiet) = (self.role, self.clock.quiet);
             self.become_role(message.term, Role::Follower, if from_leader { message.from } else { NONE });
             if was != Role::Leader && !from_leader {
-                // That somebody asks is no reason to wait for it.
+                // A vote request alone does not reset the election timer.
                 self.clock.quiet = quiet;
             }
         }
@@ -208,7 +208,8 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// Somebody is behind. Whoever asks something is told the term by a refusal; whoever answers has been overtaken.
+    /// Handles a message of an older term. A request gets a rejection with the current term, and a response
+    /// is dropped.
     fn correct(&self, message: &Message) -> Vec<Message> {
         let kind = match message.msg_type() {
             MsgAppend | MsgSnapshot => MsgAppendResponse,
@@ -219,7 +220,7 @@ impl<S: Storage> Raft<S> {
         vec![Message { reject: true, index: message.index, ..letter(message.from, kind) }]
     }
 
-    /// Every change of role goes through here, and leaves the tables empty.
+    /// Changes the role and clears the per-role tables. Every role change uses this function.
     fn become_role(&mut self, term: Term, role: Role, leader: PeerId) {
         if term > self.term {
             (self.term, self.vote) = (term, NONE);
@@ -233,7 +234,7 @@ impl<S: Storage> Raft<S> {
         self.clock.patience = self.patience();
     }
 
-    /// Seals messages: they are from us and of our term, unless they say otherwise.
+    /// Queues messages, and fills in this peer's id and term unless they are already set.
     fn post(&mut self, mail: Vec<Message>) {
         for mut message in mail {
             if message.from == NONE {
@@ -262,7 +263,7 @@ impl<S: Storage> Raft<S> {
         std::mem::take(&mut self.served)
     }
 
-    /// Would any of the three above hand out something?
+    /// Returns whether any messages, committed entries or confirmed reads are ready to be taken.
     pub(crate) fn has_output(&self) -> bool {
         !self.mail.is_empty() || !self.served.is_empty() || self.log.has_more(self.config.max_unapplied_bytes)
     }
@@ -272,17 +273,17 @@ impl<S: Storage> Raft<S> {
         self.group.store()
     }
 
-    /// What must be on disk before the next message goes out.
+    /// Returns the state that must be persisted before the next message is sent.
     pub fn hard_state(&self) -> HardState {
         HardState { term: self.term, vote: self.vote, commit: self.log.committed() }
     }
 
-    /// Leader and role.
+    /// Returns the current leader and this peer's role.
     pub fn soft_state(&self) -> SoftState {
         SoftState { leader_id: self.leader, role: self.role }
     }
 
-    /// This peer at this moment.
+    /// Returns this peer's current status.
     pub fn status(&self) -> Status {
         Status {
             id: self.config.id,
@@ -298,7 +299,8 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    /// What the leader knows of `peer`; `None` if this is no leader, or `peer` no member.
+    /// Returns the replication progress of `peer`, or `None` if this peer is not the leader or `peer` is not
+    /// a member.
     pub fn progress(&self, peer: PeerId) -> Option<ProgressStatus> {
         if peer == self.config.id && self.role == Role::Leader {
             let matched = self.log.last().index;
@@ -313,7 +315,7 @@ impl<S: Storage> Raft<S> {
     }
 }
 
-/// A message to be filled in.
+/// Creates a message of type `kind` for `to`, with default values in the other fields.
 fn letter(to: PeerId, kind: MessageType) -> Message {
     Message { to, msg_type: kind as i32, ..Message::default() }
 }

@@ -1,4 +1,4 @@
-//! The face that the core shows to its caller: inputs, and [`Ready`], the work that they make.
+//! The public API of the Raft core: its inputs, and [`Ready`], the work that they produce.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -18,7 +18,7 @@ use crate::types::{Index, LogId, PeerId, Term, Ticks};
 #[derive(Clone, Debug, Hash)]
 pub struct RawNode<S: Storage> {
     raft: Raft<S>,
-    /// What the caller knows of them.
+    /// The state that was last reported to the caller.
     told: (SoftState, HardState),
 }
 
@@ -37,9 +37,9 @@ impl<S: Storage> RawNode<S> {
         self.raft.tick();
     }
 
-    /// Campaigns now, as if the election timer had run out. A peer that may not campaign does nothing: a leader, a learner, one
-    /// with a membership change to apply, and, with `check_quorum`, one of several voters that has heard a leader within
-    /// `election_ticks`.
+    /// Campaigns now, as if the election timer had run out. A peer that may not campaign does nothing: a
+    /// leader, a learner, one with a membership change to apply, and, with `check_quorum`, one of several
+    /// voters that has heard a leader within `election_ticks`.
     ///
     /// # Errors
     /// `Storage` if the log cannot be read.
@@ -47,21 +47,23 @@ impl<S: Storage> RawNode<S> {
         self.raft.step(local(MsgHup, Vec::new()))
     }
 
-    /// Proposes a command. It is committed when it comes out of a `Ready`, and may be lost without a trace before that.
+    /// Proposes a command. It is committed when it comes out of a `Ready`, and may be lost without a trace
+    /// before that.
     ///
     /// # Errors
-    /// `ProposalDropped` unless this peer leads, and is not handing over; `TooMuchUncommitted` while there is no room for it
-    /// (`Config::max_uncommitted_bytes`).
+    /// `ProposalDropped` if this peer is not the leader or is transferring leadership. `TooMuchUncommitted`
+    /// if the command would exceed `Config::max_uncommitted_bytes`.
     pub fn propose(&mut self, data: impl Into<Bytes>) -> Result<()> {
         let entry = Entry { data: data.into(), ..Entry::default() };
         self.raft.step(local(MsgPropose, vec![entry]))
     }
 
-    /// Proposes a membership change. It takes effect through [`RawNode::apply_conf_change`], when its entry is applied.
+    /// Proposes a membership change. It takes effect through [`RawNode::apply_conf_change`], when its entry
+    /// is applied.
     ///
     /// # Errors
-    /// As [`RawNode::propose`], `ConfChangePending` while another change is on its way, and `InvalidConfChange` for a change that
-    /// a group cannot make in one step.
+    /// As [`RawNode::propose`], `ConfChangePending` while another change is pending, and `InvalidConfChange`
+    /// for a change that a group cannot make in one step.
     pub fn propose_conf_change(&mut self, change: &ConfChange) -> Result<()> {
         let demotes =
             change.change_type() == ConfChangeType::AddLearnerNode && self.raft.is_voter(change.node_id);
@@ -73,9 +75,9 @@ impl<S: Storage> RawNode<S> {
         self.raft.step(local(MsgPropose, vec![Entry { data, entry_type, ..Entry::default() }]))
     }
 
-    /// Carries out a membership change whose entry, at `index`, has been applied, and returns the group that results, for the
-    /// disk. Nothing happens if the membership shows the change already: if it came with a snapshot that stands at or behind
-    /// `index`, or was applied before. Making a voter a learner changes nothing either.
+    /// Applies the membership change of the applied entry at `index`, and returns the resulting members for
+    /// the caller to persist. Does nothing if the change was applied before, came with a snapshot at or after
+    /// `index`, or would make a voter a learner.
     pub fn apply_conf_change(&mut self, index: Index, change: &ConfChange) -> ConfState {
         self.raft.change(index, change)
     }
@@ -83,9 +85,10 @@ impl<S: Storage> RawNode<S> {
     /// Handles a message from another peer.
     ///
     /// # Errors
-    /// `LocalMessage` for a kind that no peer may send, `Malformed` for a message that no correct peer of this group can have sent:
-    /// at least, one for somebody else, one from this peer itself (but a `MsgTransferLeader`), and a request of term 0.
-    /// It was dropped, and nothing has changed.
+    /// `LocalMessage` for a type that no peer may send. `Malformed` for a message that no correct peer of
+    /// this group can have sent, which includes a message for another peer, one from this peer itself (except
+    /// `MsgTransferLeader`), and a request of term 0. In both cases the message is dropped and nothing
+    /// changes.
     pub fn step(&mut self, message: Message) -> Result<()> {
         match message.msg_type() {
             kind @ (MsgHup | MsgBeat | MsgPropose | MsgUnreachable | MsgSnapStatus | MsgCheckQuorum) => {
@@ -95,30 +98,32 @@ impl<S: Storage> RawNode<S> {
         }
     }
 
-    /// Asks for handing leadership to `target`. May fail silently: watch who leads.
+    /// Requests a leader transfer to `target`. The transfer may fail silently, so watch the leader's id.
     pub fn transfer_leader(&mut self, target: PeerId) {
         self.raft.transfer(target);
     }
 
-    /// Asks for an index that a linearizable read may wait for; it comes in a later `Ready`, named by `context`, or never.
+    /// Requests the index that a linearizable read must wait for. The index arrives in a later `Ready` with
+    /// the same `context`, unless the request is lost.
     ///
-    /// Names are to be unique among the reads of a peer, as an answer to an earlier read of the same name cannot be told from
-    /// one to this. Asked again while it waits, a read starts anew, and is answered once.
+    /// Each read of a peer needs a unique `context`, because responses with the same one cannot be told
+    /// apart. Repeating a pending request restarts it, and it gets one response.
     pub fn read_index(&mut self, context: impl Into<Bytes>) {
         self.raft.read(context.into());
     }
 
-    /// How many ticks ago the newest round of heartbeats was sent that a quorum has answered: 0 if no tick has passed since.
+    /// Returns the number of ticks since the newest heartbeat round that a quorum has acknowledged was sent.
     ///
-    /// `None` unless this is a leader with [`ReadMode::Lease`](crate::ReadMode::Lease) that has a lease at all: not before an
-    /// entry of its own term is committed, nor while a membership change is on its way, nor while it hands over, nor, in that
-    /// term, after it has told another peer to campaign. A caller that has told others of a lease takes it back then, before it
-    /// sends the messages of the next `Ready`.
+    /// Returns `None` unless this is a leader with [`ReadMode::Lease`](crate::ReadMode::Lease) that holds a
+    /// lease. A leader has none before it commits an entry of its own term, during a membership change or
+    /// leader transfer, or for the rest of the term after it has sent `MsgTimeoutNow`. A caller that has
+    /// published the lease must then revoke it before it sends the next `Ready`'s messages.
     ///
-    /// The round was sent after the tick that came this many ticks before the last one, and before the next. No other peer is
-    /// elected in a time of `election_ticks - 1` ticks of the fastest clock from then on; [`Config::lease_ticks`](crate::Config::lease_ticks) leaves a
-    /// tenth of that. A caller whose ticks may come late, as those of a process that was stopped, counts by its clock: from when
-    /// that tick came, which it has to remember.
+    /// The round was sent between the tick that came this many ticks before the latest one and the tick after
+    /// it. From then on, no other peer is elected for `election_ticks - 1` ticks of the fastest clock;
+    /// [`Config::lease_ticks`](crate::Config::lease_ticks) leaves a tenth of that as a margin. A caller whose
+    /// ticks can be late, as in a paused process, must record the time of that tick and measure the lease by
+    /// its own clock.
     pub fn lease_age(&self) -> Option<Ticks> {
         None
     }
@@ -130,7 +135,7 @@ impl<S: Storage> RawNode<S> {
 
     /// Reports that the last message to `peer` could not be sent.
     pub fn report_unreachable(&mut self, peer: PeerId) {
-        // No local message but a proposal is refused.
+        // Of the local messages, only proposals can be rejected.
         let _ = self.raft.step(Message { from: peer, ..local(MsgUnreachable, Vec::new()) });
     }
 
@@ -142,8 +147,9 @@ impl<S: Storage> RawNode<S> {
             || self.raft.has_output()
     }
 
-    /// Hands out the work that has come up since the last `Ready`. Messages, committed entries and read states are handed
-    /// out once. The next `Ready` may be taken when this one is done, and reported by [`RawNode::advance`].
+    /// Hands out the work that has come up since the last `Ready`. Messages, committed entries and read
+    /// states are handed out once. The next `Ready` may be taken when this one is done, and reported by
+    /// [`RawNode::advance`].
     pub fn ready(&mut self) -> Ready {
         let (soft, hard) = (self.raft.soft_state(), self.raft.hard_state());
         let (told_soft, told_hard) = std::mem::replace(&mut self.told, (soft, hard));
@@ -162,7 +168,8 @@ impl<S: Storage> RawNode<S> {
         }
     }
 
-    /// Reports that the last `Ready`'s writes are durable and its messages sent. What came up in between stays for the next.
+    /// Reports that the last `Ready`'s writes are durable and its messages sent. What came up in between
+    /// stays for the next.
     pub fn advance(&mut self, ready: Ready) {
         if let Some(snapshot) = &ready.snapshot {
             self.raft.log.installed(position(snapshot).index);
@@ -177,22 +184,22 @@ impl<S: Storage> RawNode<S> {
         self.raft.log.applied_to(index);
     }
 
-    /// This peer.
+    /// Returns this peer's id.
     pub fn id(&self) -> PeerId {
         self.status().id
     }
 
-    /// Its current term.
+    /// Returns the current term.
     pub fn term(&self) -> Term {
         self.status().term
     }
 
-    /// What it is.
+    /// Returns this peer's role.
     pub fn role(&self) -> Role {
         self.raft.soft_state().role
     }
 
-    /// Whether it leads.
+    /// Returns whether this peer is the leader.
     pub fn is_leader(&self) -> bool {
         self.role() == Role::Leader
     }
@@ -202,7 +209,7 @@ impl<S: Storage> RawNode<S> {
         self.raft.soft_state().leader_id
     }
 
-    /// Peer that leadership is being handed to, or [`NONE`](crate::NONE).
+    /// Returns the target of the leader transfer in progress, or [`NONE`](crate::NONE).
     pub fn transferee(&self) -> PeerId {
         self.status().transferee
     }
@@ -227,18 +234,20 @@ impl<S: Storage> RawNode<S> {
         self.status().last.index
     }
 
-    /// Bytes of data in the entries that were handed out and are not reported as applied. See `Config::max_unapplied_bytes`.
+    /// Bytes of data in the entries that were handed out and are not reported as applied. See
+    /// `Config::max_unapplied_bytes`.
     pub fn unapplied_bytes(&self) -> u64 {
         self.raft.log.owed_bytes()
     }
 
-    /// This peer at this moment, all of it. Who needs one thing of it asks for that: the term of the last entry, which is in
-    /// here, may have to be read from disk.
+    /// Returns this peer's full status. Prefer the single getters, because the status includes the last
+    /// entry's term, which may need a disk read.
     pub fn status(&self) -> Status {
         self.raft.status()
     }
 
-    /// What the leader knows of `peer`; `None` if this is no leader, or `peer` no member.
+    /// Returns the replication progress of `peer`, or `None` if this peer is not the leader or `peer` is not
+    /// a member.
     pub fn progress(&self, peer: PeerId) -> Option<ProgressStatus> {
         self.raft.progress(peer)
     }
@@ -253,12 +262,12 @@ impl<S: Storage> RawNode<S> {
         self.raft.conf_state()
     }
 
-    /// The disk below.
+    /// Returns the underlying storage.
     pub fn storage(&self) -> &S {
         self.raft.log.storage()
     }
 
-    /// The disk below, for the caller, who writes it.
+    /// Returns the underlying storage for the caller to write to.
     pub fn storage_mut(&mut self) -> &mut S {
         self.raft.log.storage_mut()
     }

@@ -1,4 +1,4 @@
-//! Changing who leads, and who belongs to the group (thesis §3.10, §4.1, §4.2).
+//! Leader transfer and membership changes (thesis §3.10, §4.1, §4.2).
 
 use proto::eraftpb::{ConfChange, ConfState, Message, MessageType::*};
 
@@ -9,7 +9,7 @@ use crate::storage::Storage;
 use crate::types::{Index, NONE, PeerId, Ticks};
 
 impl<S: Storage> Raft<S> {
-    /// Somebody wants `heir` to lead. Only the leader can do something about it.
+    /// Handles a request to transfer leadership to `heir`. Only the leader can start the transfer.
     pub(super) fn on_wish(&mut self, heir: PeerId) -> Vec<Message> {
         if self.role != Role::Leader {
             let passed_on = Message { from: heir, ..letter(self.leader, MsgTransferLeader) };
@@ -28,25 +28,25 @@ impl<S: Storage> Raft<S> {
         if call.is_empty() { self.feed(heir, true) } else { call }
     }
 
-    /// Tells the heir to stand for election, once it can win.
+    /// Sends `MsgTimeoutNow` to the transfer target once it has caught up.
     pub(super) fn call_heir(&self) -> Vec<Message> {
         let last = self.log.last().index;
         let is_ready = self.followers.get(&self.heir).is_some_and(|follower| follower.held == last);
         if is_ready { vec![letter(self.heir, MsgTimeoutNow)] } else { Vec::new() }
     }
 
-    /// Asks for `heir` to lead.
+    /// Requests a leader transfer to `heir`.
     pub(crate) fn transfer(&mut self, heir: PeerId) {
         let mail = self.on_wish(heir);
         self.post(mail);
     }
 
-    /// Is this a voter? It cannot be made a learner in one step.
+    /// Returns whether `peer` is a voter. A voter cannot become a learner in one step.
     pub(crate) fn is_voter(&self, peer: PeerId) -> bool {
         self.group.voters.contains(&peer)
     }
 
-    /// The change at `index` is applied: from now on, the group is another one.
+    /// Applies the membership change at `index`, and returns the resulting members.
     pub(crate) fn change(&mut self, index: Index, change: &ConfChange) -> ConfState {
         if index > self.changed && index >= self.log.first_index() {
             self.changed = index;
@@ -69,9 +69,9 @@ impl<S: Storage> Raft<S> {
         if !self.followers.contains_key(&self.heir) {
             self.heir = NONE;
         }
-        // A smaller group needs fewer copies, and fewer confirmations.
+        // A smaller group has a smaller quorum, so more entries may be committed and more reads confirmed.
         self.count_copies();
-        // Whoever leaves says what is committed while it can.
+        // A leader that has removed itself broadcasts the commit index before it steps down.
         let leaves = !self.group.has(self.config.id);
         let mut mail = self.feed_all(leaves);
         mail.extend(self.serve_confirmed());

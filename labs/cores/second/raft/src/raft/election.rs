@@ -1,4 +1,4 @@
-//! Standing for election, and voting (paper §5.2, §5.4.1; thesis §4.2.3, §9.6).
+//! Campaigning and voting (paper §5.2, §5.4.1; thesis §4.2.3, §9.6).
 
 use bytes::Bytes;
 use proto::eraftpb::{Message, MessageType, MessageType::*};
@@ -8,11 +8,11 @@ use crate::status::Role;
 use crate::storage::Storage;
 use crate::types::{LogId, NONE, Ticks};
 
-/// What an heir says when it asks for votes.
+/// The context that marks the vote requests of a transfer target.
 const HEIR: &[u8] = b"heir";
 
 impl<S: Storage> Raft<S> {
-    /// For how many ticks we wait in this term: different for each peer and each term, so that few votes are split.
+    /// Returns the election timeout for this term. It varies by peer and term, which makes split votes rare.
     pub(super) fn patience(&self) -> Ticks {
         let mut x =
             self.config.seed ^ self.config.id.rotate_left(32) ^ self.term.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -23,12 +23,12 @@ impl<S: Storage> Raft<S> {
         Ticks(self.config.election_ticks + draw as u32)
     }
 
-    /// Stands for election, if we may. An heir does not ask first whether it would win.
+    /// Starts a campaign if this peer is eligible. A transfer target (`as_heir`) skips the pre-vote.
     pub(super) fn stand(&mut self, as_heir: bool) -> Vec<Message> {
         let is_able = self.role != Role::Leader
             && self.group.voters.contains(&self.config.id)
             && self.log.arrived().is_none()
-            // The group that elects may be another one than we think.
+            // With an unapplied membership change, this peer's list of voters may be out of date.
             && !self.log.owes_change();
         let is_bound = self.config.check_quorum && self.hears_a_leader() && self.group.voters.len() > 1;
         if !is_able || (is_bound && !as_heir) {
@@ -63,7 +63,7 @@ impl<S: Storage> Raft<S> {
         self.group.voters.iter().filter(|&&peer| peer != self.config.id).map(question).collect()
     }
 
-    /// Adds what we know to be committed: the receiver may have missed a change of the group.
+    /// Adds the commit index to `message`, because the receiver may have missed a membership change.
     fn tell_commit(&self, mut message: Message) -> Message {
         if let Ok(term) = self.log.term(self.log.committed()) {
             (message.commit, message.commit_term) = (self.log.committed(), term);
@@ -71,7 +71,7 @@ impl<S: Storage> Raft<S> {
         message
     }
 
-    /// Takes over what somebody else knows to be committed, if we hold that very entry.
+    /// Adopts the commit index in `message` if this log has the matching entry.
     fn learn_commit(&mut self, message: &Message) {
         let told = LogId { term: message.commit_term, index: message.commit };
         if told.term > 0 && self.role != Role::Leader && self.log.holds(told) {
@@ -86,7 +86,8 @@ impl<S: Storage> Raft<S> {
         self.role == Role::Leader || self.clock.heard.0 < self.config.election_ticks
     }
 
-    /// Whoever hears a leader does not help others against it, unless that leader wants it so.
+    /// Returns whether to ignore a vote request because a leader is active. Requests from a leader transfer
+    /// are exempt.
     pub(super) fn owes_a_leader(&self, question: &Message) -> bool {
         let counts = self.config.check_quorum || question.msg_type() == MsgRequestPreVote;
         counts && question.term >= self.term && question.context != HEIR && self.hears_a_leader()
@@ -96,7 +97,7 @@ impl<S: Storage> Raft<S> {
         LogId { term: question.log_term, index: question.index } >= self.log.last()
     }
 
-    /// Would we vote for the sender in the term that it names?
+    /// Handles a pre-vote request: responds whether this peer would vote for the sender in the named term.
     pub(super) fn on_question(&mut self, question: &Message) -> Vec<Message> {
         self.learn_commit(question);
         let mut answer = letter(question.from, MsgRequestPreVoteResponse);
@@ -108,7 +109,7 @@ impl<S: Storage> Raft<S> {
         vec![self.tell_commit(answer)]
     }
 
-    /// What somebody thinks of our standing for election.
+    /// Handles a pre-vote response.
     pub(super) fn on_opinion(&mut self, answer: &Message) -> Vec<Message> {
         self.learn_commit(answer);
         if self.role != Role::PreCandidate || (!answer.reject && answer.term != self.term + 1) {
@@ -121,7 +122,7 @@ impl<S: Storage> Raft<S> {
         self.yield_if_lost()
     }
 
-    /// Somebody asks for our vote in this term.
+    /// Handles a vote request of the current term.
     pub(super) fn on_vote_request(&mut self, request: &Message) -> Vec<Message> {
         self.learn_commit(request);
         let is_free = self.vote == request.from || (self.vote == NONE && self.leader == NONE);
@@ -135,7 +136,7 @@ impl<S: Storage> Raft<S> {
         vec![self.tell_commit(answer)]
     }
 
-    /// Somebody has voted on us.
+    /// Handles a vote response.
     pub(super) fn on_vote(&mut self, answer: &Message) -> Vec<Message> {
         self.learn_commit(answer);
         if self.role != Role::Candidate {

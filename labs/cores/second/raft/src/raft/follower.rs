@@ -1,4 +1,4 @@
-//! The leader's table of the others: one line for each.
+//! The leader's replication progress for each follower.
 
 use std::collections::VecDeque;
 
@@ -6,30 +6,30 @@ use crate::config::Config;
 use crate::status::{ProgressState, ProgressStatus};
 use crate::types::Index;
 
-/// How a follower is fed.
+/// The way in which the leader replicates to a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Mode {
-    /// Asked where its log agrees with ours; if true, the question is out.
+    /// The leader probes for the index at which the logs match. The flag is true while a probe is in flight.
     Ask(bool),
-    /// Sent to without waiting.
+    /// The leader pipelines appends without waiting for responses.
     Stream,
-    /// A snapshot at that index is on its way to it.
+    /// A snapshot with this index is in flight.
     Install(Index),
 }
 
-/// What a leader knows of one of the others.
+/// The replication progress of one follower.
 #[derive(Clone, Debug, Hash)]
 pub struct Follower {
-    /// It has our log up to here: it said so itself.
+    /// The highest index that the follower has acknowledged.
     pub held: Index,
     /// Next entry to send.
     pub next: Index,
     pub mode: Mode,
-    /// Commit index that it was last told.
+    /// The commit index that was last sent to the follower.
     pub told: Index,
-    /// It was heard of since the last time that we counted.
+    /// Whether the follower has responded since the last quorum check.
     pub alive: bool,
-    /// Appends that are out: last index and bytes of each.
+    /// The last index and size in bytes of each in-flight append.
     out: VecDeque<(Index, u64)>,
 }
 
@@ -49,7 +49,7 @@ impl Follower {
         }
     }
 
-    /// An append went out with entries up to `last`, which is before `next` if it had none.
+    /// Records a sent append with entries up to `last`. For an empty append, `last` is below `next`.
     pub fn sent(&mut self, last: Index, bytes: u64) {
         if let Mode::Ask(is_out) = &mut self.mode {
             *is_out = true;
@@ -59,7 +59,7 @@ impl Follower {
         }
     }
 
-    /// It says that it has our log up to `index`.
+    /// Records that the follower has acknowledged the log up to `index`.
     pub fn accepted(&mut self, index: Index) {
         self.held = self.held.max(index);
         while self.out.pop_front_if(|(last, _)| *last <= index).is_some() {}
@@ -73,7 +73,8 @@ impl Follower {
         }
     }
 
-    /// It refused what we sent behind `index`, and may agree with us up to `hint`. Returns whether that is news.
+    /// Records that the follower rejected the append after `index`, and that the logs may match up to `hint`.
+    /// Returns `false` if the rejection is stale.
     pub fn refused(&mut self, index: Index, hint: Index) -> bool {
         let is_news = match self.mode {
             Mode::Ask(_) => index + 1 == self.next,
@@ -86,14 +87,14 @@ impl Follower {
         is_news
     }
 
-    /// Asks from `next` on, but not for what it is known to hold.
+    /// Starts probing at `next`, but not below the entries that the follower has acknowledged.
     pub fn ask(&mut self, next: Index) {
         self.mode = Mode::Ask(false);
         self.next = next.max(self.held + 1);
         self.out.clear();
     }
 
-    /// It is alive, and the answer to what we last sent may be lost: one more may go out.
+    /// Allows one more append, because the follower is alive and its last response may have been lost.
     pub fn nudge(&mut self, config: &Config) {
         match self.mode {
             Mode::Ask(_) => self.mode = Mode::Ask(false),

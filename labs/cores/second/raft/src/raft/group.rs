@@ -1,4 +1,4 @@
-//! Who belongs to the group, and what most of them say.
+//! Group membership and quorum calculations.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use proto::eraftpb::{ConfChange, ConfChangeType, ConfState};
 
 use crate::types::{Index, NONE, PeerId};
 
-/// The members.
+/// The voters and learners of a Raft group.
 #[derive(Clone, Debug, Hash)]
 pub struct Group {
     pub voters: BTreeSet<PeerId>,
@@ -32,17 +32,17 @@ impl Group {
         self.voters.contains(&peer) || self.learners.contains(&peer)
     }
 
-    /// All but one.
+    /// Returns all members except `than`.
     pub fn others(&self, than: PeerId) -> Vec<PeerId> {
         self.voters.union(&self.learners).copied().filter(|&peer| peer != than).collect()
     }
 
-    /// Is it true of more than half of the voters?
+    /// Returns whether `is_true` holds for a majority of the voters.
     pub fn most(&self, is_true: impl Fn(PeerId) -> bool) -> bool {
         2 * self.voters.iter().filter(|&&peer| is_true(peer)).count() > self.voters.len()
     }
 
-    /// The highest number that more than half of the voters reach.
+    /// Returns the highest value of `of` that a majority of the voters reach.
     pub fn reached(&self, of: impl Fn(PeerId) -> Index) -> Index {
         let numbers = self.voters.iter().map(|&peer| of(peer));
         numbers.clone().filter(|&number| self.most(|peer| of(peer) >= number)).max().unwrap_or(0)

@@ -1,4 +1,4 @@
-//! Leading: appending, feeding the others, counting what they hold (paper §5.3, §5.4.2).
+//! The leader: appending, replicating and committing entries (paper §5.3, §5.4.2).
 
 use proto::eraftpb::{Entry, EntryType, Message, MessageType::*};
 
@@ -10,7 +10,7 @@ use crate::storage::{Storage, data_bytes, position};
 use crate::types::{LogId, NONE, PeerId, Ticks};
 
 impl<S: Storage> Raft<S> {
-    /// We are elected.
+    /// Becomes the leader after winning an election.
     pub(super) fn lead(&mut self) -> Vec<Message> {
         self.become_role(self.term, Role::Leader, self.config.id);
         let last = self.log.last().index;
@@ -41,7 +41,7 @@ impl<S: Storage> Raft<S> {
         mail
     }
 
-    /// Steps down unless most voters were heard of since the last time.
+    /// Steps down unless a majority of the voters has responded since the last check.
     pub(super) fn count_listeners(&mut self) -> Vec<Message> {
         let is_alive =
             |peer| peer == self.config.id || self.followers.get(&peer).is_some_and(|follower| follower.alive);
@@ -55,7 +55,7 @@ impl<S: Storage> Raft<S> {
     pub(super) fn heartbeats(&mut self) -> Vec<Message> {
         let context = self.context();
         let heartbeat = |(&peer, follower): (&PeerId, &Follower)| Message {
-            // What it holds behind that may not be ours.
+            // The follower's entries after its matched index may differ from the leader's.
             commit: self.log.committed().min(follower.held),
             context: context.clone(),
             ..letter(peer, MsgHeartbeat)
@@ -92,7 +92,8 @@ impl<S: Storage> Raft<S> {
         self.feed_all(false)
     }
 
-    /// Raises the commit index to what most voters hold, if that is of our own term (§5.4.2).
+    /// Raises the commit index to the highest entry on a majority, if that entry is of the current term
+    /// (§5.4.2).
     pub(super) fn count_copies(&mut self) -> bool {
         let last = self.log.last().index;
         let held = |peer| match self.followers.get(&peer) {
@@ -114,8 +115,8 @@ impl<S: Storage> Raft<S> {
         peers.into_iter().flat_map(|peer| self.feed(peer, insist)).collect()
     }
 
-    /// All that `to` lacks and may be sent now. With nothing to send, it is still told what is committed; or asked where it
-    /// stands, if we insist.
+    /// Returns the messages with the missing entries that flow control allows for `to`. Without such entries,
+    /// it sends an empty append if the follower lacks the commit index or `insist` is set.
     pub(super) fn feed(&mut self, to: PeerId, mut insist: bool) -> Vec<Message> {
         let mut mail = Vec::new();
         let committed = self.log.committed();
@@ -143,7 +144,7 @@ impl<S: Storage> Raft<S> {
 
     fn send_snapshot(&mut self, to: PeerId) -> Option<Message> {
         let follower = self.followers.get_mut(&to).filter(|follower| follower.alive)?;
-        // If there is none yet, the next sign of life asks again.
+        // If no snapshot is ready yet, the follower's next response triggers a retry.
         let snapshot = self.log.storage().snapshot().ok()?;
         follower.mode = Mode::Install(position(&snapshot).index);
         Some(Message { snapshot: Some(snapshot), ..letter(to, MsgSnapshot) })
@@ -182,7 +183,8 @@ impl<S: Storage> Raft<S> {
         Vec::new()
     }
 
-    /// A snapshot arrived, or got lost. What comes of it is asked at the next sign of life.
+    /// Handles a report that a snapshot arrived or was lost. The leader probes after the follower's next
+    /// response.
     pub(crate) fn on_snapshot_report(&mut self, peer: PeerId, arrived: bool) -> Vec<Message> {
         if let Some(follower) = self.followers.get_mut(&peer)
             && let Mode::Install(at) = follower.mode

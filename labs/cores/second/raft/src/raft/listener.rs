@@ -1,4 +1,4 @@
-//! Listening to a leader: heartbeats, appends, snapshots (paper §5.3, §7).
+//! The follower: handling heartbeats, appends and snapshots (paper §5.3, §7).
 
 use proto::eraftpb::{Message, MessageType::*};
 
@@ -9,7 +9,7 @@ use crate::storage::{Storage, position};
 use crate::types::{Index, LogId, Ticks};
 
 impl<S: Storage> Raft<S> {
-    /// The leader of our term speaks.
+    /// Handles a message from the leader of the current term.
     pub(super) fn on_leader(&mut self, message: Message) -> Vec<Message> {
         match self.role {
             Role::Leader => return Vec::new(),
@@ -34,7 +34,7 @@ impl<S: Storage> Raft<S> {
         let before = LogId { term: append.log_term, index: append.index };
         let committed = self.log.committed();
         if before.index < committed {
-            // What is committed is in every leader's log.
+            // Committed entries are in every leader's log.
             return Message { index: committed, ..answer };
         }
         if !self.log.holds(before) {
@@ -54,8 +54,8 @@ impl<S: Storage> Raft<S> {
         Message { index: last, ..answer }
     }
 
-    /// The place before the term that stands at `index`, all of which is in doubt (the end of §5.3); our last entry if our log
-    /// is shorter.
+    /// Returns a rejection hint: the index before the whole term of the entry at `index` (end of §5.3), or
+    /// the last index if the log is shorter.
     fn hint(&self, index: Index) -> Index {
         let last = self.log.last().index;
         if index > last {

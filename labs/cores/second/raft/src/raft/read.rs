@@ -12,7 +12,7 @@ use crate::status::Role;
 use crate::storage::Storage;
 use crate::types::{Index, LogId, NONE, PeerId};
 
-/// A read that waits until we know that we still lead.
+/// A read that waits for a quorum to confirm the leader.
 #[derive(Clone, Debug, Hash)]
 pub struct Read {
     number: u64,
@@ -23,7 +23,7 @@ pub struct Read {
 }
 
 impl<S: Storage> Raft<S> {
-    /// Our own caller wants to read.
+    /// Starts a read for the local caller.
     pub(crate) fn read(&mut self, name: Bytes) {
         let question =
             Message { entries: vec![Entry { data: name, ..Entry::default() }], ..Message::default() };
@@ -39,7 +39,7 @@ impl<S: Storage> Raft<S> {
 
     pub(super) fn on_read(&mut self, question: &Message) -> Vec<Message> {
         let index = self.log.committed();
-        // Before an entry of our own is committed, we do not know all that is.
+        // A leader's commit index may be stale until it commits an entry of its own term.
         let knows_all = self.log.holds(LogId { term: self.term, index });
         let (Role::Leader, true, Some(entry)) = (self.role, knows_all, question.entries.first()) else {
             return Vec::new();
@@ -53,8 +53,8 @@ impl<S: Storage> Raft<S> {
         if self.reads.is_empty() { served } else { self.heartbeats() }
     }
 
-    /// What a heartbeat carries: the number of the last read that waits; or, where each round of them has to have a context of its
-    /// own, the next number.
+    /// Returns the context for a heartbeat: the number of the last pending read, or a new number if each
+    /// heartbeat round needs its own context.
     pub(super) fn context(&mut self) -> Bytes {
         if self.config.read_mode == ReadMode::Lease {
             self.numbered += 1;
@@ -63,7 +63,8 @@ impl<S: Storage> Raft<S> {
         self.reads.last().map_or(Bytes::new(), |read| Bytes::copy_from_slice(&read.number.to_be_bytes()))
     }
 
-    /// A heartbeat came back: when its sender saw it, we led, and so we did at all reads before it.
+    /// Handles a heartbeat response, which confirms the leader for all reads that began before that
+    /// heartbeat.
     pub(super) fn on_confirmation(&mut self, answer: &Message) -> Vec<Message> {
         let Ok(number) = answer.context.as_ref().try_into().map(u64::from_be_bytes) else {
             return Vec::new();
