@@ -33,7 +33,7 @@ fn generate(root: &Path, what: &str) -> Result<String> {
         Some(("holes", part)) => holes::table(root, &Crates::find(root)?, Course::load(root)?.part(part)?),
         Some(("file", path)) => Ok(file(root, path)),
         None if what == "rules" => rules::sections(root),
-        _ => bail!("nobody knows how to generate `{what}`"),
+        _ => bail!("unknown mark `<!-- generated: {what} -->`: use `holes PART`, `rules` or `file PATH`"),
     }
 }
 

@@ -286,7 +286,7 @@ fn the_reference_page_is_up_to_date() {
     assert_eq!(serde_json::to_value(Config::default()).unwrap().as_object().unwrap().len(), SECTIONS.len());
     let mut expected = page.clone();
     for (name, table) in store.into_iter().chain(others) {
-        let marker = format!("<!-- generated: {name} -->\n");
+        let marker = format!("<!-- options: {name} -->\n");
         let start = expected.find(&marker).expect(&marker) + marker.len();
         let end = start + expected[start..].find("<!-- end -->").unwrap();
         expected.replace_range(start..end, &format!("\n{table}\n"));

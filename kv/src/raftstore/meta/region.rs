@@ -70,7 +70,7 @@ pub fn ranges_overlap(a: &Region, b: &Region) -> bool {
     begins_before_end(a, b) && begins_before_end(b, a)
 }
 
-/// Checks that the epoch `known` from a command equals the epoch of `region` in the given `parts`. A newer
+/// Checks that the epoch `known` from a command equals the epoch of `region` in the selected `parts`. A newer
 /// epoch is rejected as well as an older one. If `include_region` is set, the error carries the current
 /// region, so that the client can update its region cache.
 ///
