@@ -65,15 +65,17 @@ fn unwritten_memory(path: &Path) -> Option<()> {
 
 #[test]
 fn a_database_that_fails_at_the_start_ends_a_store_that_serves_nobody() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join("store");
-    fs::create_dir(&path).unwrap();
-    if unwritten_memory(&path.join("kv")).is_none() {
-        return launcher::skip("this system has no empty directory in which even root cannot create a file");
+    // The second store waits for a scheduler that does not exist, so only the failure can end it. Each store
+    // needs its own directory, because a start marks the directory as standalone or not.
+    for flags in [&["--standalone"][..], &["--scheduler", "127.0.0.1:1"]] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("store");
+        fs::create_dir(&path).unwrap();
+        if unwritten_memory(&path.join("kv")).is_none() {
+            return launcher::skip("this system has no empty directory in which root cannot create a file");
+        }
+        expect_database_failure(spawn_store(&path, flags));
     }
-    expect_database_failure(spawn_store(&path, &["--standalone"]));
-    // The store is waiting for a scheduler that does not exist, so only the failure can end it.
-    expect_database_failure(spawn_store(&path, &["--scheduler", "127.0.0.1:1"]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -194,7 +194,7 @@ fn a_range_without_any_replica_starts_empty_while_the_scheduler_is_lost_too() {
     site.ctl(&format!("region remove-peer {moved} 1"));
     until("store 1 has dropped the region", || {
         let log = site.log("store1");
-        if log.contains("it is no member any more") { Ok(()) } else { Err(log) }
+        if log.contains("it was removed from the region") { Ok(()) } else { Err(log) }
     });
     site.kill("store2");
     site.kill("scheduler");
