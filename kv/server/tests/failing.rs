@@ -8,8 +8,10 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 
-use kv::engine::{Cf, Engine, FjallEngine, FjallOptions, WriteBatch};
+use kv::engine::{Cf, Engine, Engines, FjallEngine, FjallOptions, WriteBatch};
+use kv::raftstore::bootstrap::bootstrap_store;
 use launcher::{Process, Signal};
 use proto::kvrpcpb::{RawPutRequest, RawPutResponse};
 use rpc::tikvpb::tikv_client::TikvClient;
@@ -71,6 +73,12 @@ fn a_database_that_fails_at_the_start_ends_a_store_that_serves_nobody() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("store");
         fs::create_dir(&path).unwrap();
+        if flags != ["--standalone"] {
+            // A store of a cluster rejects data without an identity before it waits for the scheduler.
+            let open = |name, cfs: &[Cf]| Arc::new(FjallEngine::open(path.join(name), cfs).unwrap());
+            bootstrap_store(&Engines { raft: open("raft", &[Cf::Raft]), kv: open("kv", &Cf::ALL) }, 1, 1)
+                .unwrap();
+        }
         if unwritten_memory(&path.join("kv")).is_none() {
             return launcher::skip("this system has no empty directory in which root cannot create a file");
         }
