@@ -201,12 +201,12 @@ fn render(bugs: &[&Injection], rows: &[Row]) -> String {
     let count = |test: &dyn Fn(&Row) -> bool| rows.iter().filter(|row| test(row)).count();
     let _ = writeln!(
         text,
-        "{} bugs are planted, {} are caught by their part. One that exact tests catch meets only {GLANCE} seeds of each simulation. Alone would catch:\n",
+        "{} bugs are planted, {} are caught by their part. A bug that a unit test catches is run with only {GLANCE} seeds of each simulation. Each kind of check alone catches this many:\n",
         rows.len(),
         count(&Row::caught)
     );
     let _ = writeln!(text, "| layer | bugs |\n|---|---|");
-    let _ = writeln!(text, "| exact tests | {} |", count(&|row| !row.exact.is_empty()));
+    let _ = writeln!(text, "| unit tests | {} |", count(&|row| !row.exact.is_empty()));
     for (n, (name, _)) in ALONE.iter().enumerate() {
         let _ = writeln!(text, "| random runs, {name} only | {} |", count(&|row| row.alone[n].is_some()));
     }
@@ -214,7 +214,7 @@ fn render(bugs: &[&Injection], rows: &[Row]) -> String {
     let _ = writeln!(text, "| search | {} |", count(&|row| row.search.is_some()));
     let _ = writeln!(
         text,
-        "\n| bug | part | what is wrong, and why somebody writes it | caught by | runs | exact tests | relation | invariants | liveness | determinism | search | base seeds |"
+        "\n| bug | part | the fault, and the misconception behind it | caught by | runs | unit tests | relation | invariants | liveness | determinism | search | base seeds |"
     );
     let _ = writeln!(text, "|---|---|---|---|---|---|---|---|---|---|---|---|");
     for (bug, row) in bugs.iter().zip(rows) {

@@ -83,7 +83,8 @@ impl Peer {
     /// Removed peers must not linger:
     /// - This peer starts to destroy itself if the message proves that it has been removed or replaced. A
     ///   message that may be outdated must not have that effect.
-    /// - A removed sender that asks for a vote is told of its removal. Its other messages get no reply.
+    /// - If a removed sender requests a vote, this peer replies that the sender has been removed. Its other
+    ///   messages get no reply.
     fn concerns_me(&mut self, ctx: &StoreContext, message: &PeerMessage) -> bool {
         let PeerMessage { to, epoch, content, .. } = message;
         let own_epoch = self.region().region_epoch.unwrap_or_default();

@@ -65,7 +65,7 @@ pub fn rows(
 /// Formats the rows as a Markdown table.
 pub fn render(rows: &[Row]) -> String {
     let mut text = String::from(
-        "| part | mutants | killed | by exact tests | only by search | only by simulation | only by another part | equivalent or legal | open | code entered |\n\
+        "| part | mutants | killed | by unit tests | only by search | only by simulation | only by another part | equivalent or legal | open | code entered |\n\
          |---|---|---|---|---|---|---|---|---|---|\n",
     );
     let mut line = |name: &str, row: &Row| {

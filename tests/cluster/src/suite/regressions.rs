@@ -53,7 +53,7 @@ const FOUND: &[(&str, u64, &str)] = &[
     (
         "soak::transactions",
         7295,
-        "a commit was retried after its record had been garbage collected, and the client was told of a rollback",
+        "a commit was retried after its record had been garbage collected, and the response reported a rollback",
     ),
     (
         "soak::transactions",
