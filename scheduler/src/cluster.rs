@@ -80,7 +80,7 @@ pub struct Cluster {
     tso: Tso,
     clock: Clock,
     gc_safe_point: u64,
-    /// The holds that keep the GC safe point from advancing, by name.
+    /// The holds by name. A hold is an expiring request to keep the GC safe point at or below a timestamp.
     holds: BTreeMap<String, Hold>,
     /// The version of the stored format.
     format: u64,
@@ -260,8 +260,9 @@ impl Cluster {
         }
         for owner in owners.into_iter().filter(|owner| owner.state() == StoreState::Up) {
             log::warn!(
-                "store {0} is being decommissioned, because the new store {1} has taken its address {2}. If its \
-                 directory is intact, start it again and run `tinykv-ctl stay {0}`",
+                "store {0} is being decommissioned, because the new store {1} has taken its address {2}. If \
+                 the directory of store {0} is intact, start it again and cancel the decommissioning with \
+                 `tinykv-ctl stay {0}`",
                 owner.id,
                 store.id,
                 store.address
@@ -450,7 +451,8 @@ impl Cluster {
         self.placement.operators().map(|operator| operator.region_id).filter(|id| led.contains(id)).collect()
     }
 
-    /// Returns the running and the recently ended operators.
+    /// Returns the running and the recently ended operators, which are the scheduler's planned changes to
+    /// regions.
     pub fn placement(&self) -> &Placement {
         &self.placement
     }
@@ -488,7 +490,7 @@ fn check_region(region: &Region, leader: &Peer, term: u64) -> Result<()> {
     }
     let Some(epoch) = region.region_epoch else { return invalid("the region has no epoch") };
     if [epoch.version, epoch.conf_ver, term].iter().any(|count| *count > COUNT_MAX) {
-        return invalid("the region's epoch or term is too large to be real");
+        return invalid("the region's epoch or term is too large to be real: no cluster can count that high");
     }
     if !region.end_key.is_empty() && region.start_key >= region.end_key {
         return invalid("the region's key range is empty");

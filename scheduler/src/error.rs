@@ -47,8 +47,9 @@ pub enum Error {
     /// The store is still running at its registered address, so the requester must have a copy of its
     /// directory.
     #[error(
-        "store {store_id} runs at {registered}: it cannot run at {address} too. If this directory is a copy, remove it, and \
-         start a store with an empty one; if the store is to move, stop the one at {registered} first"
+        "store {store_id} runs at {registered}: it cannot run at {address} too. If this directory is a \
+         copy, remove it, and start a store with an empty one. If you want to move the store, stop the one \
+         at {registered} first"
     )]
     StoreAlive {
         /// The store's id.

@@ -19,8 +19,8 @@ use std::collections::BTreeMap;
 /// If no store has made contact for this many milliseconds, the scheduler assumes that it was itself paused
 /// or cut off.
 const OWN_SILENCE_MS: u64 = 5000;
-/// The number of heartbeats that prove a store to be alive at its registered address, counted from when a
-/// process at another address claims its id.
+/// The number of heartbeats that prove that a store is still alive at its registered address. They are
+/// counted from the moment when a process at another address claims the store's id.
 const PROOF: u64 = 2;
 
 /// The time of each store's last heartbeat. This is not persisted, so the times start again when the
@@ -30,7 +30,8 @@ pub struct Liveness {
     stores: BTreeMap<u64, Heard>,
     /// The last time at which any store made contact.
     at_ms: u64,
-    /// The time from which a store that has never made contact counts as silent.
+    /// The time from which the scheduler measures the lack of heartbeats of a store that has never made
+    /// contact.
     since_ms: u64,
 }
 

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::regions::RegionInfo;
 
-/// The minimum weight of a region, in bytes. It makes the balancer spread small regions by their number.
+/// The size in bytes that the balancer assumes for any smaller region. It makes the balancer spread small
+/// regions by their number.
 const REGION_BYTES_MIN: u64 = 1 << 20;
 
 /// The load of one store.
@@ -15,7 +16,7 @@ pub struct Load {
     pub regions: BTreeSet<u64>,
     /// The ids of the regions whose leader is on the store.
     pub leaders: BTreeSet<u64>,
-    /// The sum of the weights of the store's regions, in bytes.
+    /// The total size of the store's regions in bytes, where each region counts as at least 1 MiB.
     pub weight: u64,
 }
 

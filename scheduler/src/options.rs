@@ -27,8 +27,8 @@ pub struct Options {
     pub repairs_max: usize,
     /// The maximum number of leader transfers that the balancer runs at a time.
     pub transfers_max: usize,
-    /// After a start, nothing moves until most leaders have reported, or until this many milliseconds have
-    /// passed.
+    /// The longest warm-up after the scheduler starts, in milliseconds. No region moves until most leaders
+    /// have sent a heartbeat, or until this time has passed.
     pub warm_up_ms: u64,
 }
 

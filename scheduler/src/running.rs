@@ -34,7 +34,7 @@ pub struct Placement {
     /// The number of operators that have ended, including those that `ended` has dropped.
     ended_count: u64,
     pub(crate) last_balance_ms: u64,
-    /// The stores that are below their disk reserve.
+    /// The stores that have less free disk space than they must keep free.
     pub(crate) shortages: Shortages,
 }
 

@@ -16,7 +16,8 @@ use crate::plans::Plans;
 use crate::regions::RegionInfo;
 use crate::view::{View, is_below_reserve};
 
-/// The milliseconds in which a store is expected to reclaim the space of the replicas that have left it.
+/// The time in milliseconds within which a store is expected to free the disk space of replicas that have
+/// moved off it.
 const RECLAIM_MS: u64 = 120_000;
 
 /// Returns whether a store would still have its disk reserve, the space that it must keep free, after
@@ -57,7 +58,7 @@ struct Shortage {
 }
 
 impl Shortages {
-    /// Records which stores are below their reserve now.
+    /// Records which stores now have less free disk space than they must keep free (their reserve).
     pub fn update(&mut self, view: View<'_>) {
         let is_short = |id: &u64| view.is_connected(*id) && view.stats.get(id).is_some_and(is_below_reserve);
         self.0.retain(|id, _| is_short(id));

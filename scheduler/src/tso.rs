@@ -69,7 +69,7 @@ impl Tso {
         }
         debug_assert!(
             self.physical < self.saved,
-            "the physical time {} must be below the persisted limit {}",
+            "the physical time of a timestamp ({} ms) must be below the persisted upper bound ({} ms)",
             self.physical,
             self.saved
         );

@@ -73,7 +73,8 @@ pub enum Error {
 pub struct Client {
     pd: Pd,
     began: Instant,
-    /// The time at which the first attempt of the current retry loop failed. The timeout counts from it.
+    /// The time at which the first attempt of the current retry loop failed. The operation's timeout is
+    /// measured from this time.
     first_attempt: Instant,
     options: Options,
     regions: RegionCache,

@@ -19,7 +19,7 @@ pub struct Process {
     /// The handle of the process, with any pipes.
     pub child: Child,
     log: PathBuf,
-    /// The length of the log before this process started.
+    /// The length that the log file had before this process started. This process's output begins there.
     log_start: usize,
 }
 

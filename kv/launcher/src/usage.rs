@@ -16,7 +16,8 @@ pub struct Growth {
 }
 
 impl Growth {
-    /// Takes the current resident memory as the baseline.
+    /// Starts measuring the memory growth of the process `pid`, with its current resident memory as the
+    /// baseline.
     pub fn begin(pid: u32) -> Result<Growth> {
         forget_peak(pid)?;
         Ok(Growth { pid, before: memory(pid, "VmRSS")? })
@@ -66,7 +67,7 @@ pub fn forget_peak(pid: u32) -> Result<()> {
 
 fn memory(pid: u32, what: &str) -> Result<u64> {
     let bytes = kibibytes(&read(pid, "status")?, what);
-    bytes.with_context(|| format!("/proc/{pid}/status has no {what}: has the process exited?"))
+    bytes.with_context(|| format!("/proc/{pid}/status has no line {what}: has the process exited?"))
 }
 
 /// Finds the line `<what>: <number> kB` in `text`, and returns its value in bytes.
@@ -84,7 +85,7 @@ pub fn descriptors(pid: u32) -> Result<usize> {
 /// Returns the bytes that the process has written to the file system.
 pub fn written_bytes(pid: u32) -> Result<u64> {
     let bytes = read(pid, "io")?.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok());
-    bytes.with_context(|| format!("/proc/{pid}/io has no write_bytes"))
+    bytes.with_context(|| format!("/proc/{pid}/io has no line write_bytes"))
 }
 
 /// Returns the CPU time of the process's threads, summed by thread name.

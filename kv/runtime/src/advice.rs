@@ -20,13 +20,13 @@ pub fn closest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
 /// The values of a numeric option that are plausible. Other values may work, so they only cause a warning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sensible {
-    /// The option's base unit.
+    /// The option's base unit: the unit of a value that is written without a suffix.
     pub unit: Unit,
     /// The option's default.
     pub default: u64,
-    /// The plausible values.
+    /// The range of values that cause no warning.
     pub range: RangeInclusive<u64>,
-    /// Whether 0 is plausible too, because it turns a feature off.
+    /// Whether 0 causes no warning either, although it is outside `range`, because it turns a feature off.
     pub allows_zero: bool,
 }
 

@@ -21,8 +21,8 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 
 /// The pause after `accept` has failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// How long a new connection waits, at the connection limit, for the idle connection that it has evicted to
-/// close.
+/// The longest time that a new connection waits for a free slot. At the connection limit, a new connection
+/// evicts an idle one, and gets its slot once that one has closed.
 const END_MAX: Duration = Duration::from_secs(1);
 /// The time within which a client must send the HTTP/2 preface.
 const GREETING_MAX: Duration = Duration::from_secs(5);

@@ -37,8 +37,8 @@ impl AllowedHosts {
             return Ok(());
         }
         Err(format!(
-            "this page is not served under the name {name:.100}: use the server's address, or add the name to the \
-             server's environment variable {VARIABLE}\n"
+            "this page is not served under the name {name:.100}, which is not an allowed host name: use the \
+             server's IP address, or add the name to the server's environment variable {VARIABLE}\n"
         ))
     }
 }

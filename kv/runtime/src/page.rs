@@ -79,8 +79,8 @@ pub fn table(title: &str, head: Markup, rows: Markup) -> Markup {
     html! { h2 { (title) } table { thead { tr { (head) } } tbody { (rows) } } }
 }
 
-/// Renders a last table row, spanning `columns` columns, which says that `count` more regions are not shown.
-/// Renders nothing if `count` is 0.
+/// Renders the last row of a table of regions, which says that `count` more regions are not shown. The row
+/// spans `columns` columns. Renders nothing if `count` is 0.
 pub fn more_regions(count: usize, columns: usize) -> Markup {
     let text = html! { "and " (count) " more: " code { "tinykv-ctl region list" } };
     html! { @if count > 0 { tr { td.none colspan=(columns) { (text) } } } }

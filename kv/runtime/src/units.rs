@@ -18,7 +18,7 @@ pub enum Unit {
     Seconds,
     /// A number of raftstore ticks.
     Ticks,
-    /// Any other number.
+    /// A number that is not a size, a rate, a duration or a number of ticks.
     Count,
 }
 

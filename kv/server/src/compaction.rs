@@ -36,8 +36,8 @@ const FRUITLESS_WAIT_FACTOR: u32 = 10;
 /// The maximum number of compaction passes for one `tinykv-ctl compact` request. The limit is needed because
 /// under load every pass finds new work.
 const REQUEST_PASSES_MAX: usize = 12;
-/// The pause between the compaction passes for one `tinykv-ctl compact` request. It lets the database's own
-/// background thread finish its work.
+/// The pause between two compaction passes that run for one `tinykv-ctl compact` request. It lets the
+/// database's own background thread finish its work.
 const REQUEST_PAUSE: Duration = Duration::from_millis(250);
 
 /// A message to a compaction thread.
@@ -141,7 +141,8 @@ impl Worker {
         if report.steps > 0 {
             let (deleted, rewritten) = (report.deleted_bytes, report.rewritten_bytes);
             log::info!(
-                "compacted {name}: deleted {deleted} bytes of tables, and rewrote {rewritten} bytes of them"
+                "compacted {name}: deleted {deleted} bytes of table files, and rewrote {rewritten} bytes of \
+                 live data from them"
             );
         }
         if self.metrics.record(&report) == 0 && report.missing_bytes > 0 {

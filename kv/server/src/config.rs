@@ -259,7 +259,11 @@ impl ServerConfig {
                 self.requests_per_connection_max.into(),
                 "every request would wait forever",
             ),
-            ("answer_bytes_max", self.answer_bytes_max, "every scan of two pairs would be rejected"),
+            (
+                "answer_bytes_max",
+                self.answer_bytes_max,
+                "every scan that returns two or more pairs would be rejected",
+            ),
             (
                 "writes_waiting_max",
                 self.writes_waiting_max as u64,
@@ -269,7 +273,7 @@ impl ServerConfig {
             (
                 "raft_queue_bytes_max",
                 self.raft_queue_bytes_max as u64,
-                "only one message with entries could be queued at a time",
+                "only one Raft message with log entries could be queued for a store at a time",
             ),
             (
                 "reconnect_ms_max",

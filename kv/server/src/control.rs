@@ -80,8 +80,8 @@ impl Control {
         let _ = self.router.set(router);
     }
 
-    /// Sets the store's `Reporter`, which tracks the highest id that the store has seen. Before a split is
-    /// proposed, it checks that the new region and peer ids are unused.
+    /// Sets the store's `Reporter`, which tracks the highest id that the store has seen. Before this service
+    /// proposes a split, it asks the `Reporter` whether the new region and peer ids are unused.
     pub fn set_reporter(&self, reporter: Arc<Reporter>) {
         self.reporter.get_or_init(|| reporter);
     }
@@ -220,7 +220,7 @@ impl Control {
         let is_split = matches!(admin, AdminCommand::Split(_));
         match ids.into_iter().find(|id| *id > ID_MAX || (is_split && self.board.peer(*id).is_some())) {
             Some(id) => Err(Status::invalid_argument(format!(
-                "{id} is not an unused id: allocate a new id from the scheduler"
+                "{id} is not an unused id for a new region or peer: allocate a new id from the scheduler"
             ))),
             None => Ok(()),
         }
@@ -276,7 +276,10 @@ impl rpc::controlpb::control_server::Control for Control {
             Err(error) => return Ok(Response::new(cmd_resp::new_error(&error, 0))),
         };
         if !matches!(command.body(), CommandBody::Admin(_) | CommandBody::Status(_)) {
-            return Err(Status::invalid_argument("use the service Tikv to read and write data"));
+            return Err(Status::invalid_argument(
+                "this service accepts only admin and status commands: use the service Tikv to read and \
+                 write data",
+            ));
         }
         if let CommandBody::Admin(admin) = command.body() {
             self.check_new_ids(admin)?;

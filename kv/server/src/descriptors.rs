@@ -6,7 +6,8 @@
 /// Descriptors reserved for everything but incoming connections and engine files: listeners, journals, locks,
 /// the scheduler, streams to other stores, snapshot files and the status page.
 const OTHERS: usize = 96;
-/// Extra descriptors per engine, for tables that are being written and journals that are being replayed.
+/// The extra file descriptors that are reserved for each engine, for table files that are being written and
+/// write-ahead logs (journals) that are being replayed.
 const ENGINE_SLACK: usize = 16;
 /// The number of data files that each engine keeps open if there are enough descriptors.
 const ENGINE_FILES: usize = 400;

@@ -13,9 +13,11 @@ use kv::raftstore::bootstrap::FORMAT_VERSION;
 use kv::raftstore::meta::states;
 use runtime::disk::{DIRECTORY_FORMAT, KV_DIR, PURPOSE_FILE, RAFT_DIR, SNAP_DIR, check_format};
 
-/// The text of [`PURPOSE_FILE`] before the version, for a store of a cluster.
+/// The text that the file [`PURPOSE_FILE`] starts with if the directory belongs to a store of a cluster. The
+/// format version follows it.
 const CLUSTER: &str = "tinykv store of a cluster, directory format ";
-/// The text of [`PURPOSE_FILE`] before the version, for a standalone store.
+/// The text that the file [`PURPOSE_FILE`] starts with if the directory belongs to a standalone store. The
+/// format version follows it.
 const STANDALONE: &str = "tinykv standalone store, directory format ";
 
 const _: () = assert!(
@@ -23,7 +25,8 @@ const _: () = assert!(
     "a new raftstore format version requires a new directory format version"
 );
 
-/// Checks that `path` may be used with or without `--standalone`, and records that use.
+/// Checks that the data directory `path` is either new or belongs to the kind of store that is starting: a
+/// standalone store, or a store of a cluster. Records that kind in the directory.
 ///
 /// # Errors
 /// The directory has another purpose or a newer format, and is left unchanged; or a file operation failed.
@@ -47,7 +50,7 @@ pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
             bail!("{shown} belongs to a standalone store: add --standalone, or choose another --path")
         }
         Some(CLUSTER | STANDALONE) => Ok(()),
-        Some(_) => bail!("the file {} is damaged: delete it, and restart the scheduler", file.display()),
+        Some(_) => bail!("the file {} is damaged: delete it, and restart the store", file.display()),
         // Earlier versions wrote no such file. Only a store of a cluster has snapshots, and otherwise the
         // identity in kvdb decides.
         None if is_standalone && path.join(SNAP_DIR).exists() => bail!(in_replica(path)),
@@ -70,8 +73,8 @@ pub fn check_standalone(path: &Path, kvdb: &dyn Engine) -> Result<()> {
 
 fn in_replica(path: &Path) -> String {
     format!(
-        "{} belongs to a store of a cluster, and a standalone store would change its replicas: leave out \
-         --standalone, or choose another --path",
+        "{} belongs to a store of a cluster, and a standalone store would change its replicas without going \
+         through Raft: leave out --standalone, or choose another --path",
         path.display()
     )
 }

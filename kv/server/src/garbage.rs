@@ -37,7 +37,7 @@ const ASK_AGAIN_MAX: Duration = Duration::from_secs(10);
 pub struct Collector {
     /// The scheduler, which keeps the safe point.
     pub pd: Pd,
-    /// The store's state, which lists the regions that it leads.
+    /// The store's current state, which lists the regions that the store leads.
     pub board: Arc<Board>,
     /// The service that deletes old versions.
     pub service: KvService,
@@ -79,7 +79,7 @@ impl Collector {
         );
     }
 
-    /// Returns the interval between two requests for the safe point.
+    /// Returns the interval at which this store fetches the GC safe point from the scheduler.
     fn wait(&self) -> Duration {
         match self.life_ms {
             0 => ASK_AGAIN_MAX,
@@ -178,7 +178,8 @@ impl Collector {
     }
 }
 
-/// Fetches the safe point every `wait`, and passes it to `on_heard`.
+/// Fetches the GC safe point from the scheduler at intervals of `wait`, and passes it to the callback
+/// `on_heard`.
 async fn listen(mut pd: Pd, wait: Duration, on_heard: impl Fn(u64)) {
     loop {
         tokio::time::sleep(wait).await;

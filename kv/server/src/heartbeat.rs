@@ -46,7 +46,8 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 pub struct Sources {
     /// The scheduler.
     pub pd: Pd,
-    /// Executes the operator steps that the scheduler returns.
+    /// The service that executes the membership changes and leader transfers that the scheduler requests in
+    /// its heartbeat responses.
     pub control: Arc<Control>,
     /// The current state of the store's peers.
     pub board: Arc<Board>,
@@ -158,8 +159,8 @@ impl Sources {
         }
     }
 
-    /// Sends a region heartbeat for each leader among `peers`, and executes the operator steps in the
-    /// responses.
+    /// Sends a region heartbeat for each leader among `peers`, and executes the membership changes and leader
+    /// transfers that the scheduler requests in its responses.
     async fn tell_of(
         &self,
         stream: &mut Heartbeats,
@@ -218,7 +219,8 @@ impl Sources {
         if let Some(other) = registered.filter(|other| other.address != own.address) {
             self.board.fail(format!(
                 "store {} is now registered at {}, because the scheduler considered this process at {} \
-                 dead. One of the two data directories is a copy: remove the copy",
+                 dead. Two processes have the same store id, so one of the two data directories is a copy: \
+                 remove the copy",
                 own.id, other.address, own.address
             ));
         }

@@ -36,7 +36,7 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The reason why a store rejected a request before executing it. The request has had no effect.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Rejection {
-    /// A retry does not help.
+    /// The request is not allowed, and a retry does not help.
     #[error("{0}")]
     Invalid(String),
     /// The store cannot tell whether the request is allowed, because the scheduler or a region that it must
@@ -49,9 +49,9 @@ pub(crate) enum Rejection {
 /// are allowed.
 #[derive(Clone)]
 enum Authority {
-    /// The scheduler stores the format of a cluster.
+    /// In a cluster, the scheduler stores the key format.
     Scheduler(Pd),
-    /// A standalone store derives its format from its data after every start.
+    /// A standalone store derives the key format from the data in this storage after every start.
     Data(Arc<dyn Storage>),
 }
 
@@ -81,7 +81,8 @@ impl KeyFormats {
         KeyFormat::try_from(self.cached.load(Ordering::Relaxed)).unwrap_or_default()
     }
 
-    /// Returns the scheduler's current format, or the cached one if the scheduler does not respond.
+    /// Fetches the cluster's key format (raw, transactional, mixed or undecided) from the scheduler. Returns
+    /// the cached format if the scheduler does not respond.
     pub(crate) async fn refresh(&self) -> KeyFormat {
         if let Authority::Scheduler(mut pd) = self.authority.clone()
             && let Ok(Ok(format)) =
@@ -98,7 +99,8 @@ impl KeyFormats {
         if self.claim(KeyFormat::Transactional).await? { Ok(()) } else { Err(self.no_transactions()) }
     }
 
-    /// Checks that the key format allows a transactional read. A read never decides the format.
+    /// Checks that the cluster's key format, which says whether it serves raw requests, transactions or both,
+    /// allows a transactional read. If the format is undecided, a read leaves it so.
     pub(crate) async fn admit_transactional_read(&self) -> Result<(), Rejection> {
         if self.cached() == KeyFormat::Raw && Box::pin(self.refresh()).await == KeyFormat::Raw {
             return Err(self.no_transactions());
@@ -155,7 +157,8 @@ impl KeyFormats {
         });
         decision.await.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
             Rejection::Unavailable(format!(
-                "the cluster's key format is not set yet, and cannot be determined now: {error}"
+                "the cluster's key format (raw or transactional) is not set yet, and cannot be determined \
+                 now: {error}"
             ))
         })
     }
@@ -178,7 +181,8 @@ impl KeyFormats {
     fn no_transactions(&self) -> Rejection {
         self.rejection(
             "cannot run transactions",
-            "raw, because of a split at a raw key or a raw write to keys that transactions use",
+            "raw, because a region was split at a raw key, or a raw request wrote to keys that transactions \
+             use",
             "Use raw requests",
         )
     }

@@ -217,7 +217,9 @@ impl Node {
         drop((self.ticks, self.storage, self.streams, self.control));
         drop(self.store);
         self.recovery.close();
-        self.reporter.close(is_sound).context("cannot persist the shutdown checkpoint")?;
+        self.reporter.close(is_sound).context(
+            "cannot persist the shutdown checkpoint, by which old copies of this directory are detected",
+        )?;
         if is_sound {
             self.raft.engine().sync().context("cannot fsync the Raft log")?;
             self.kv.engine().sync().context("cannot fsync the data")?;

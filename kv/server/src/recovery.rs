@@ -88,7 +88,7 @@ impl StoreRecovery for RecoveryService {
 
 fn describe(action: &Action) -> &'static str {
     match action {
-        Action::Commit(ForceCommit { command: None, .. }) => "commits the replica's log",
+        Action::Commit(ForceCommit { command: None, .. }) => "commits all entries in the replica's log",
         Action::Commit(_) => "changes the region without a quorum",
         Action::Destroy(_) => "destroys the replica",
         Action::Create(_) => "creates an empty replica",

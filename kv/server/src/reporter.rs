@@ -96,7 +96,9 @@ impl Reporter {
             }
         }
         Err(pd::Error::NotYet(
-            "the scheduler has not yet accepted this store's copy of the scheduler's state".to_owned(),
+            "the scheduler has not yet accepted this store's copy of the scheduler's state, which is newer \
+             than the scheduler's own"
+                .to_owned(),
         ))
     }
 

@@ -63,7 +63,8 @@ const QUIET: Duration = Duration::from_millis(250);
 const QUIET_MAX: Duration = Duration::from_millis(2000);
 /// The interval between checks for requests in flight during shutdown.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
-/// How long a failed store waits for its threads, which may be blocked forever.
+/// How long a store that has had a fatal error waits for its threads to finish. The wait is limited because
+/// they may be blocked forever.
 const FAILED_CLOSE_MAX: Duration = Duration::from_secs(2);
 
 /// A handle to a serving store. The store runs until it is stopped or has a fatal error.
@@ -247,7 +248,8 @@ impl Parts {
         }
     }
 
-    /// Returns the result of `step`, or an error if the store fails first.
+    /// Waits for the future `step` and returns its result. Returns an error instead if the store has a fatal
+    /// error first.
     async fn unless_it_fails<T>(&self, step: impl Future<Output = T>) -> Result<T> {
         tokio::select! {
             biased;
@@ -336,7 +338,7 @@ async fn wait_for_the_end(
         reason = board.failed() => Err(cannot_go_on(&reason)),
         served = server => {
             let cause = match served {
-                Ok(Ok(())) => anyhow!("it reported no error"),
+                Ok(Ok(())) => anyhow!("the server reported no error"),
                 Ok(Err(error)) => anyhow::Error::new(error),
                 Err(error) => anyhow::Error::new(error),
             };

@@ -209,7 +209,7 @@ async fn run_with_client<W: Write>(flags: Flags, mut printer: Printer<W>) -> Res
         | Command::Backup(_)
         | Command::Compact(_)
         | Command::Playground(_) => {
-            bail!("this command is handled without a client")
+            bail!("internal error: this command should have been handled before a client was created")
         }
     }
     Ok(ExitCode::SUCCESS)

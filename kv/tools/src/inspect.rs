@@ -105,7 +105,8 @@ fn write_identity(text: &mut String, raft: &dyn Read, kv: &dyn Read) -> Result<(
     if let Some(region) = states::load_prepare_bootstrap(kv)? {
         writeln!(
             text,
-            "bootstrap  unfinished: region {} is written, but the scheduler has not confirmed it",
+            "bootstrap  unfinished: the first region (id {}) is written to disk, but the scheduler has not \
+             confirmed it",
             region.id
         )?;
     }

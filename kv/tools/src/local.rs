@@ -91,7 +91,7 @@ impl LocalCluster {
         Ok(place)
     }
 
-    /// Starts the store at `place`, and returns how long it took until it served.
+    /// Starts the store with the index `place`, and returns how long it took until it served.
     ///
     /// # Errors
     /// The store does not begin to serve in time.
@@ -102,7 +102,7 @@ impl LocalCluster {
         Ok(started.elapsed())
     }
 
-    /// Kills the store at `place` with SIGKILL.
+    /// Kills the store with the index `place` with SIGKILL.
     ///
     /// # Errors
     /// The store is not running.
@@ -110,7 +110,7 @@ impl LocalCluster {
         self.take_process(place).map(drop)
     }
 
-    /// Sends SIGTERM to the store at `place`, and returns its exit status.
+    /// Sends SIGTERM to the store with the index `place`, and returns its exit status.
     ///
     /// # Errors
     /// The store is not running, or does not exit in time.
@@ -119,7 +119,8 @@ impl LocalCluster {
         process.with_context(|| format!("store {} is not running", place + 1))?.terminate()
     }
 
-    /// Returns the exit status of the store at `place`, if it was started and has exited by itself.
+    /// Returns the exit status of the store with the index `place`, if it was started and has exited by
+    /// itself.
     ///
     /// # Errors
     /// The process's status cannot be queried.

@@ -30,7 +30,7 @@ use self::plan::{Gap, Repair, Step, Survey};
 use crate::regions::Regions;
 use crate::show::Printer;
 
-/// The timeout for connecting to a store, including when checking that a store that was named as lost does
+/// The timeout for connecting to a store. It also applies to the check that a store in `--lost` really does
 /// not respond.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest wait for a store's response.
@@ -116,8 +116,8 @@ fn print_plan<W: Write>(survey: &Survey, lost: &BTreeSet<u64>, printer: &mut Pri
     let summary = match repairs.len() + gaps.len() {
         0 => "every region still has a quorum, so no write is lost".to_owned(),
         _ => format!(
-            "{} regions have no quorum. Acknowledged writes after the entries above are lost, writes that were never \
-             acknowledged may take effect, and a transaction may be left incomplete",
+            "{} regions have no quorum. Acknowledged writes after the log entries listed above are lost. \
+             Writes that were never acknowledged may take effect, and a transaction may be left incomplete",
             repairs.len()
         ),
     };
@@ -284,7 +284,9 @@ impl Recovery {
 
     async fn force(&mut self, replica: Replica, action: Action) -> Result<()> {
         let id = replica.peer.unwrap_or_default().store_id;
-        let store = self.survivors.get_mut(&id).context("a store has listed another store's replica")?;
+        let store = self.survivors.get_mut(&id).context(
+            "a surviving store has reported a replica whose store id is not that of any surviving store",
+        )?;
         let forced = store.force(ForceRequest { replica: Some(replica), action: Some(action) }).await;
         forced.map(drop).map_err(|status| failed(id, &status))
     }

@@ -11,7 +11,7 @@ use scheduler::options::{Options, TUNABLES};
 
 use crate::show::Printer;
 
-/// The options that pd-ctl has under another name, with their names here.
+/// The options that PD's tool pd-ctl knows under another name, each with its name in TinyKV.
 const PD_NAMES: [(&str, &str); 2] =
     [("max-replicas", "replicas"), ("max-store-down-time", "replace-after-ms")];
 
@@ -46,7 +46,10 @@ enum Command {
 
 /// Prints all options, prints one, or changes one.
 pub(crate) async fn run<W: Write>(pd: &mut Pd, args: Args, printer: &mut Printer<W>) -> Result<()> {
-    ensure!(args.name.is_none() || args.command.is_none(), "write `show` or `set` before the option's name");
+    ensure!(
+        args.name.is_none() || args.command.is_none(),
+        "write `show` or `set` before the option's name, as in `config set NAME VALUE`"
+    );
     let (name, value) = match args.command {
         None => (args.name, args.value),
         Some(Command::Show { name }) => (name.filter(|name| name != "all"), None),

@@ -37,7 +37,8 @@ const MAKING: &str = "making";
 /// The name of a text file with a copy of the format version of the scheduler's state. The version is checked
 /// in this file before the database is opened, because opening already changes the database's files.
 const FORMAT_FILE: &str = "format";
-/// Folders that show that a directory is a store's, or one of its databases.
+/// The names of folders whose presence shows that a directory belongs to a store, or is one of a store's
+/// databases.
 const STORE_FOLDERS: [&str; 3] = ["kv", "raft", "data/db"];
 
 impl Disk {

@@ -30,7 +30,7 @@ use crate::leadership::{Leadership, Lease};
 use crate::rebuild;
 use crate::service::Service;
 
-/// The duration of the lease. A dead leader is replaced after this many seconds.
+/// The duration of a scheduler's etcd lease, in seconds. A dead leader is replaced after this time.
 const LEASE_SECONDS: i64 = 3;
 /// The interval between two renewals of the lease.
 const RENEW: Duration = Duration::from_millis(500);
@@ -94,9 +94,11 @@ impl Candidate {
                 Err(error) => Some(error),
             };
             let Some(why) = why.map(|why| format!("{why:#}")) else { return Ok(()) };
-            if let Some(line) =
-                failures.on_failure(Instant::now(), "this scheduler is out of the election", &why)
-            {
+            if let Some(line) = failures.on_failure(
+                Instant::now(),
+                "this scheduler is out of the election for the leading scheduler",
+                &why,
+            ) {
                 log::warn!("{line}");
             }
             self.service.follow(Members::default(), &why).await;
@@ -121,7 +123,8 @@ impl Candidate {
                 if let Some(other) = members.cluster_id.filter(|id| rebuilds && *id != self.config.cluster_id)
                 {
                     bail!(
-                        "the leading scheduler serves cluster {other}: stop it, so that --rebuild can take effect"
+                        "the leading scheduler serves cluster {other}, which is not the cluster to rebuild: \
+                         stop it, so that --rebuild can take effect"
                     );
                 }
                 self.service.follow(members, "no scheduler has been elected yet").await;

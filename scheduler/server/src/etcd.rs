@@ -274,9 +274,9 @@ impl Etcd {
 pub struct LeaderStorage {
     /// The etcd cluster that holds the state.
     pub etcd: Etcd,
-    /// The revision at which this scheduler was elected.
+    /// The etcd revision at which this scheduler was elected leader.
     pub revision: i64,
-    /// The number of writes since the election.
+    /// The number of writes that this scheduler has made to etcd since it was elected leader.
     pub writes: i64,
     /// The leader's lease. Failed writes are not retried after it ends.
     pub lease: Lease,

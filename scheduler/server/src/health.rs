@@ -1,4 +1,5 @@
-//! Describes the core's health assessment in sentences, for the status page and for `tinykv-ctl status`.
+//! Describes the problems in the scheduler's assessment of the cluster's health as sentences, for the status
+//! page and for `tinykv-ctl status`.
 
 use std::time::Duration;
 

@@ -73,11 +73,12 @@ pub enum RestsOn {
 /// that do not depend on those changes wait, which applies backpressure.
 const BACKLOG_MAX: u64 = 10_000;
 
-/// The scheduler's core and its writer thread, for one term of leadership.
+/// The scheduler's cluster state and the thread that persists it, for one term as the leading scheduler.
 pub struct Leadership {
     core: Mutex<Core>,
     lease: Lease,
-    /// The start of the leadership, which is time 0 of the clock for store liveness.
+    /// The instant at which this scheduler became the leader. The times of store heartbeats are measured from
+    /// it.
     began: Instant,
     shared: Arc<Shared>,
     writer: Mutex<Option<thread::JoinHandle<()>>>,
@@ -87,7 +88,7 @@ struct Core {
     cluster: Cluster,
     /// The queue to the writer thread. It is dropped to stop the thread.
     queue: Option<mpsc::Sender<Batch>>,
-    /// The number of the latest batch of changes.
+    /// The sequence number of the latest batch of state changes that was queued for the disk.
     last: u64,
     /// The sequence number of the latest batch of changes that raises the persisted upper bound of
     /// timestamps.
@@ -102,7 +103,7 @@ type Batch = (u64, Vec<Change>);
 
 /// The state that the writer thread shares with requests.
 struct Shared {
-    /// The number of the latest durable batch.
+    /// The sequence number of the latest batch of state changes that has been persisted.
     safe: watch::Sender<u64>,
     /// The reason why the leadership ended, if it has.
     ended: watch::Sender<Option<String>>,
@@ -223,8 +224,8 @@ impl Leadership {
 }
 
 impl<T> Decided<T> {
-    /// Converts the response with `tell`. The converted response still waits for the same state to be
-    /// durable.
+    /// Converts the response with the function `tell`. Like the original, the converted response is not sent
+    /// until the state that it depends on is durable.
     pub fn map<U>(self, tell: impl FnOnce(T) -> U) -> Decided<U> {
         let Decided { answer, rests_on, leadership } = self;
         Decided { answer: tell(answer), rests_on, leadership }

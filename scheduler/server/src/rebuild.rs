@@ -44,7 +44,7 @@ pub async fn cluster_id_with(source: &str, security: &Security) -> Result<u64> {
     identified.with_context(|| {
         format!(
             "no store of a cluster responds at {source}. A store that waits for the scheduler does not \
-             respond yet: pass --rebuild the cluster id from that store's log"
+             respond yet. In that case, find the cluster id in that store's log, and pass it to --rebuild"
         )
     })
 }

@@ -204,8 +204,9 @@ impl Service {
         let is_behind = &self.inner.is_clock_behind;
         if lag_ms >= CLOCK_LAG_WARNING_MS && !is_behind.swap(true, Ordering::Relaxed) {
             log::warn!(
-                "the system clock is {} s behind the timestamps, so it has probably been set back. Timestamps advance \
-                 by the monotonic clock until it catches up",
+                "the system clock is {} s behind the timestamps that the scheduler allocates, so it has \
+                 probably been set back. Timestamps advance by the monotonic clock until the system clock \
+                 catches up",
                 lag_ms / 1000
             );
         } else if lag_ms == 0 && is_behind.swap(false, Ordering::Relaxed) {

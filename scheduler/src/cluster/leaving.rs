@@ -12,8 +12,8 @@ use proto::metapb::StoreState;
 use super::{Cluster, is_tombstone};
 use crate::error::{Error, Result};
 
-/// The milliseconds by which a store's last heartbeat must be older than the latest contact with any store
-/// for it to count as not running. Such a store may be decommissioned even if no other store can take its
+/// A store counts as not running if its last heartbeat is this many milliseconds older than the scheduler's
+/// latest contact with any store. Such a store may be decommissioned even if no other store can take its
 /// replicas yet.
 const SILENT_MS: u64 = 5000;
 

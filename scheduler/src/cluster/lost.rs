@@ -16,7 +16,9 @@ impl Cluster {
     pub fn declare_lost(&mut self, store_ids: &[u64]) -> Result<()> {
         if self.stores(false).all(|store| store_ids.contains(&store.id)) {
             return Err(Error::Invalid(
-                "no store would be left: restore a backup into a new cluster".to_owned(),
+                "if these stores were declared lost, no store would be left: restore a backup into a new \
+                 cluster"
+                    .to_owned(),
             ));
         }
         self.check_in_use(store_ids.iter().copied().max().unwrap_or_default(), 0)?;

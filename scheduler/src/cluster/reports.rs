@@ -50,7 +50,7 @@ pub(super) struct Reports {
     /// while the store writes, so a lower one reveals an old copy of the store. It is 0 for a store whose
     /// release does not send it. The map is persisted.
     pub(super) generations: BTreeMap<u64, u64>,
-    /// The stores that have reported since the scheduler started.
+    /// The stores that have reported the ids and timestamps in use since the scheduler started.
     heard: BTreeSet<u64>,
     /// Whether enough stores have reported the ids and timestamps in use since the scheduler started. Until
     /// then, it allocates and decides nothing.
@@ -61,8 +61,8 @@ pub(super) struct Reports {
 /// stores have reported the ids and timestamps in use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the scheduler has just started, and waits for the stores to report the ids and timestamps in use: {heard} \
-     have reported, and {missing:?} have not. Start those stores"
+    "the scheduler has just started, and waits for the stores to report the ids and timestamps in use: \
+     {heard} have reported, and the stores {missing:?} have not. Start those stores"
 )]
 pub struct Uninformed {
     /// The number of stores that have reported.
@@ -107,8 +107,9 @@ impl Cluster {
         }
         if !(has_all || has_majority) {
             log::warn!(
-                "the scheduler continues although stores {missing:?} have not reported. If its state is an old copy, \
-                 it may repeat ids that only those stores know"
+                "the scheduler continues although stores {missing:?} have not reported. If its state is an \
+                 old copy, it may allocate ids a second time, because only those stores may know that they \
+                 are in use"
             );
         }
         self.reports.are_enough = true;
@@ -196,8 +197,8 @@ impl Cluster {
             Error::Invalid(format!("the copy of the scheduler's state on store {store_id} cannot be read"))
         })?;
         log::warn!(
-            "the scheduler's state is outdated or was lost: store {store_id} has revision {} of it, and the scheduler \
-             had {}. The scheduler continues from the store's copy",
+            "the scheduler's state is outdated or was lost: store {store_id} has a copy of it at revision \
+             {}, and the scheduler had only revision {}. The scheduler continues from the store's copy",
             decisions.revision,
             self.reports.revision
         );
@@ -282,8 +283,8 @@ impl Cluster {
         self.changes.push(Change::put_number(change::REVISION, self.reports.revision));
     }
 
-    /// Returns the copy of the scheduler's decisions that is sent to stores, as the keys and values under
-    /// which they are persisted.
+    /// Returns the part of the scheduler's state that stores keep a backup of, such as the list of stores and
+    /// the options. It has the form of the keys and values under which that state is persisted.
     fn decisions(&self) -> Decisions {
         let store =
             |store: &Store| Change::put(&change::key_of(change::STORE, store.id), store.encode_to_vec());
@@ -314,7 +315,8 @@ impl Cluster {
         self.tuned.iter().map(put).collect()
     }
 
-    /// Sets the key format to `wanted` if the format is undecided or `overrides` is set. Returns the
+    /// Sets the cluster's key format, which says whether it serves raw requests, transactions or both, to
+    /// `wanted`. This takes effect only if the format is undecided or `overrides` is set. Returns the
     /// resulting format.
     pub fn claim_key_format(&mut self, wanted: KeyFormat, overrides: bool) -> KeyFormat {
         if wanted != self.key_format && (overrides || self.key_format == KeyFormat::Undecided) {
@@ -334,7 +336,8 @@ impl Cluster {
         let (highest, most) = (highest_id.max(highest_epoch), self.ids.next() + 1000 * BLOCK);
         if highest > most {
             return Err(Error::Invalid(format!(
-                "the id or epoch {highest} cannot be in use: the highest allocated id is {}",
+                "the id or epoch {highest} cannot be in use, because it is far above all allocated ids: the \
+                 highest allocated id is {}",
                 self.ids.next() - 1
             )));
         }

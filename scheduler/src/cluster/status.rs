@@ -26,7 +26,8 @@ impl Cluster {
         self.assessor(now_ms, timeout_ms).stores()
     }
 
-    /// Returns the GC safe point and the holds that keep it back. `time_ms` comes from [`Cluster::time_ms`].
+    /// Returns the GC safe point, and the requests (holds) that keep it from advancing. `time_ms` comes from
+    /// [`Cluster::time_ms`].
     pub fn gc_status(&self, time_ms: u64) -> GcStatus {
         let age_ms = |ts: u64| if ts == 0 { 0 } else { time_ms.saturating_sub(ts / LOGICAL_MAX) };
         let holds =

@@ -11,12 +11,13 @@ use crate::tso::LOGICAL_MAX;
 const SMALL_BATCH: u32 = 256;
 /// How far large batches may push the timestamps ahead of the clock, in milliseconds.
 const LEAD_MS_MAX: u64 = 60_000;
-/// The maximum TTL of a hold on the GC safe point, in milliseconds. A program that needs more time renews its
-/// hold.
+/// The maximum TTL, in milliseconds, of a hold: a request to keep the GC safe point from advancing. A program
+/// that needs more time renews its hold.
 const HOLD_MS_MAX: u64 = 24 * 3_600_000;
-/// The maximum number of holds on the GC safe point at one time.
+/// The maximum number of holds, which are requests to keep the GC safe point from advancing, at one time.
 const HOLDS_MAX: usize = 1000;
-/// The maximum length of the name of a hold on the GC safe point, in bytes.
+/// The maximum length in bytes of the name of a hold, which is a request to keep the GC safe point from
+/// advancing.
 const HOLD_NAME_BYTES_MAX: usize = 256;
 
 /// A request to keep the safe point at or below a timestamp.
@@ -52,7 +53,8 @@ impl Cluster {
         if count > SMALL_BATCH && self.tso.physical() > time_ms + LEAD_MS_MAX {
             return Err(Error::Invalid(format!(
                 "cannot allocate {count} timestamps at once, because clients use more than {LOGICAL_MAX} \
-                 per millisecond. Ask for at most {SMALL_BATCH}, or retry later"
+                 per millisecond, which has pushed the timestamps far ahead of the clock. Ask for at most \
+                 {SMALL_BATCH}, or retry later"
             )));
         }
         self.timestamp(count, time_ms)
@@ -113,23 +115,27 @@ impl Cluster {
         let invalid = |what: String| Err(Error::Invalid(what));
         if name.is_empty() || name.len() > HOLD_NAME_BYTES_MAX {
             return invalid(format!(
-                "the name of a hold on the GC safe point must have 1 to {HOLD_NAME_BYTES_MAX} bytes"
+                "the name of a hold on the GC safe point (a request to delay garbage collection) must have \
+                 1 to {HOLD_NAME_BYTES_MAX} bytes"
             ));
         }
         if ttl_ms > HOLD_MS_MAX {
             return invalid(format!(
-                "the TTL of a hold on the GC safe point is {ttl_ms} ms, but the limit is {HOLD_MS_MAX} ms: \
-                 renew a shorter hold instead"
+                "the TTL of a hold on the GC safe point (a request to delay garbage collection) is {ttl_ms} \
+                 ms, but the limit is {HOLD_MS_MAX} ms: renew a shorter hold instead"
             ));
         }
         if safe_point < self.gc_safe_point {
             let reached = self.gc_safe_point;
-            return invalid(format!("the GC safe point is at {reached} and has passed {safe_point} already"));
+            return invalid(format!(
+                "cannot hold back garbage collection: the GC safe point is at {reached} and has passed \
+                 {safe_point} already"
+            ));
         }
         if self.holds.len() >= HOLDS_MAX && !self.holds.contains_key(name) {
             return invalid(format!(
-                "the limit of {HOLDS_MAX} holds on the GC safe point is reached: release one, or wait until \
-                 one expires"
+                "the limit of {HOLDS_MAX} holds on the GC safe point is reached (a hold is a request to \
+                 delay garbage collection): release one, or wait until one expires"
             ));
         }
         let until_ms = time_ms + ttl_ms;

@@ -70,7 +70,7 @@ pub struct GcStatus {
     pub safe_point: u64,
     /// The age of the safe point in milliseconds, or 0 if it has never advanced.
     pub age_ms: u64,
-    /// The holds that keep the safe point back, the oldest first.
+    /// The requests (holds) that keep the GC safe point from advancing, the oldest first.
     pub holds: Vec<GcHold>,
 }
 
@@ -82,7 +82,7 @@ pub struct GcHold {
     pub name: String,
     /// The timestamp that the safe point must not pass.
     pub safe_point: u64,
-    /// The age of that timestamp in milliseconds.
+    /// The age of the timestamp `safe_point`, in milliseconds.
     pub age_ms: u64,
     /// The milliseconds until the hold expires, unless it is renewed.
     pub expires_in_ms: u64,
@@ -104,7 +104,8 @@ impl Health {
         self.unhealthy.iter().filter(|region| matches(region.state)).count()
     }
 
-    /// Returns the number of regions that cannot serve writes. Each gap counts as one region.
+    /// Returns the number of regions that cannot serve writes. Each key range that no known region covers
+    /// counts as one region.
     pub fn unavailable_regions(&self) -> usize {
         self.count_regions(RegionState::is_unavailable) + self.gaps.len()
     }

@@ -38,7 +38,8 @@ pub enum StoreCondition {
     Up,
     /// The store works, but has too little free disk space to receive more replicas.
     LowSpace,
-    /// The store has reached its disk reserve, and does not count towards the majority for a write.
+    /// The store's free disk space is down to the amount that it must keep free (its reserve). It does not
+    /// count towards the majority for a write.
     Full,
     /// The store has announced that it is shutting down.
     Stopping,
@@ -113,7 +114,7 @@ pub enum Fault {
     Down,
     /// The voter's store is up, but the voter does not respond to its leader.
     Unresponsive,
-    /// The voter's store has reached its disk reserve.
+    /// The free disk space of the voter's store is down to the amount that the store must keep free.
     Full,
     /// The voter lacks entries that the leader has compacted, and waits for a snapshot.
     Lagging,

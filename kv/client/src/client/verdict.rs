@@ -16,8 +16,8 @@ enum Reached {
     Store,
 }
 
-/// Determines how far a request got from its status. A transport error has a source error, whereas a status
-/// that the store sent has none.
+/// Determines from a failed request's gRPC `status` how far the request got on its way to the store. A
+/// transport error has a source error, whereas a status that the store sent has none.
 fn reached(status: &Status) -> Reached {
     let mut cause = status.source();
     if cause.is_none() {

@@ -54,8 +54,9 @@ impl Pd {
         self.response(self.recovery().await.forget_regions(ForgetRegionsRequest { regions }).await).map(drop)
     }
 
-    /// Places a hold called `name`, which keeps the GC safe point at or below `safe_point` for `ttl` (at most
-    /// a day). It replaces an earlier hold of the same name. A TTL of zero releases the hold.
+    /// Places a hold called `name`: a request that keeps the safe point of garbage collection (GC) at or
+    /// below `safe_point` for `ttl` (at most a day). It replaces an earlier hold of the same name. A TTL of
+    /// zero releases the hold.
     ///
     /// # Errors
     /// [`Error::Refused`] if the safe point has passed `safe_point` already; see [`Error`].

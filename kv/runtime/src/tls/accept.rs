@@ -59,7 +59,7 @@ async fn handshake(
     let mut start = [0; GREETING.len()];
     connection.peek(&mut start).await.ok()?;
     if start[0] != HANDSHAKE_RECORD {
-        on_rejected("it does not use TLS: give it the CA certificate, a certificate and a key");
+        on_rejected("the client does not use TLS: give it the CA certificate, a certificate and a key");
         match start == GREETING {
             true => reject_plain_grpc(&mut connection).await,
             false => reject_plain_http(&mut connection).await,
@@ -124,7 +124,9 @@ impl RejectionLog {
         match std::mem::take(skipped) {
             0 => log::warn!("rejected a connection from {from}: {why}"),
             more => {
-                log::warn!("rejected a connection from {from} ({more} more since the last message): {why}")
+                log::warn!(
+                    "rejected a connection from {from} ({more} more since the last such log line): {why}"
+                )
             }
         }
     }

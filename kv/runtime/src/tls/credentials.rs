@@ -53,7 +53,9 @@ impl Role {
 /// Converts the host of an address to the name that the server's certificate must contain.
 pub(super) fn server_name(host: &str) -> Result<ServerName<'static>> {
     let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
-    name.map_err(|_| anyhow!("no certificate can name the host {host:?}: use a DNS name or an IP address"))
+    name.map_err(|_| {
+        anyhow!("{host:?} is not a host that a certificate can name: use a DNS name or an IP address")
+    })
 }
 
 /// The rustls client and server settings, built from the contents of the CA, certificate and key files.
@@ -74,7 +76,8 @@ struct Loaded {
     contents: Contents,
     configs: Configs,
     checked: Instant,
-    /// The error of the last reload, which is logged only once.
+    /// The error of the last attempt to reload the certificate files. It is kept so that a repeated error is
+    /// logged only once.
     error: Option<String>,
 }
 
@@ -135,7 +138,7 @@ impl Credentials {
         let error = reloaded.err().map(|error| format!("{error:#}"));
         let previous = std::mem::replace(&mut self.lock().error, error.clone());
         if let Some(error) = error.filter(|error| Some(error) != previous.as_ref()) {
-            log::warn!("the previous TLS certificates stay in use: {error}");
+            log::warn!("the previous TLS certificates stay in use, because reloading failed: {error}");
         }
     }
 
@@ -161,7 +164,7 @@ impl Files {
         }
         #[expect(
             deprecated,
-            reason = "ring has no post-quantum algorithms, but builds much faster than aws-lc"
+            reason = "the crate ring builds much faster than aws-lc, but has no post-quantum algorithms"
         )]
         let (roots, provider) = (Arc::new(roots), Arc::new(ring::default_provider()));
         let chain = certificates(&self.cert, &contents.cert)?;

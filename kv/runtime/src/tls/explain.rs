@@ -7,7 +7,7 @@ use std::io;
 
 use tokio_rustls::rustls::{AlertDescription, CertificateError, Error};
 
-/// The start of every message about a failed handshake that a client gets.
+/// The prefix of every error message that a client gets for a failed TLS handshake.
 pub(super) const PREFIX: &str = "TLS error: ";
 
 /// Returns whether the `message` of a failed request means that the server responded, but that the TLS
@@ -38,7 +38,8 @@ pub(super) fn defect(error: &Error) -> String {
             "is not valid yet: check the clocks of this machine and of the one that issued it".to_owned()
         }
         CertificateError::NotValidForNameContext { expected, .. } => format!(
-            "is not valid for the host {0}: add {0} to its subjectAltName, or use an address that it names",
+            "is not valid for the host {0}: add {0} to its subjectAltName, or use an address that the \
+             certificate names",
             expected.to_str()
         ),
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
@@ -74,7 +75,7 @@ pub(super) fn to_client(error: &io::Error) -> String {
         // A server without TLS either responds in plain text or closes the connection.
         None | Some(Error::InvalidMessage(_)) => {
             "the server did not complete a TLS handshake. If it runs without TLS, give it certificates, or \
-             connect without any"
+             connect without certificates"
                 .to_owned()
         }
         Some(error) => error.to_string(),
@@ -87,11 +88,11 @@ pub(super) fn to_server(error: &io::Error) -> String {
     match cause(error) {
         Some(error @ Error::InvalidCertificate(_)) => format!("its certificate {}", defect(error)),
         Some(Error::NoCertificatesPresented) => {
-            "it has no certificate: give it one from the cluster's CA".to_owned()
+            "it has no certificate: give the client one from the cluster's CA".to_owned()
         }
         Some(Error::AlertReceived(alert)) => format!(
-            "it rejected this server's certificate ({alert:?}): check its CA file, the address that it uses, \
-             and the certificate's expiry date"
+            "the client rejected this server's certificate ({alert:?}): check the client's CA file, the \
+             address that it connects to, and the certificate's expiry date"
         ),
         _ => format!("the handshake failed: {error}"),
     }

@@ -71,7 +71,10 @@ impl ConfigFile {
     /// certificates, so that they are never ignored silently.
     fn without_tls(self) -> Result<Config> {
         let (config, security) = self.into_parts();
-        ensure!(security == SecurityConfig::default(), "a Config cannot hold [security]: use ConfigFile");
+        ensure!(
+            security == SecurityConfig::default(),
+            "the type Config cannot hold the TLS options in [security]: use ConfigFile to read them"
+        );
         Ok(config)
     }
 
@@ -178,7 +181,8 @@ impl Reader<'_> {
             value.get_ref().as_integer().and_then(|n| u64::from_str_radix(n.as_str(), n.radix()).ok());
         let messages = messages.filter(|messages| *messages > 0).ok_or_else(|| {
             format!(
-                "raft_queue_capacity = {written}: expected a positive number; or set raft_queue_bytes_max"
+                "raft_queue_capacity = {written}: expected a positive number of messages. This option is \
+                 old: consider setting raft_queue_bytes_max instead"
             )
         })?;
         if !server.keys().any(|key| key.get_ref() == "raft_queue_bytes_max") {

@@ -14,8 +14,9 @@ use super::{KeyFormats, Rejection};
 use crate::status::Board;
 
 impl KeyFormats {
-    /// Checks that splitting `region` at `keys` cannot harm transactions, or that the cluster's key format
-    /// permits raw requests to do so. A split at a raw key decides the format if it is still undecided.
+    /// Checks that `region` may be split at `keys`. A split that would harm transactions, such as one at a
+    /// raw key, is allowed only if the cluster's key format is raw or mixed. If the format is still
+    /// undecided, a split at a raw key decides it.
     pub(crate) async fn admit_split(&self, region: &Region, keys: &[Bytes]) -> Result<(), Status> {
         let advice = "Split at a transactional key with `region split --txn`";
         self.check_split(region, keys, advice).await
@@ -50,8 +51,8 @@ impl KeyFormats {
         if !encoded.is_empty() {
             return Ok(encoded);
         }
-        let advice =
-            "The region is too large, and no encoded key divides its raw keys. Move them to another cluster";
+        let advice = "The region is too large, but can only be split at a raw key, because no \
+                      transactional key lies between its raw keys. Move the raw keys to another cluster";
         self.check_split(region, &keys, advice).await.map(|()| keys)
     }
 

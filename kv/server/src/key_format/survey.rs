@@ -25,7 +25,7 @@ const FAMILIES: [Cf; 2] = [Cf::Lock, Cf::Write];
 /// The number of records that are sampled from the start of each column family in each region, to tell raw
 /// from transactional data.
 const SAMPLE: u32 = 1024;
-/// The number of regions that are read concurrently.
+/// The number of regions that are read concurrently when the cluster's data is sampled.
 const CONCURRENCY: usize = 16;
 /// The timeout for sampling the data of one region. It is also the longest that a transaction waits for all
 /// regions to be sampled.

@@ -116,7 +116,7 @@ pub(super) enum Access<'a> {
     Harmless,
     /// A raw write to this column family that conflicts with transactions.
     RawWrite(Cf),
-    /// A read of a transaction. Its timestamp is not stored, so any value is allowed.
+    /// A transactional read. The store does not persist the read's timestamp, so any timestamp is allowed.
     Read,
     /// A request that stores a lock.
     Lock { start_ts: u64, ttl_ms: u64 },

@@ -21,8 +21,8 @@ use tonic::{Request, Status, Streaming};
 use super::Service;
 use super::gate::{Counting, Open};
 
-/// The size at which a batch of responses is full and is sent, in bytes. A response's size is the memory that
-/// is reserved for it.
+/// The total size in bytes at which a batch of responses is full and is sent. Each response counts with the
+/// amount of memory that is reserved for it.
 const TOGETHER_BYTES: u64 = 1 << 20;
 
 /// The number of requests in one `BatchCommands` message that the store always accepts, even if its

@@ -79,8 +79,8 @@ pub struct Service {
 /// The settings of all `BatchCommands` streams.
 #[derive(Clone, Debug)]
 pub struct CommandStreams {
-    /// The maximum number of requests per message. A stream with this many in flight reads no further
-    /// message.
+    /// The maximum number of requests in one `BatchCommands` message. A stream that has this many requests in
+    /// flight reads no further message.
     pub requests_max: usize,
     /// The shutdown signal. After it, a stream responds to the requests that it has read, and closes.
     pub stopping: Stopping,
@@ -100,7 +100,8 @@ impl Service {
         Service { ways, streams, control, metrics, timeout, commands, admission: None }
     }
 
-    /// Returns this service with `admission` checking every request.
+    /// Returns this service, changed so that every request must pass the checks in `admission` before it is
+    /// executed.
     pub(crate) fn with_admission(self, admission: Admission) -> Service {
         Service { admission: Some(Arc::new(admission)), ..self }
     }

@@ -11,7 +11,8 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// The maximum number of write callbacks that run in one batch.
 const TOLD_AT_ONCE: usize = 256;
-/// The maximum number of concurrent long reads. Further ones wait without holding an engine snapshot.
+/// The maximum number of long reads, such as scans, that run concurrently. Further long reads wait, and hold
+/// no engine snapshot while they do.
 pub(super) const LONG_READS_MAX: usize = 16;
 
 type Answer = Box<dyn FnOnce() + Send>;
@@ -89,8 +90,8 @@ impl LongReads {
         LongReads { storage, runtime: Handle::current(), places, rests: true }
     }
 
-    /// Returns this storage without the pause after each write, which throttles range deletions. Use it for
-    /// requests that write only once.
+    /// Returns this storage with write throttling turned off. Normally, the storage pauses after each write
+    /// in order to slow down range deletions. Use this for requests that write only once.
     pub fn without_rest(self) -> LongReads {
         LongReads { rests: false, ..self }
     }

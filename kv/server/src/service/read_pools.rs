@@ -10,8 +10,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::off_thread::{LONG_READS_MAX, LongReads, OffThread};
 use super::views::View;
 
-/// The maximum number of keys that a request looks up on a runtime worker thread: about a millisecond of
-/// work.
+/// The maximum number of keys that a request may look up directly on a Tokio worker thread, which is about a
+/// millisecond of work. A request with more keys runs on a blocking thread.
 const FEW_KEYS: usize = 128;
 
 /// The four execution paths of requests, each of which fixes the threads that a request runs on and how many
@@ -90,7 +90,7 @@ impl Way {
     }
 }
 
-/// A request that names keys.
+/// A request that looks up a list of keys. The length of the list determines the threads on which it runs.
 pub(super) trait Keys {
     /// Returns the number of keys, or `usize::MAX` if it is not known in advance.
     fn count(&self) -> usize;

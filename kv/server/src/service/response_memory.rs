@@ -15,7 +15,7 @@ use tonic::server::NamedService;
 
 use super::frames::each_frame;
 
-/// Middleware that keeps a response's memory charge until its body has been sent.
+/// Middleware that keeps a response counted against the store's memory budget until its body has been sent.
 #[derive(Clone)]
 pub struct ResponseMemoryLayer<S>(pub S);
 
@@ -48,7 +48,7 @@ where
     }
 }
 
-/// A chunk of a response body that keeps the response's memory charge alive.
+/// A chunk of a response body. While it exists, the response stays counted against the store's memory budget.
 struct HeldBytes {
     bytes: Bytes,
     _charge: Arc<Charge>,

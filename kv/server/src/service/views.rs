@@ -14,8 +14,8 @@ use proto::kvrpcpb::Context;
 use super::bounds::LOCK_TTL_LIMIT_MS;
 use crate::key_format::is_transactional_key;
 
-/// The TTL, in milliseconds, that readers see in place of a stored lock TTL that exceeds the current limit.
-/// It is the default TTL of all clients.
+/// The TTL, in milliseconds, that readers see for a stored lock whose real TTL exceeds the current limit on
+/// lock TTLs. The value is the default TTL of all clients.
 const REPLACEMENT_TTL_MS: u64 = 3_000;
 
 /// A filter on the stored records, which hides raw records from transactions or transactional records from

@@ -249,7 +249,10 @@ fn describe(event: &StoreEvent) -> String {
             format!("region {region_id}: peer {peer_id} was destroyed on this store")
         }
         StoreEvent::ReplicaDiffers { region_id, peer_id, index } => {
-            format!("region {region_id}: peer {peer_id} differs from the majority at entry {index} and halts")
+            format!(
+                "region {region_id}: peer {peer_id} differs from the majority at entry {index} and halts, \
+                 because its data failed the consistency check"
+            )
         }
         StoreEvent::Deserted { region_id } => {
             format!("region {region_id}: no leader is known, so the outcome of pending proposals is unknown")

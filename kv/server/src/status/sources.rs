@@ -16,7 +16,7 @@ pub struct Status {
     pub metrics: Arc<Metrics>,
     /// The time at which the process started.
     pub started: Instant,
-    /// The store's directory and disk reserve.
+    /// The store's directory, and the amount of disk space that the store keeps free.
     pub disk: Arc<Disk>,
 }
 

@@ -18,8 +18,8 @@ const STRANGERS_MAX: usize = 1024;
 /// An id that no cluster has.
 pub(super) const NO_CLUSTER: u64 = 0;
 /// The advice in the error message with which a stream without a cluster id is rejected.
-pub(super) const UPGRADE_THE_SENDER: &str =
-    "stores of the first release are accepted only until the scheduler is upgraded, so upgrade the sender";
+pub(super) const UPGRADE_THE_SENDER: &str = "stores of the first release send no cluster id, and are \
+    accepted only until the scheduler is upgraded, so upgrade the sender";
 
 /// Rejects the streams of other clusters and of newer protocols.
 pub struct ClusterGate {

@@ -103,7 +103,7 @@ async fn stream(
     };
     let broken = why(ended);
     let queue = lock(&source).queue.take();
-    (queue.expect("only this task takes the queue"), broken)
+    (queue.expect("the message queue is still there, because no other task takes it"), broken)
 }
 
 /// The stream of outgoing messages. The task that writes to the socket polls the queue directly, since an

@@ -39,9 +39,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Verifies that a stream without a cluster id, as stores of the first release send it, comes from a store of
 /// this cluster.
 pub struct FirstReleaseGate {
-    /// An invented peer, in whose name this store sends a Raft message to the stream's alleged sender. Only
-    /// the real sender receives that message, and responds to this peer on the stream. The peer's id is above
-    /// all real ids, and differs between clusters.
+    /// A peer that does not exist, used to verify a stream's sender. This store sends a Raft message in this
+    /// peer's name to the store that the stream claims to come from. Only that store receives the message, so
+    /// a response to this peer on the stream proves the claim. The peer's id is above all real ids, and
+    /// differs between clusters.
     challenger: Peer,
     resolver: Resolver,
     closed: Stopping,
@@ -80,7 +81,7 @@ impl FirstReleaseGate {
             verified = tokio::time::timeout(CHALLENGE_TIMEOUT, self.challenge(&mut messages)) => verified,
         };
         let verified = verified.unwrap_or_else(|_| {
-            Err("the sender did not respond to the verification message in time".to_owned())
+            Err("the sender did not respond in time to the message that verifies its cluster".to_owned())
         });
         let store_id = verified.map_err(|why| unverified(&why))?;
         log::info!(
@@ -91,8 +92,9 @@ impl FirstReleaseGate {
         Ok(VerifiedStream { gate: self, store_id, messages })
     }
 
-    /// Sends a challenge to the store that the first of `messages` names as its sender. Returns that store's
-    /// id once its response arrives on `messages`.
+    /// Sends a verification message (a challenge) to the store that the first of `messages` names as its
+    /// sender. Returns that store's id once its response arrives on `messages`, which proves that the stream
+    /// comes from it.
     async fn challenge(&self, messages: &mut Streaming<RaftMessage>) -> Result<u64, String> {
         let mut next = async || messages.message().await.ok().flatten().ok_or("the stream was closed");
         let first = next().await?;
@@ -132,7 +134,10 @@ impl FirstReleaseGate {
     pub(crate) fn admit_snapshot(&self, store_id: u64) -> Result<(), Status> {
         match self.verified().get(&store_id) {
             Some(1..) => Ok(()),
-            _ => Err(unverified(&format!("store {store_id} has no verified Raft stream"))),
+            _ => Err(unverified(&format!(
+                "store {store_id} has no verified Raft stream open, which is required before it sends a \
+                 snapshot"
+            ))),
         }
     }
 
@@ -165,7 +170,8 @@ impl Drop for VerifiedStream<'_> {
     }
 }
 
-/// Fires `close` when the scheduler has been upgraded. Returns early if the store is `stopping`.
+/// Fires the signal `close` once the scheduler no longer runs TinyKV's first release, so that streams without
+/// a cluster id are rejected from then on. Returns early if `stopping` fires.
 pub(crate) async fn close_after_upgrade(mut pd: Pd, close: Stop, stopping: Stopping) {
     let upgraded = async {
         while !matches!(pd.is_first_release().await, Ok(false)) {
@@ -173,7 +179,9 @@ pub(crate) async fn close_after_upgrade(mut pd: Pd, close: Stop, stopping: Stopp
         }
     };
     tokio::select! {
-        () = upgraded => log::info!("the scheduler has been upgraded, so protocol 1 is no longer accepted"),
+        () = upgraded => log::info!(
+            "the scheduler has been upgraded, so stores that use protocol version 1 are no longer accepted"
+        ),
         () = stopping.wait() => {}
     }
     close.stop();

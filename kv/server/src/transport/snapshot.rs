@@ -24,7 +24,8 @@ use super::inbox::refusal;
 use super::shared::{Shared, peer_of, store_of};
 use crate::metrics::Metrics;
 
-/// The number of chunks that are read ahead. This bound makes HTTP/2 flow control throttle the file reads.
+/// The number of chunks of a snapshot file that the sender reads ahead of the network. Because of this bound,
+/// reading the file slows down when HTTP/2 flow control blocks the connection.
 const CHUNKS_AHEAD: usize = 2;
 /// The receiver's timeout for the next chunk.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -57,7 +58,7 @@ pub(super) async fn send(shared: Arc<Shared>, message: RaftMessage) {
 }
 
 async fn try_send(shared: &Shared, message: &RaftMessage) -> Result<(), String> {
-    let store = shared.store.get().ok_or("the store has not started")?;
+    let store = shared.store.get().ok_or("this store has not started yet")?;
     let key = SnapKey::of(snapshot_of(message).ok_or("the Raft message contains no snapshot")?)
         .map_err(|error| error.to_string())?;
     let file = store.snapshots.open_for_sending(&key).map_err(|error| error.to_string())?;
@@ -158,7 +159,8 @@ pub(crate) async fn receive_if(
     Ok(message)
 }
 
-/// Waits for the next chunk, with a timeout, because a stalled transfer occupies one of the limited slots.
+/// Waits for the next chunk of a snapshot. The wait has a timeout, because only a limited number of snapshot
+/// transfers may run at once, and a stalled one would block another.
 async fn next(chunks: &mut Streaming<SnapshotChunk>) -> Result<Option<SnapshotChunk>, Status> {
     let silent =
         |_| Status::deadline_exceeded(format!("received no snapshot chunk for {} s", SILENCE_MAX.as_secs()));

@@ -18,7 +18,7 @@ pub(super) enum Kind {
     Raw(Cf),
 }
 
-/// The kinds, each at the index that is its byte in a record.
+/// All kinds of backup records. A kind's index in this array is the byte that identifies it in a chunk file.
 const KINDS: [Kind; 4] = [Kind::Txn, Kind::Raw(Cf::Default), Kind::Raw(Cf::Lock), Kind::Raw(Cf::Write)];
 
 /// One key and its value.
@@ -30,14 +30,16 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// Returns the length of the record in a chunk.
+    /// Returns the number of bytes that this record occupies in a chunk, which is a data file of a backup.
     pub fn encoded_len(&self) -> usize {
         1 + 2 * size_of::<u32>() + self.key.len() + self.value.len()
     }
 
     pub fn encode(&self, chunk: &mut Vec<u8>) -> Result<()> {
         let kind = KINDS.iter().position(|kind| *kind == self.kind);
-        chunk.put_u8(kind.with_context(|| format!("a backup cannot hold {:?}", self.kind))? as u8);
+        chunk.put_u8(
+            kind.with_context(|| format!("a backup cannot hold a record of the kind {:?}", self.kind))? as u8,
+        );
         chunk.put_u32(self.key.len().try_into()?);
         chunk.put_u32(self.value.len().try_into()?);
         chunk.put_slice(&self.key);

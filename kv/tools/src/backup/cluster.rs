@@ -15,7 +15,8 @@ use kv::engine::{Cf, KEY_BYTES_MAX};
 use proto::kvrpcpb::{KvPair, RawScanRequest};
 use tokio::time::Instant;
 
-/// The raw key, in `default`, that exists in a cluster while a restore into it is unfinished.
+/// The raw key that marks a restore as unfinished. It exists in the column family `default` of the target
+/// cluster until the restore is complete.
 pub const RESTORE_MARKER: &str = "tinykv-ctl/unfinished-restore";
 
 /// The timeout for one attempt of a request. It allows for requests and responses of several megabytes.
@@ -127,7 +128,7 @@ impl Cluster {
     }
 }
 
-/// A request that the cluster will not accept, however small it is.
+/// The error for a request that the cluster rejects even when it is reduced to the smallest possible size.
 #[derive(Debug, thiserror::Error)]
 #[error("the cluster rejects a request: {0}")]
 pub(super) struct Rejected(pub String);

@@ -108,7 +108,8 @@ impl Directory {
         decoded.map_err(|why| anyhow!("the backup is damaged at {}, because {why}: {ADVICE}", path.display()))
     }
 
-    /// Reads every chunk that `manifest` counts, and checks that together they match its digest.
+    /// Reads every data file (chunk) of the backup that `manifest` describes, and checks that together they
+    /// match the hash that `manifest` records.
     pub async fn verify(&self, manifest: &Manifest) -> Result<()> {
         let progress = Progress::new("verifying", manifest.chunks);
         let mut digest = String::new();
@@ -120,14 +121,16 @@ impl Directory {
         }
         ensure!(
             digest == manifest.digest,
-            "the backup in {} is damaged, because its chunks do not match the manifest: {ADVICE}",
+            "the backup in {} is damaged, because its chunks do not match the manifest file's hash of them: \
+             {ADVICE}",
             self.path.display()
         );
         Ok(())
     }
 
-    /// Writes the encoded `records`, if there are any, as the next chunk, and adds that chunk to `manifest`.
-    /// Then replaces the manifest on disk. Both are durable when this returns.
+    /// Writes the encoded `records`, if there are any, as the backup's next data file (chunk). Then adds that
+    /// chunk to `manifest`, the description of the backup, and replaces the manifest on disk. Both files are
+    /// durable when this returns.
     pub fn commit(&self, manifest: &mut Manifest, records: &[u8]) -> Result<()> {
         self.write_chunk(manifest, records).and_then(|()| self.write_manifest(manifest)).map_err(|error| {
             let name = self.path.display();

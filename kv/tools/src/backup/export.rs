@@ -33,12 +33,13 @@ use super::mvcc;
 use super::snapshot::Snapshot;
 use crate::regions::Regions;
 
-/// The number of scanned pages after which the backup saves its position, even if they have not filled a
-/// chunk.
+/// The number of scanned pages of keys after which the backup saves the position from which it can resume,
+/// even if those pages have not filled a data file (chunk).
 const PAGES_PER_CHECKPOINT: u32 = 64;
 const PASSES: u64 = 3;
 
-/// Starts or resumes the backup in `path`, and returns its final manifest.
+/// Starts or resumes the backup in `path`, and returns its final manifest, which describes the complete
+/// backup.
 pub(super) async fn run(
     mut cluster: Cluster,
     path: &Path,
@@ -121,8 +122,8 @@ fn check_resumable(cluster: &mut Cluster, directory: &Directory, manifest: Manif
 fn check_no_restore(has_marker: bool) -> Result<()> {
     ensure!(
         !has_marker,
-        "a restore into this cluster is unfinished: complete it first, or accept the partial data with \
-         `tinykv-ctl delete {RESTORE_MARKER}`"
+        "a restore into this cluster is unfinished: complete it first, or keep the partial data and mark \
+         the restore as finished with `tinykv-ctl delete {RESTORE_MARKER}`"
     );
     Ok(())
 }
@@ -255,7 +256,10 @@ impl Export {
                     self.push(&Record { kind: Kind::Txn, key, value }, stored)?;
                 }
             }
-            ensure!(pairs.next().is_none(), "a store returned keys in another order than requested");
+            ensure!(
+                pairs.next().is_none(),
+                "a store returned keys in a different order than they were requested in"
+            );
             keys = &keys[count..];
             self.report(progress);
         }

@@ -23,7 +23,7 @@ use super::directory::Directory;
 use super::manifest::Manifest;
 use super::mvcc;
 
-/// The number of batches in flight.
+/// The number of batches of records that a restore writes concurrently.
 const WORKERS: usize = 4;
 /// The maximum size of a batch, in bytes. A larger record forms a batch of its own.
 const BATCH_BYTES_MAX: usize = 768 << 10;
@@ -35,7 +35,7 @@ struct Marker {
     /// The id of the cluster that was backed up. With `snapshot_ts`, it identifies the backup.
     cluster_id: u64,
     snapshot_ts: u64,
-    /// The number of chunks that are completely written.
+    /// The number of the backup's data files (chunks) that have been completely written to the cluster.
     chunks: u64,
     /// A timestamp that identifies the `restore` command that is running. A command that resumes the restore
     /// replaces it, which makes any older command stop.
@@ -76,7 +76,10 @@ pub(super) async fn run(mut cluster: Cluster, directory: &Directory, manifest: &
     }
     let deleted = cluster.client.delete(Cf::Default.name(), RESTORE_MARKER.as_bytes()).await;
     deleted.with_context(|| {
-        format!("all data is restored, but `tinykv-ctl delete {RESTORE_MARKER}` remains to be run")
+        format!(
+            "all data is restored, but the key that marks the restore as unfinished could not be deleted: \
+             run `tinykv-ctl delete {RESTORE_MARKER}`"
+        )
     })
 }
 
@@ -124,8 +127,9 @@ async fn claim_key_format(cluster: &mut Cluster, backup: &Manifest) -> Result<()
     Ok(())
 }
 
-/// Sets the restore marker to `marker` with a compare-and-swap, and returns its stored form. Fails if the
-/// current value is not `expected`, which means that another restore has taken over.
+/// Stores `marker`, the restore's progress record, in the cluster with a compare-and-swap, and returns its
+/// stored form. Fails if the current value is not `expected`, which means that another restore has taken
+/// over.
 async fn replace_marker(cluster: &mut Cluster, expected: Option<Bytes>, marker: Marker) -> Result<Bytes> {
     let (key, value) = (RESTORE_MARKER.as_bytes(), Bytes::from(serde_json::to_vec(&marker)?));
     let mut backoff = Backoff::new(cluster.timeout);
@@ -133,7 +137,10 @@ async fn replace_marker(cluster: &mut Cluster, expected: Option<Bytes>, marker: 
         match cluster.client.compare_and_swap(Cf::Default.name(), key, expected.as_deref(), &value).await {
             // An earlier attempt with an unknown outcome may have succeeded.
             Ok((is_swapped, found)) if is_swapped || found.as_ref() == Some(&value) => return Ok(value),
-            Ok(_) => bail!("another `tinykv-ctl restore` has taken over this cluster: let that one finish"),
+            Ok(_) => bail!(
+                "another `tinykv-ctl restore` has taken over the restore into this cluster: let that one \
+                 finish"
+            ),
             Err(client::Error::Refused(why)) => return Err(Rejected(why).into()),
             Err(error) => backoff.wait(error).await?,
         }

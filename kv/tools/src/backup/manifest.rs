@@ -12,7 +12,7 @@ const MAGIC: &str = "tinykv-backup ";
 /// The end of every error message about a damaged backup.
 pub(super) const ADVICE: &str = "use another copy of the backup, or take a new one";
 
-/// The description of a backup. It counts only chunks that are synced to disk.
+/// The description of a backup. It counts only those data files (chunks) that have been synced to disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Manifest {
@@ -28,11 +28,11 @@ pub(super) struct Manifest {
     /// whose key looks like an MVCC version. A cluster with transactions accepts such pairs only if its key
     /// format is mixed.
     pub raw_overlaps_txn: bool,
-    /// The number of chunks. They are numbered from 0.
+    /// The number of the backup's data files (chunks). They are numbered from 0.
     pub chunks: u64,
-    /// The total size of the chunks.
+    /// The total size of the backup's data files (chunks), in bytes.
     pub bytes: u64,
-    /// The size of the largest chunk. A reader never loads more than this.
+    /// The size of the backup's largest data file (chunk), in bytes. A reader never loads more than this.
     pub chunk_bytes_max: u64,
     /// A hash chain over the checksums of all chunks; see [`chain`].
     pub digest: String,
@@ -87,7 +87,9 @@ impl Manifest {
         let (body, checksum) = bytes.split_at(head.len() + json.len());
         let is_intact = checksum == format!("{}\n", blake3::hash(body)).as_bytes();
         ensure!(is_intact, "the manifest is damaged, because its checksum does not match: {ADVICE}");
-        serde_json::from_slice(json).with_context(|| format!("the manifest is not valid in format {format}"))
+        serde_json::from_slice(json).with_context(|| {
+            format!("the manifest is not valid in format {format}, the format version that it declares")
+        })
     }
 }
 

@@ -22,7 +22,8 @@ use proto::kvrpcpb::{CheckTxnStatusRequest, KvPair, LockInfo, ResolveLockRequest
 
 use super::cluster::{Backoff, Cluster, Rejected, Scan, successor};
 
-/// The lower bound on the timeout for waiting on a lock. It gives the locks of a dead client time to expire.
+/// The shortest time for which a backup or restore waits on a transaction's lock, even if its timeout is
+/// lower. It gives the locks of a dead client time to expire.
 const LOCK_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 
 fn client_key(encoded: &[u8]) -> Option<Bytes> {

@@ -16,7 +16,8 @@ const RENEW_INTERVAL_MAX: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy)]
 pub(super) struct Snapshot {
     pub ts: u64,
-    /// The TTL of the hold on the GC safe point, counted from its last renewal.
+    /// The time for which the scheduler keeps the GC safe point below the snapshot's timestamp, counted from
+    /// the last renewal of that request.
     pub ttl: Duration,
 }
 
@@ -33,15 +34,16 @@ impl Snapshot {
         }
     }
 
-    /// Renews the hold on the GC safe point. The safe point never moves back, so success proves that GC has
-    /// not deleted any version of the snapshot, even if the hold had expired.
+    /// Renews the hold, the lease at the scheduler that keeps the GC safe point below the snapshot's
+    /// timestamp. The safe point never moves back, so success proves that GC has not deleted any version of
+    /// the snapshot, even if the hold had expired.
     pub async fn renew(self, cluster: &mut Cluster) -> Result<()> {
         let is_held = cluster.ask_scheduler(async |pd| self.try_hold(pd).await).await?;
         if is_held { Ok(()) } else { Err(self.expired()) }
     }
 
-    /// Renews the hold on the GC safe point periodically. Returns, with an error, only if the safe point has
-    /// reached the snapshot.
+    /// Periodically renews the lease that keeps the GC safe point below the snapshot's timestamp. Returns,
+    /// with an error, only if the safe point has reached that timestamp.
     pub async fn keep(self, mut pd: Pd) -> anyhow::Error {
         loop {
             tokio::time::sleep((self.ttl / 4).min(RENEW_INTERVAL_MAX)).await;
@@ -52,8 +54,9 @@ impl Snapshot {
         }
     }
 
-    /// Returns an error that says that the snapshot has expired if the GC safe point has reached it, since
-    /// that is the likely cause of `error`. Otherwise returns `error`.
+    /// Chooses the error to report for a failed backup. If the GC safe point has reached the snapshot's
+    /// timestamp, that is the likely cause of `error`, so the result says that the snapshot has expired.
+    /// Otherwise, the result is `error`.
     pub async fn explain(self, pd: &mut Pd, error: anyhow::Error) -> anyhow::Error {
         if let Ok(false) = self.try_hold(pd).await { self.expired() } else { error }
     }
@@ -62,8 +65,8 @@ impl Snapshot {
         cluster.ask_scheduler(async |pd| pd.hold_safe_point(&self.name(), 0, Duration::ZERO).await).await
     }
 
-    /// Places or renews the hold on the GC safe point. Returns `false` if the safe point has already reached
-    /// the snapshot.
+    /// Asks the scheduler to keep the GC safe point below the snapshot's timestamp, or renews that request.
+    /// Returns `false` if the safe point has already reached that timestamp.
     async fn try_hold(self, pd: &mut Pd) -> pd::Result<bool> {
         // Stores reject a read at the safe point itself, so the safe point must stay strictly below.
         match pd.hold_safe_point(&self.name(), self.ts.saturating_sub(1), self.ttl).await {

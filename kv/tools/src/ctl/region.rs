@@ -138,7 +138,9 @@ pub(super) async fn run<W: Write>(
         RegionCommand::Split { keys, kind } => {
             if !kind.raw && !kind.txn {
                 bail!(
-                    "give --txn or --raw. A split at a raw key cannot be undone, and rules out transactions: use --txn if in doubt"
+                    "give --txn or --raw to say whether the split keys are transactional or raw. A split at \
+                     a raw key cannot be undone, and the cluster then rejects transactions: use --txn if in \
+                     doubt"
                 );
             }
             let keys = keys.iter().map(|key| Ok(kind.key(key)?.into())).collect::<Result<Vec<_>>>()?;
@@ -152,7 +154,10 @@ pub(super) async fn run<W: Write>(
         }
         RegionCommand::Scatter { region } => {
             pd.scatter(region).await?;
-            format!("region {region} is being scattered: `tinykv-ctl operators` shows the progress")
+            format!(
+                "region {region} is being scattered to the least loaded stores: `tinykv-ctl operators` \
+                 shows the progress"
+            )
         }
         RegionCommand::AddPeer { region, store, learner } => {
             regions.add_peer(region, store, learner).await?;

@@ -64,14 +64,18 @@ impl Demo {
             let region = client.pd().region_at(b"").await?;
             if let Some(leader) = region.leader {
                 let store = client.pd().store(leader.store_id).await?;
-                return self.cluster.place_of(&store.address).context("the leader is not a demo store");
+                return self
+                    .cluster
+                    .place_of(&store.address)
+                    .context("the first region's leader is not on a store that the demo started");
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         bail!("timed out waiting for the scheduler to learn the leader")
     }
 
-    /// Waits until `is_so` accepts the number of regions that have a peer on the store `store_id`.
+    /// Waits until the predicate `is_so` returns `true` for the number of regions that have a peer on the
+    /// store `store_id`.
     pub(super) async fn until(
         &self,
         client: &mut Client,

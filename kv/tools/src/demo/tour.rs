@@ -171,9 +171,12 @@ impl Demo {
             match found.get(key.as_bytes()) {
                 Some(found) if found == value.as_bytes() => {}
                 Some(found) => {
-                    bail!("{key} is {:?}, but {value:?} was acknowledged", readable(found))
+                    bail!(
+                        "the key {key} has the value {:?}, but a write of {value:?} was acknowledged",
+                        readable(found)
+                    )
                 }
-                None => bail!("{key} is missing, but its write was acknowledged"),
+                None => bail!("the key {key} is missing, but its write was acknowledged"),
             }
         }
         step(
@@ -207,7 +210,7 @@ impl Demo {
             }
             std::thread::sleep(Duration::from_millis(20));
         }
-        bail!("store {} has not caught up", place + 1)
+        bail!("store {} has not caught up with the other stores in time", place + 1)
     }
 
     /// Adds a fourth store, and decommissions the store at index `place`.

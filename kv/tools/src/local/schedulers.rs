@@ -78,7 +78,7 @@ pub(super) fn command(
     command
 }
 
-/// Returns the log file of the scheduler at `place`.
+/// Returns the log file of the scheduler with the index `place`.
 pub(super) fn log(dir: &Path, place: usize) -> PathBuf {
     dir.join(format!("scheduler{}.log", place + 1))
 }

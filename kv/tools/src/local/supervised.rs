@@ -51,7 +51,7 @@ impl LocalCluster {
         })
     }
 
-    /// Starts the store at `place` without waiting for it.
+    /// Starts the store with the index `place`, and does not wait until it serves.
     pub(crate) fn supervise_store(&mut self, place: usize) -> Result<()> {
         let mut command = self.store_command(place);
         // The flag overrides an advertised address in a configuration file that all stores share.
@@ -65,7 +65,7 @@ impl LocalCluster {
         self.schedulers.processes.iter().flatten().map(Process::id).next()
     }
 
-    /// Returns the log file of the store at `place`, or of the scheduler for `None`.
+    /// Returns the log file of the store with the index `place`, or of the scheduler if `place` is `None`.
     pub(crate) fn log_of(&self, place: Option<usize>) -> PathBuf {
         place.map_or(schedulers::log(&self.dir, 0), |place| self.dir.join(format!("store{}.log", place + 1)))
     }

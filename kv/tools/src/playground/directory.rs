@@ -9,11 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use super::ports::Ports;
 
-/// Records the ports, and marks the directory as a playground.
+/// The name of the file that records a playground's ports, and marks its directory as a playground's.
 const STATE: &str = "playground.json";
-/// The next version of [`STATE`] while it is being written.
+/// The name of the temporary file to which the next version of [`STATE`] is written.
 const NEW_STATE: &str = "playground.json.new";
-/// Locked while a playground runs. It holds that playground's process id, and is empty after a clean stop.
+/// The name of the file that is locked while a playground runs. It holds that playground's process id, and is
+/// empty after a clean stop.
 const LOCK: &str = "playground.lock";
 /// Entries that a directory may hold and still count as empty.
 const IGNORED: [&str; 4] = [LOCK, NEW_STATE, "lost+found", ".DS_Store"];
@@ -52,8 +53,8 @@ impl Directory {
         let other = names.filter(|name| !IGNORED.iter().any(|ignored| name == ignored)).min();
         if let Some(name) = other.filter(|_| !path.join(STATE).exists()) {
             bail!(
-                "{} is not a playground, and holds other files such as {name:?}: give --dir a new or empty \
-                 directory",
+                "{} is not a playground's directory, and holds other files such as {name:?}: give --dir a \
+                 new or empty directory",
                 path.display()
             );
         }

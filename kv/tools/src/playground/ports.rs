@@ -23,14 +23,15 @@ pub(super) struct Ports {
 }
 
 impl Ports {
-    /// Returns the ports that `args` ask for. A port that `args` leave open keeps its `saved` value.
+    /// Returns the ports that the flags `args` ask for. A port that no flag sets keeps its value from the
+    /// previous run, `saved`.
     pub(super) fn plan(args: &Args, saved: Option<&Ports>) -> Result<Ports> {
         let before = saved.map_or(0, |saved| saved.stores.len());
         let count = args.stores.map_or(if before > 0 { before } else { STORES }, usize::from);
         ensure!(
             count >= before,
-            "this playground has {before} stores, and --stores {count} would leave data behind: \
-             omit --stores, or choose another --dir for a new cluster"
+            "this playground has {before} stores, and --stores {count} would leave data behind on the \
+             stores that are not started: omit --stores, or choose another --dir for a new cluster"
         );
         let default = |port| if args.port == Some(0) { 0 } else { port };
         let scheduler = saved.map(|saved| std::slice::from_ref(&saved.scheduler));
@@ -120,7 +121,9 @@ fn series(
     };
     let port = |place| if first == 0 { Some(0) } else { first.checked_add(place as u16) };
     let ports: Option<Vec<u16>> = (0..count).map(port).collect();
-    ports.with_context(|| format!("{flag} {first} leaves no room for {count} ports: the last port is 65535"))
+    ports.with_context(|| {
+        format!("{flag} {first} leaves no room for {count} ports: the highest port is 65535")
+    })
 }
 
 #[cfg(test)]

@@ -17,9 +17,11 @@ use crate::{control, etcd};
 const SCAN_LIMIT: usize = 1024;
 /// The size in bytes at which a response takes no more regions. Most clients accept at most 4 MiB.
 const SCAN_BYTES: usize = 2 << 20;
-/// Reported disk sizes are cut to this many bytes, so that arithmetic on them cannot overflow.
+/// The upper bound, in bytes, to which the disk sizes in store heartbeats are clamped, so that arithmetic on
+/// them cannot overflow.
 const DISK_BYTES_MAX: u64 = 1 << 54;
-/// Reported sizes are cut to this many bytes, so that sums over all regions cannot overflow.
+/// The upper bound, in bytes, to which reported region sizes are clamped, so that sums over all regions
+/// cannot overflow.
 const REGION_BYTES_MAX: u64 = 1 << 40;
 
 /// Returns the regions of `found` up to and including the one that brings their encoded size to `bytes`.

@@ -25,8 +25,8 @@ impl SchedulerRecovery for Service {
         if let (Some(highest), Some(store)) = (response.outdated_by, &report.store) {
             let (id, generation) = (store.id, report.generation);
             log::warn!(
-                "store {id} runs from an old copy of its directory: it reports generation {generation}, but \
-                 had reached {highest}"
+                "store {id} runs from an old copy of its directory: its generation, a counter that rises \
+                 while it writes, is {generation}, but had reached {highest}"
             );
         }
         Ok(Response::new(response))
@@ -48,7 +48,13 @@ impl SchedulerRecovery for Service {
     ) -> Result<Response<ForgetRegionsResponse>, Status> {
         let regions = &request.get_ref().regions;
         self.ask_informed(|cluster, _| cluster.forget_regions(regions)).await?;
-        log_change(&request, format_args!("the routing entries of {} regions are dropped", regions.len()));
+        log_change(
+            &request,
+            format_args!(
+                "the scheduler has dropped its records of {} regions for a forced recovery",
+                regions.len()
+            ),
+        );
         Ok(Response::new(ForgetRegionsResponse {}))
     }
 
@@ -68,7 +74,10 @@ impl SchedulerRecovery for Service {
         if !is_renewal {
             log_change(
                 &request,
-                format_args!("{name:?} holds the GC safe point at {safe_point} for {ttl_ms} ms"),
+                format_args!(
+                    "{name:?} holds the GC safe point at or below the timestamp {safe_point} for {ttl_ms} \
+                     ms"
+                ),
             );
         }
         Ok(Response::new(HoldSafePointResponse {}))

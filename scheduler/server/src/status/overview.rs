@@ -71,7 +71,7 @@ pub struct Overview {
     pub up_ms: u64,
     /// All stores except tombstones.
     pub stores: Vec<StoreView>,
-    /// The first regions: the unhealthy ones, and then the others in key order.
+    /// The regions that the status page lists: first the unhealthy ones, and then the others in key order.
     pub regions: Vec<RegionInfo>,
     /// The total number of regions.
     pub region_count: usize,
