@@ -23,11 +23,13 @@ pub struct CourseConfig {
     pub parts: Option<Vec<String>>,
     /// Tests that are not run, such as `2aa::one_vote_per_term`.
     pub dropped_tests: Vec<String>,
-    /// Value of each part in the gradebook, by part id. The default is the part's points.
+    /// The number of gradebook points that each part is worth, by part id. The default is the sum of its
+    /// tests' points.
     pub weights: BTreeMap<String, f64>,
     /// Address of the git repository from which `make update` fetches corrections.
     pub upstream: Option<String>,
-    /// Whether to reject trees so old that they would be graded with the tests of their own release.
+    /// Whether to reject a submission that is based on a course release too old for the current tests. If
+    /// `false`, it is graded with the tests of its own release.
     pub require_current_tests: bool,
 }
 
@@ -54,12 +56,18 @@ impl CourseConfig {
         ensure!(config.graded_parts(course).next().is_some(), "`parts` is empty: list at least one part");
         for (id, weight) in &config.weights {
             let part = course.part(id).context("in `weights`")?;
-            ensure!(config.is_graded(course, part), "{id} has a weight but is not listed in `parts`");
+            ensure!(
+                config.is_graded(course, part),
+                "part {id} has a weight but is not listed in `parts`: add it there, or remove its weight"
+            );
             ensure!(weight.is_finite() && *weight >= 0.0, "the weight of {id} is {weight}: use 0 or more");
         }
         for test in &config.dropped_tests {
             let (id, _) = test.split_once("::").with_context(|| {
-                format!("the dropped test `{test}` has no part: write it as in `2aa::{test}`")
+                format!(
+                    "the dropped test `{test}` has no part id in front of its name: write it as in \
+                     `2aa::{test}`"
+                )
             })?;
             course.part(id).context("in `dropped_tests`")?;
         }
@@ -86,11 +94,15 @@ impl CourseConfig {
         let (name, mut parts) = course.target(name)?;
         parts.retain(|part| self.is_graded(course, part));
         let graded: Vec<&str> = self.graded_parts(course).map(|part| part.id.as_str()).collect();
-        ensure!(!parts.is_empty(), "{name} is not part of this course: {FILE} selects {}", graded.join(", "));
+        ensure!(
+            !parts.is_empty(),
+            "{name} is not part of this course: {FILE} selects {} for grading",
+            graded.join(", ")
+        );
         Ok((name, parts))
     }
 
-    /// Returns the value of `part` in the gradebook.
+    /// Returns the number of gradebook points that `part` is worth.
     pub fn weight(&self, part: &Part) -> f64 {
         self.weights.get(&part.id).copied().unwrap_or(f64::from(part.points))
     }

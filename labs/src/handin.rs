@@ -26,7 +26,8 @@ pub const FILE: &str = "handin.zip";
 /// The tree is not a student's, the target does not exist, or the archive cannot be written.
 pub fn handin(root: &Path, target: Option<&str>) -> Result<u8> {
     let tree = StudentTree::open(root)?.context(
-        "this is the course's own tree, which cannot be submitted: `make lab` creates a student tree",
+        "this is the course's own tree, which has the solutions and cannot be submitted: `make lab` creates \
+         a student tree",
     )?;
     let course = Course::load(root)?;
     let (_, parts) = CourseConfig::load(root, &course)?.target(&course, target.unwrap_or("course"))?;
@@ -43,8 +44,11 @@ pub fn handin(root: &Path, target: Option<&str>) -> Result<u8> {
     }
     let file = root.join(FILE);
     if accepted == 0 {
-        let older =
-            if file.exists() { format!(" The existing {FILE} holds older work.") } else { String::new() };
+        let older = if file.exists() {
+            format!(" The existing {FILE} holds older work and was not updated.")
+        } else {
+            String::new()
+        };
         say(format!("No archive was written.{older}"));
         return Ok(2);
     }

@@ -27,13 +27,16 @@ pub fn table(root: &Path, crates: &Crates, part: &Part) -> Result<String> {
     for hole in &part.holes {
         let place = crates.locate(&hole.path)?;
         let source = std::fs::read_to_string(root.join(&place.file))?;
-        let mut summary = summary(source.get(place.item).context("an item lies within its file")?);
+        let mut summary = summary(
+            source.get(place.item).context("the byte range of a function is outside its source file")?,
+        );
         if let Some(of) = place.of_trait.filter(|_| summary.is_empty()) {
             summary = format!("See the documentation of `{of}`.");
         }
         ensure!(
             !summary.is_empty(),
-            "the hole `{}` has no doc comment: add one, because it is the students' specification",
+            "the function `{}`, which students write, has no doc comment: add one, because it is the \
+             students' specification",
             hole.path
         );
         let name = name(hole);

@@ -12,7 +12,7 @@ use crate::stamp::tree::{self, Files};
 use crate::submission::sources::Sources;
 use crate::submission::{Assembly, Base, Effect, Note, Rules, handout};
 
-/// Folder in which the tree that the grader would build is compiled.
+/// The folder in which the student's code is compiled the way that the grader would compile it.
 const BUILD_FOLDER: &str = "target/submission";
 /// Maximum number of compile errors that are reported from building the grader's version of the tree.
 const ERRORS_MAX: usize = 3;
@@ -87,8 +87,9 @@ impl StudentTree {
             let Some(broken) = build::check(&folder, suite)? else { continue };
             let rejections = broken.errors.iter().take(ERRORS_MAX).map(|error| {
                 let message = format!(
-                    "This does not compile in the grader ({}), because it depends on a change listed below. \
-                     Undo that change. The grader's tree is in {BUILD_FOLDER}.",
+                    "This does not compile in the grader ({}), because it depends on a change that the \
+                     grader discards. Undo that change, which is listed below. The grader's version of your \
+                     code is in {BUILD_FOLDER}.",
                     error.message
                 );
                 Note::new(Effect::Rejected, Path::new(&error.at), None, message)

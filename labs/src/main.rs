@@ -37,15 +37,15 @@ enum Command {
     /// Check that a bug is fixed: replay a saved failing run many times with different random delays and
     /// losses.
     Fixcheck {
-        /// The file with the saved plan of the failing run.
+        /// The file in which the failing simulation run was saved.
         plan: PathBuf,
-        /// Number of replays, each with a different noise seed.
+        /// Number of replays, each with different random message delays and losses.
         #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..))]
         runs: u64,
     },
     /// Check this tree against the submission rules, and write handin.zip.
     Handin {
-        /// The parts to check for. By default, those in the crates that you have changed.
+        /// The part or group of parts to check. By default, the parts in the crates that you have changed.
         target: Option<String>,
     },
     /// Show the last result of each part, without running any test.
@@ -73,8 +73,8 @@ struct Grade {
     /// Run only the test with this name, or the tests whose names contain this text.
     #[arg(long, value_name = "NAME")]
     test: Option<String>,
-    /// Replay only the plan saved in this file. If the file is a JSON result, replay its first failing run,
-    /// or the run of the test that --test names.
+    /// Replay only the simulation run saved in this file. If the file is a JSON result, replay its first
+    /// failing run, or the run of the test that --test names.
     #[arg(long, value_name = "FILE")]
     plan: Option<PathBuf>,
     /// Write a diagram of each failing run, and of the run selected by --seed or --plan, to
@@ -178,7 +178,8 @@ fn compile_errors(course: &Course, errors: &CompileErrors) {
 
 fn read_plan(file: &Path, test: Option<&str>) -> Result<verdict::Plan> {
     let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    json::plan(&text, test).with_context(|| format!("{} does not contain a saved run", file.display()))
+    json::plan(&text, test)
+        .with_context(|| format!("{} does not contain a saved simulation run to replay", file.display()))
 }
 
 fn fixcheck(root: &Path, file: &Path, runs: u64) -> Result<u8> {

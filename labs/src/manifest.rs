@@ -140,11 +140,15 @@ impl Course {
     /// Creates a course from `parts`, and checks that they are consistent.
     pub fn new(mut parts: Vec<Part>) -> Result<Course> {
         parts.sort_by_key(|part| part.order);
-        ensure!(!parts.is_empty(), "labs/parts contains no part manifest");
+        ensure!(
+            !parts.is_empty(),
+            "the folder labs/parts contains no .toml file that describes a part of the course"
+        );
         for pair in parts.windows(2) {
             ensure!(
                 pair[0].order != pair[1].order && pair[0].id != pair[1].id,
-                "parts `{}` and `{}` have the same id or order: give each its own",
+                "parts `{}` and `{}` have the same id or order in labs/parts: give each part a unique `id` \
+                 and `order`",
                 pair[0].id,
                 pair[1].id
             );
@@ -184,8 +188,8 @@ impl Course {
         holes.map(|hole| hole.path.split("::").next().unwrap_or_default()).collect()
     }
 
-    /// Returns the manifest entry of the function at `path`, and the part that it belongs to, if students
-    /// write that function.
+    /// Returns the entry in `labs/parts` for the function at `path`, and the part that it belongs to. Returns
+    /// `None` if students do not write that function.
     pub fn hole(&self, path: &str) -> Option<(&Part, &Hole)> {
         self.parts.iter().find_map(|part| Some((part, part.holes.iter().find(|hole| hole.path == path)?)))
     }
@@ -229,8 +233,9 @@ pub fn hole_body(part: &Part, hole: &Hole) -> Result<String> {
     match &hole.stub {
         None => Ok(format!("todo!({:?})", part.label(&hole.path))),
         Some(stub) => {
-            syn::parse_str::<syn::Block>(&format!("{{ {stub} }}"))
-                .with_context(|| format!("the stub of `{}` is not valid Rust: {stub}", hole.path))?;
+            syn::parse_str::<syn::Block>(&format!("{{ {stub} }}")).with_context(|| {
+                format!("the placeholder body (`stub`) of `{}` is not valid Rust: {stub}", hole.path)
+            })?;
             Ok(format!("// {}: yours\n{}", part.id, stub.trim()))
         }
     }

@@ -33,7 +33,7 @@ fn load(root: &Path) -> BTreeMap<String, Last> {
     serde_json::from_slice(&bytes).unwrap_or_default()
 }
 
-/// Remembers the result of `parts`. A run of only some tests or seeds is not remembered.
+/// Saves the results of `parts` for `make progress`. A run of only some tests or seeds is not saved.
 ///
 /// # Errors
 /// The file cannot be written.
@@ -87,7 +87,9 @@ pub fn show(root: &Path) -> Result<()> {
     }
     say(format!("{:16}{:>9}", "total", format!("{points}/{max}")));
     if !config.weights.is_empty() {
-        say(format!("With the weights of this course, that is {weighted:.2} of {weights}."));
+        say(format!(
+            "With the weights of this course, that is {weighted:.2} of {weights} points in the gradebook."
+        ));
     }
     Ok(())
 }

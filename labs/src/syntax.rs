@@ -71,7 +71,7 @@ impl Crates {
     pub fn body(&self, path: &str) -> Result<String> {
         let place = self.locate(path)?;
         let text = std::fs::read_to_string(self.root.join(&place.file))?;
-        Ok(text[place.body.with_context(|| format!("`{path}` has no body"))?].to_owned())
+        Ok(text[place.body.with_context(|| format!("the item `{path}` has no body"))?].to_owned())
     }
 
     fn search(&self, path: &str) -> Result<Place> {
@@ -109,7 +109,11 @@ impl Crates {
                     file = [below.with_extension("rs"), below.join("mod.rs")]
                         .into_iter()
                         .find(|f| self.root.join(f).exists())
-                        .with_context(|| format!("module `{module}` has no file"))?;
+                        .with_context(|| {
+                            format!(
+                                "module `{module}` has no file: cannot find its `.rs` file or its `mod.rs`"
+                            )
+                        })?;
                     self.parse(&file)?
                 }
             };
@@ -291,8 +295,8 @@ fn owns(block: &syn::ItemImpl, owner: &str) -> bool {
 fn refusal(signature: &syn::Signature) -> Option<&'static str> {
     if signature.constness.is_some() {
         return Some(
-            "the function is a `const fn`, which callers may need at compile time: drop the `const`, or \
-             choose another function",
+            "the function is a `const fn`, which callers may need at compile time, so its body cannot \
+             become `todo!()`: drop the `const`, or choose another function",
         );
     }
     struct Opaque(bool);
@@ -304,7 +308,7 @@ fn refusal(signature: &syn::Signature) -> Option<&'static str> {
     let mut opaque = Opaque(false);
     syn::visit::Visit::visit_return_type(&mut opaque, &signature.output);
     opaque.0.then_some(
-        "the function returns `impl Trait`, whose type `todo!()` cannot give: return a named type or a \
-         `Vec`, or choose another function",
+        "the function returns `impl Trait`, and the compiler cannot infer that type from a body of \
+         `todo!()`: return a named type or a `Vec`, or choose another function",
     )
 }

@@ -16,9 +16,11 @@ use crate::links;
 
 const MARK: &str = " <!-- excerpt -->";
 
-/// Returns `text` with a code block after each marked line. `page` is relative to `docs/src`.
+/// Returns `text` with a code block after each line that is marked `<!-- excerpt -->`. `page` is relative to
+/// `docs/src`.
 ///
-/// Students may restructure their trees, so a stamped tree omits an excerpt that cannot be found.
+/// Students may restructure their code, so in a student's copy of the course an excerpt that cannot be found
+/// is omitted.
 pub fn expand(root: &Path, page: &Path, text: &str, is_stamped: bool) -> Result<String> {
     let mut done = String::new();
     for line in text.split_inclusive('\n') {
@@ -36,9 +38,11 @@ pub fn expand(root: &Path, page: &Path, text: &str, is_stamped: bool) -> Result<
     Ok(done)
 }
 
-/// Returns the Markdown code block for the last link in `caption`.
+/// Returns a Markdown code block with the source code that the last link in `caption` points to.
 fn code_block(root: &Path, page: &Path, caption: &str, is_stamped: bool) -> Result<String> {
-    let link = links::links(caption).pop().context("an excerpt mark needs a link on the same line")?;
+    let link = links::links(caption)
+        .pop()
+        .context("an `<!-- excerpt -->` comment has no link on its line: add a link to the code to show")?;
     let (path, name) = link.split();
     let file = root.join("docs/src").join(page).with_file_name(path);
     let source = fs::read_to_string(&file).with_context(|| format!("cannot read {path}"))?;
@@ -60,7 +64,8 @@ fn code_block(root: &Path, page: &Path, caption: &str, is_stamped: bool) -> Resu
 /// Returns the byte range of the lines that define `name`, without its doc comment. `source` must be
 /// formatted by rustfmt, which closes an item at the indentation of its first line.
 fn item_range(source: &str, name: &str) -> Result<Range<usize>> {
-    let line = links::definition(source, name).with_context(|| format!("the file does not define {name}"))?;
+    let line = links::definition(source, name)
+        .with_context(|| format!("the linked source file does not define an item named {name}"))?;
     let start: usize = source.split_inclusive('\n').take(line - 1).map(str::len).sum();
     let indent = indent_of(&source[start..]);
     let mut end = start;
@@ -71,7 +76,10 @@ fn item_range(source: &str, name: &str) -> Result<Range<usize>> {
         }
     }
     let others = [&source[..start], &source[end..]].concat();
-    ensure!(links::definition(&others, name).is_none(), "{name} is ambiguous: write `Type::name`");
+    ensure!(
+        links::definition(&others, name).is_none(),
+        "{name} is ambiguous in the linked file: write `Type::name`"
+    );
     Ok(start..end)
 }
 

@@ -40,6 +40,6 @@ fn generate(root: &Path, what: &str) -> Result<String> {
 
 /// Returns the contents of a file that another command, such as `make bugs`, has written.
 fn file(root: &Path, path: &str) -> String {
-    let missing = |_| format!("*There is no `{path}` yet.*");
+    let missing = |_| format!("*The generated file `{path}` does not exist yet.*");
     fs::read_to_string(root.join(path)).unwrap_or_else(missing)
 }

@@ -29,12 +29,14 @@ impl Sources {
         Sources { root: root.to_owned(), is_stamped, files: BTreeSet::new() }
     }
 
-    /// Writes one page for each file, below `out/code`.
+    /// Writes one HTML page for each linked source file, below `out/code`.
     pub fn write(&self, out: &Path) -> Result<()> {
         for file in &self.files {
             let text = fs::read_to_string(self.root.join(file))?;
             let page = out.join(page_of(file));
-            fs::create_dir_all(page.parent().context("a page has a directory")?)?;
+            fs::create_dir_all(
+                page.parent().context("the output path of a source file's page has no parent folder")?,
+            )?;
             fs::write(&page, source_page(file, &text))?;
         }
         Ok(())
@@ -92,7 +94,7 @@ pub fn prepare(
     sources: &mut Sources,
     complaints: &mut Vec<String>,
 ) -> Result<String> {
-    let name = page.strip_prefix(src).context("a page is below the sources")?;
+    let name = page.strip_prefix(src).context("the page is outside the book's source folder")?;
     let text = generated::expand(root, text)?;
     complaints.extend(wide_blocks(&text).map(|complaint| format!("docs/src/{}:{complaint}", name.display())));
     // Excerpts are added after the width check, because their long lines scroll.
@@ -103,7 +105,8 @@ pub fn prepare(
         let (path, fragment) = link.split();
         let end = link.start + link.target.len();
         if link.is_image && path.ends_with(".svg") {
-            let open = text[..link.start].rfind("![").context("a picture starts with ![")?;
+            let open =
+                text[..link.start].rfind("![").context("cannot find the `![` that starts an image link")?;
             let caption = &text[open + 2..link.start - 2];
             done.push_str(&text[copied..open]);
             done.push_str(&picture(&page.with_file_name("").join(path), caption)?);
@@ -158,7 +161,8 @@ fn source_file(name: &Path, target: &str) -> Option<PathBuf> {
     outside.then(|| parts.iter().collect())
 }
 
-/// Returns a link to the page of `file`, at the definition of `fragment`. The error says what was not found.
+/// Returns a link to the HTML page that shows the source `file`, at the line that defines the item
+/// `fragment`. The error says what was not found.
 fn source_link(file: &Path, fragment: Option<&str>, sources: &mut Sources) -> Result<String, String> {
     let Ok(text) = fs::read_to_string(sources.root.join(file)) else {
         return Err(format!("the linked file {} does not exist", file.display()));
@@ -169,7 +173,10 @@ fn source_link(file: &Path, fragment: Option<&str>, sources: &mut Sources) -> Re
     match links::definition(&text, name) {
         Some(line) => Ok(format!("{}#l{line}", page.display())),
         None if sources.is_stamped => Ok(page.display().to_string()),
-        None => Err(format!("{} does not define {name}", file.display())),
+        None => Err(format!(
+            "the linked file {} does not define {name}: correct the item name in the link",
+            file.display()
+        )),
     }
 }
 

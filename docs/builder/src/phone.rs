@@ -11,7 +11,8 @@ use anyhow::{Context, Result, ensure};
 const WIDTH: u32 = 390;
 /// Names under which a browser may be installed.
 const BROWSERS: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
-/// The browser's virtual time budget in milliseconds. Virtual time pauses while a page loads.
+/// The time in milliseconds that the headless browser gives a page's script (its virtual time budget). This
+/// clock pauses while a page loads.
 const BUDGET_MS: u32 = 100_000;
 
 /// Returns one message for each element that overflows in `pages` of the book in `out`, or `None` if no
@@ -30,7 +31,7 @@ pub fn check(out: &Path, pages: &[String]) -> Result<Option<Vec<String>>> {
     let told: Vec<(&str, &str)> = seen.lines().filter_map(|line| line.split_once('\t')).collect();
     ensure!(
         told.len() == pages.len(),
-        "{browser} reported the width of only {} of {} pages",
+        "the browser {browser} measured the width of only {} of the book's {} pages",
         told.len(),
         pages.len()
     );
@@ -66,6 +67,6 @@ fn look(browser: &str, page: &Path) -> Result<String> {
         .arg(format!("file://{}", page.display()))
         .output()
         .with_context(|| format!("cannot run {browser}"))?;
-    ensure!(ended.status.success(), "{browser} failed with {}", ended.status);
+    ensure!(ended.status.success(), "the browser {browser} failed with {}", ended.status);
     Ok(String::from_utf8_lossy(&ended.stdout).into_owned())
 }

@@ -22,7 +22,7 @@ pub fn sections(root: &Path) -> Result<String> {
         let Ok(source) = fs::read_to_string(root.join(path)) else {
             return Ok(format!("*There is no `{path}` in this tree.*"));
         };
-        for rule in parse(&source).with_context(|| format!("cannot read the rules in {path}"))? {
+        for rule in parse(&source).with_context(|| format!("cannot parse the `rules!` block in {path}"))? {
             let _ = write!(
                 sections,
                 "### {}: {} {{#{}}}\n\nA rule of strength *{}* ({}; found by the {} checks)\n\nPromised: {}\n\nWhy: {}\n\n",
@@ -47,7 +47,8 @@ pub struct Rule {
     pub id: String,
     /// The rule's short title.
     pub title: String,
-    /// How strictly the rule is required, as the name of a variant of the checkers' `Strength` enum.
+    /// The rule's category, which determines whether a violation fails a run: `Safety`, `Contract`,
+    /// `Liveness` or `Should`.
     pub strength: String,
     /// The name of the kind of check that detects a violation of the rule.
     pub layer: String,

@@ -31,7 +31,11 @@ pub fn audit_download(grader: &mut Grader, download: &Download, out: &Path, perc
     let names: BTreeMap<String, &Path> =
         download.with_code().map(|(found, path)| (found.name.clone(), path)).collect();
     let grades: Vec<_> = book.grades().filter(|grade| grade.target == target).collect();
-    ensure!(!grades.is_empty(), "{} holds no results for {target}: run `grade-all` first", out.display());
+    ensure!(
+        !grades.is_empty(),
+        "the folder {} holds no results for {target}: run `grade-all` first",
+        out.display()
+    );
     let mut wrong = 0;
     let mut complain = |name: &str, what: &str| {
         wrong += 1;
@@ -41,8 +45,8 @@ pub fn audit_download(grader: &mut Grader, download: &Download, out: &Path, perc
         if grade.sealed(&grader.seeds, &book.result(grade)?) != grade.seal {
             complain(
                 &grade.submission,
-                "the signature is invalid: its grade or its result file was changed, or was signed with \
-                 another key",
+                "the signature is invalid: this submission's row in grades.csv or its result file was \
+                 changed, or was signed with another key",
             );
         }
     }
@@ -56,14 +60,16 @@ pub fn audit_download(grader: &mut Grader, download: &Download, out: &Path, perc
         if grader.turn_to(submission)? != grade.digest {
             complain(
                 &shown,
-                "the submission, the course or the key has changed since it was graded: run `grade-all` \
-                 again",
+                "the submission, the course or the secret key (--key) has changed since this submission was \
+                 graded: run `grade-all` again",
             );
             continue;
         }
         let again = grader.grade(submission, &Silent)?;
         match differs(&book.result(grade)?, &grader.json(&again)) {
-            None => say(format!("{shown}: regrading gave the same result, {}/{}", again.points, again.max)),
+            None => {
+                say(format!("{shown}: regrading gave the same result, {}/{} points", again.points, again.max))
+            }
             Some(what) => {
                 complain(&shown, &format!("regrading gave a different result; the first difference: {what}"))
             }
@@ -71,7 +77,7 @@ pub fn audit_download(grader: &mut Grader, download: &Download, out: &Path, perc
     }
     let all = grades.len();
     say(format!(
-        "checked {all} signatures and regraded {} of {} submissions: {wrong} problems",
+        "checked {all} signatures and regraded {} of {} submissions: {wrong} problems found",
         sample.len(),
         names.len()
     ));

@@ -16,7 +16,8 @@ use labs::stamp::{MARK, Stamper};
 use crate::prepare::{self, Prepared, Preparer};
 use crate::{Rejection, compat};
 
-/// Content hashes of a submission, which select its seeds and show whether it must be graded again.
+/// Content hashes of a submission. They determine the random seeds of its tests, and show whether it must be
+/// graded again.
 #[derive(Debug)]
 pub struct Digests {
     /// Digest of the student's source files only, which does not depend on the archive format or on the
@@ -99,7 +100,7 @@ impl BuildDir {
         })
     }
 
-    /// Returns the unsolved versions of the files that students write.
+    /// Returns the files that students edit, as they are handed out before any exercise is solved.
     pub fn handed_out(&self) -> Files {
         let mut files = self.clean().clone();
         files.retain(|file, _| self.preparer.rules.is_students(file));
@@ -162,7 +163,10 @@ impl BuildDir {
                 let tree = self.tree();
                 tree::write(self.clean(), &tree, true)?;
                 let Build::Done { worker, .. } = build::build(&tree, suite)? else {
-                    bail!("the course's own tree does not compile: run `make test` to see the errors");
+                    bail!(
+                        "the course does not compile even without a submission: run `make test` to see the \
+                         errors"
+                    );
                 };
                 self.forget_judges(suite)?;
                 // Install the worker atomically, because a partly written one would fail every submission.
@@ -212,14 +216,14 @@ impl BuildDir {
             self.compile(|| build::build_within(&self.tree(), suite, builder, COMPILING_MAX), is_done)?;
         ensure!(
             is_done(&built),
-            "the course's own tree does not compile in the sandbox: read cargo's errors above, and check \
-             whether the disk is full"
+            "the course does not compile in the sandbox even without a submission: read cargo's errors \
+             above, and check whether the disk is full"
         );
         Ok(())
     }
 
-    /// Deletes the cached test executables of `suite` that verify results, because they were built from
-    /// earlier versions of the course.
+    /// Deletes the cached executables that verify the test results of `suite`. They were built from earlier
+    /// versions of the course.
     fn forget_judges(&self, suite: &str) -> Result<()> {
         let is_old = |file: &Path| {
             let name = file.file_name().and_then(|name| name.to_str());

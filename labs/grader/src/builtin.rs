@@ -33,8 +33,9 @@ impl Builtin<'_> {
         if here.join("labs/parts").is_dir() {
             if !here.join("labs/grader").is_dir() {
                 anstream::eprintln!(
-                    "grader: the student tree in the current folder serves as the course, so its tests and build \
-                     scripts are trusted. To grade it as a submission, run the grader in another folder."
+                    "grader: warning: the current folder is a student tree, and the grader takes the tests \
+                     and build scripts from it, including any changes that the student made. To grade it as \
+                     an untrusted submission, run the grader in another folder."
                 );
             }
             return Ok(here.to_owned());

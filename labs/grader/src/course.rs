@@ -48,14 +48,27 @@ pub fn init(root: &Path, part: &str, level: Level, out: &Path) -> Result<()> {
 /// `out` is neither a course folder nor a student tree, one of its repositories has uncommitted changes, or
 /// git fails.
 pub fn publish(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
-    ensure!(prepare::has_solutions(root), "{} is not the course's own tree", root.display());
+    ensure!(
+        prepare::has_solutions(root),
+        "{} is not the course's own tree: use the instructor's copy, which has the solutions",
+        root.display()
+    );
     let (students, grader) = (out.join("students"), out.join("grader"));
     let is_course_folder = students.is_dir();
     let mark = std::fs::read(if is_course_folder { &students } else { out }.join(MARK)).ok();
     let mark = mark.and_then(|bytes| Mark::parse(&bytes)).with_context(|| {
-        format!("{} was written neither by `make init-course` nor by `make lab`", out.display())
+        format!(
+            "{} was written neither by `make init-course` nor by `make lab`: give a folder that one of them \
+             created",
+            out.display()
+        )
     })?;
-    ensure!(mark.format <= handout::FORMAT, "{} comes from a newer release than this tree", out.display());
+    ensure!(
+        mark.format <= handout::FORMAT,
+        "{} comes from a newer release of the course than the one being published: update your copy of the \
+         course first",
+        out.display()
+    );
     let level = if mark.is_open_level() { Level::Open } else { Level::Guided };
     if !is_course_folder {
         return Repository::open(out)?.publish(&restamp(root, level, &mark, out)?);
@@ -69,10 +82,9 @@ pub fn publish(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
     repositories.0.publish(&files.0)?;
     say("Students get the new release with `make update`. On Gradescope, upload gradescope.zip again.");
     if mark.format == 0 {
-        say(
-            "The trees that you handed out have no `make update` yet. Their students run this once, with the \
-             address of the repository:\n  git fetch URL && git show FETCH_HEAD:labs/update | sh -s URL",
-        );
+        say("The trees that you handed out have no `make update` yet. To get it, each student runs this \
+             once, with the address of the course's repository as URL:\n  git fetch URL && git show \
+             FETCH_HEAD:labs/update | sh -s URL");
     }
     Ok(())
 }
@@ -94,7 +106,11 @@ fn restamp(root: &Path, level: Level, mark: &Mark, folder: &Path) -> Result<File
 /// Returns the files of two copies of the course: the one that students receive, and the one that grades
 /// submissions on a server.
 fn trees(root: &Path, part: &str, level: Level) -> Result<(Files, Files)> {
-    ensure!(root.join(PLATFORMS).is_dir(), "{} is not the course's own tree", root.display());
+    ensure!(
+        root.join(PLATFORMS).is_dir(),
+        "{} is not the course's own tree: use the instructor's copy, which has labs/grader/platforms",
+        root.display()
+    );
     let (stamper, all) = (level.stamper(root)?, Open::AllBut(Vec::new()));
     CourseConfig::load(root, stamper.course())?.target(stamper.course(), part)?;
     let mut students = handout::add_to(stamper.files(&all)?.0)?;

@@ -81,11 +81,11 @@ pub fn summarize(scores: &Scores, out: &Path) {
         sheet.actions.iter().for_each(|action| *counts.entry(action.problem).or_insert(0) += 1);
         let counts: Vec<_> =
             counts.iter().map(|(kind, n)| format!("{}: {n}", kind.title().to_lowercase())).collect();
-        say(format!("{} needs action ({})", plain(&sheet.target), counts.join(", ")));
+        say(format!("{} needs action from the instructor ({})", plain(&sheet.target), counts.join(", ")));
     }
     let [table, page] = ["gradebook.csv", "index.html"].map(|file| out.join(file));
     say(format!(
-        "{} students are in {}; open {} in a browser",
+        "the grades of {} students are in {}; open {} in a browser for the report",
         scores.rows.len(),
         table.display(),
         page.display()

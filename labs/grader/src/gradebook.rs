@@ -19,7 +19,8 @@ pub(crate) const VERSION: i64 = 1;
 /// The file whose `version` records the folder's format. A folder without it has format 1.
 pub(crate) const VERSION_FILE: &str = "class.toml";
 
-/// Rejects a folder that a newer grader wrote. A damaged [`VERSION_FILE`] is reported when it is used.
+/// Fails if a newer grader wrote the output `folder`. If [`VERSION_FILE`] is damaged, this check passes, and
+/// the error is reported later when the file is loaded.
 pub(crate) fn check_version(folder: &Path) -> Result<()> {
     let file = folder.join(VERSION_FILE);
     let table = std::fs::read_to_string(&file).ok().and_then(|text| text.parse::<toml::Table>().ok());
@@ -83,8 +84,8 @@ impl Standing {
 }
 
 impl Grade {
-    /// Computes the signature that [`Grade::seal`] has if neither this row nor its result `json` has been
-    /// changed.
+    /// Computes the signature of this row and its result `json`. It equals the stored [`Grade::seal`] unless
+    /// one of them was changed.
     pub fn sealed(&self, seeds: &Seeds, json: &str) -> String {
         let line = serde_json::to_string(&Grade { seal: String::new(), ..self.clone() });
         seeds.seal(&[&line.expect("a grade can always be serialized as JSON"), json])
@@ -180,7 +181,8 @@ impl Gradebook {
         json: &str,
         seeds: &Seeds,
     ) -> Result<()> {
-        let status = Standing::of(graded).context("a checker failed with an internal error")?;
+        let status = Standing::of(graded)
+            .context("one of the course's correctness checks failed with an internal error")?;
         let mut grade = Grade {
             submission: plain(name),
             target: graded.target.clone(),

@@ -33,11 +33,11 @@ pub use Grader as Examiner;
 
 /// Grades submissions.
 pub struct Grader {
-    /// The course manifest.
+    /// The description of the course's parts, from `labs/parts`.
     pub course: Course,
-    /// The choices in `course.toml`.
+    /// The instructor's settings in `course.toml`, such as the graded parts and their weights.
     pub config: CourseConfig,
-    /// The source of each submission's base seed.
+    /// The source of the base seed for each submission, from which the random seeds of its tests are derived.
     pub seeds: Seeds,
     /// The folder in which submissions are built.
     pub build_dir: BuildDir,
@@ -147,7 +147,10 @@ impl Grader {
     pub fn lay_out(&self, submission: &Path) -> Result<PathBuf> {
         let prepared = self.prepare(submission)?;
         if prepared.assembly.is_rejected() || prepared.uses_first_release() {
-            bail!("this submission was not graded with the current tests: see its result");
+            bail!(
+                "this submission was not graded with the current tests, because it was rejected or is from \
+                 the course's first release: see its result"
+            );
         }
         tree::write(&prepared.assembly.files, &self.build_dir.tree(), true)?;
         Ok(self.build_dir.tree())
@@ -258,8 +261,8 @@ impl Grader {
         Ok(Graded { max: self.blank()?.max, notes, ..graded })
     }
 
-    /// Removes the folders that killed workers have left in the scratch folder. They would otherwise fill the
-    /// disk while a whole class is graded.
+    /// Removes the folders that killed test processes have left in the scratch folder. They would otherwise
+    /// fill the disk while a whole class is graded.
     fn empty_scratch(&self) -> Result<()> {
         for left in std::fs::read_dir(self.scratch.path())?.filter_map(Result::ok) {
             let _ = std::fs::remove_dir_all(left.path());
@@ -291,16 +294,16 @@ fn explain_compile_errors(prepared: &Prepared, notes: &mut Vec<Note>, broken: &m
     if prepared.assembly.may_break_build && !places.is_empty() {
         let places = places.join(", ");
         let message = format!(
-            "The grader did not use your changes to {places}. If your own tree compiles, that is the cause of the \
-             following errors."
+            "The grader did not use your changes to {places}. If the code compiles on your machine, leaving \
+             out these changes is the cause of the following errors."
         );
         broken.errors.insert(0, error(String::new(), message));
     }
     if prepared.is_outdated && !prepared.uses_first_release() {
         let release = prepared.release.as_deref().unwrap_or("unknown");
         let message = format!(
-            "This tree is from release {release}, and the course has changed since. If your own tree compiles, that \
-             may be the cause of the errors. {HOW_TO_UPDATE}"
+            "This tree is from release {release}, and the course has changed since. If the code compiles on \
+             your machine, the outdated release may be the cause of the errors. {HOW_TO_UPDATE}"
         );
         notes.push(Note::general(Effect::Review, message));
     }

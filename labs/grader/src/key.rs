@@ -17,7 +17,7 @@ use blake3::Hasher;
 /// Minimum length of the secret, in characters.
 const SECRET_MIN: usize = 32;
 
-/// The source of the base seed for each submission.
+/// The way in which each submission gets its base seed, from which the random seeds of its tests are derived.
 #[derive(Clone)]
 pub enum Seeds {
     /// All submissions use this base seed, which students may know.
@@ -34,7 +34,8 @@ pub struct Key {
 }
 
 impl Seeds {
-    /// Returns the base seed of the submission whose source digest is `source`.
+    /// Returns the base seed, from which all test seeds are derived, for the submission whose source files
+    /// have the hash `source`.
     pub fn base(&self, source: &str) -> u64 {
         match self {
             Seeds::Open(base) => *base,

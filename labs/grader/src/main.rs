@@ -61,7 +61,7 @@ enum Command {
         #[arg(long, value_name = "FILE")]
         roster: Option<PathBuf>,
     },
-    /// Rewrite the gradebook, the exports and the class pages from stored results, without grading.
+    /// Rewrite the gradebook, the CSV exports and the HTML reports from stored results, without grading.
     Gradebook {
         /// The folder that `grade-all` wrote.
         #[arg(long, value_name = "FOLDER")]
@@ -114,7 +114,7 @@ enum Command {
     InitCourse {
         /// The folder to create.
         out: PathBuf,
-        /// The part that the platforms grade first.
+        /// The part that the autograders, such as Gradescope's, grade until you publish another.
         #[arg(long, value_name = "PART", default_value = "course")]
         part: String,
         /// The level of the student tree, which determines how much code students are given.
@@ -123,12 +123,12 @@ enum Command {
         #[command(flatten)]
         course: CourseFlag,
     },
-    /// Commit the current state of the course to a folder of `init-course`, or to a student tree, and push
-    /// it.
+    /// Commit the current state of the course to a folder that `init-course` created, or to a student tree,
+    /// and push it.
     Publish {
         /// The course folder or student tree to update.
         out: PathBuf,
-        /// The part that the platforms grade from now on. By default it does not change.
+        /// The part that the autograders grade from now on. By default it does not change.
         #[arg(long, value_name = "PART")]
         part: Option<String>,
         #[command(flatten)]
@@ -151,7 +151,7 @@ enum Command {
 
 #[derive(Args)]
 struct Input {
-    /// The submissions, each as for `grade`.
+    /// The submissions, each a folder or a zip or tar archive.
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     submissions: Vec<PathBuf>,
     /// A folder or zip archive with all submissions, such as a bulk download from Canvas, Moodle, Blackboard,
@@ -188,8 +188,8 @@ struct How {
     /// Maximum number of concurrent test processes. The default is the number of CPUs.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
-    /// Do not use Landlock, so student code can read files. Use this only on a machine that holds nothing
-    /// else.
+    /// Do not use Landlock, so student code can read files. Use this only on a machine that holds no other
+    /// data.
     #[arg(long)]
     no_jail: bool,
 }
@@ -283,7 +283,7 @@ fn run(command: Command) -> Result<u8> {
             Ok(0)
         }
         Command::Audit { how, input, out, sample } => {
-            ensure!(out.is_dir(), "{} holds no results: run `grade-all` first", out.display());
+            ensure!(out.is_dir(), "the folder {} holds no results: run `grade-all` first", out.display());
             // Creating the grader builds the course, so a folder that cannot be read is reported first.
             Gradebook::open(&out)?;
             let download = input.open(&how, &out, None)?;

@@ -43,7 +43,8 @@ pub struct Prepared {
 }
 
 impl Prepared {
-    /// Returns whether the submission is graded with the tests of the first release.
+    /// Returns whether the submission is based on the course's first release, and is therefore graded with
+    /// that release's tests.
     pub fn uses_first_release(&self) -> bool {
         self.release.as_deref() == Some(releases::FIRST)
     }
@@ -127,7 +128,8 @@ impl Preparer {
         let release = origin.release.as_deref().unwrap_or("unknown");
         ensure!(
             !origin.is_too_new,
-            "{MARK} of release {release} has a newer format than this grader reads: update the course's tree"
+            "the submission's {MARK} (course release {release}) has a newer format than this grader reads: \
+             update the course's tree"
         );
         let mut prepared = match release {
             releases::FIRST => self.prepare_first_release(&submitted)?,
@@ -155,8 +157,8 @@ impl Preparer {
             fallback = fallback.filter(|fallback| !fallback.is_rejected());
         }
         if let Some(fallback) = &mut fallback {
-            let message =
-                "Your versions of the given files could not be used, so the course's versions replaced them.";
+            let message = "Your versions of the given files could not be used, so the course's versions \
+                 replaced them. Given files are those that the course provides complete.";
             fallback.notes.insert(0, Note::general(Effect::Replaced, message));
         }
         if assembly.is_rejected()
@@ -178,14 +180,18 @@ impl Preparer {
         for (file, content) in &assembly.own {
             let unsound = shapes::find(&String::from_utf8_lossy(&content.bytes)).into_iter();
             assembly.notes.extend(unsound.map(|shape| {
-                let message =
-                    format!("Release {} does not allow {}. {HOW_TO_UPDATE}", releases::FIRST, shape.what);
+                let message = format!(
+                    "Release {} does not allow {}, because a compiler bug can let such code break \
+                     memory safety. {HOW_TO_UPDATE}",
+                    releases::FIRST,
+                    shape.what
+                );
                 Note::new(Effect::Rejected, file, Some(shape.line), message)
             }));
         }
         let message = format!(
-            "This tree is from release {}. It was graded with the older tests of that release, without a second \
-             verification. {HOW_TO_UPDATE}",
+            "This tree is from release {}. It was graded with the older tests of that release, without a \
+             second verification of the results in a separate process. {HOW_TO_UPDATE}",
             releases::FIRST
         );
         assembly.notes.push(Note::general(Effect::Review, message));
@@ -203,8 +209,9 @@ impl Preparer {
             _ if has_solutions(&self.root) => unsolved(&self.root, Level::Open)?,
             Some(packed) => handout::unpack(&packed.bytes).context(OPEN_LEVEL_FILE)?,
             None => bail!(
-                "the submission uses the open level, but this tree does not: grade it in the course's own \
-                 tree"
+                "the submission uses the open level, at which students design the internals, but this copy \
+                 of the course lacks that level's files: grade it in the course's own tree, which has the \
+                 solutions"
             ),
         };
         let rules = Rules::new(files)?.with_seals_of(&Course::load(&self.root)?).trimmed_from(&self.rules);

@@ -16,9 +16,9 @@ pub struct Progress {
 
 #[derive(Default)]
 struct State {
-    /// Finished submissions, including those that had a result already.
+    /// The number of finished submissions, including those that already had a result.
     done: u64,
-    /// Submissions that this run has graded.
+    /// The number of submissions that this run has graded.
     graded: u32,
     /// The time at which this run finished grading its first submission. Estimates of the remaining time
     /// leave that submission out, because it also builds the shared libraries.

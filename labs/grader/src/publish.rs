@@ -62,7 +62,10 @@ impl<'a> Repository<'a> {
         } else {
             let commit = self.git(&["commit-tree", &tree, "-p", &parent, "-m", &subject])?;
             self.git(&["merge", "--ff", "-m", "Merge the new release", &commit]).with_context(|| {
-                format!("the release conflicts with your changes in {folder}: resolve that, commit, and publish again")
+                format!(
+                    "the release conflicts with your changes in {folder}: resolve the merge conflict there, \
+                     commit, and publish again"
+                )
             })?;
             say(format!("{folder}: committed {changed} changed files."));
         }
@@ -82,11 +85,18 @@ impl<'a> Repository<'a> {
         let releases = self.git(&["rev-list", "--topo-order", &format!("--grep=^{SUBJECT} "), "HEAD"])?;
         let marks = self.git(&["rev-list", "--reverse", "HEAD", "--", MARK])?;
         let commit = releases.lines().chain(marks.lines()).next();
-        Ok(commit.with_context(|| format!("{MARK} is not committed in {}", self.0.display()))?.to_owned())
+        Ok(commit
+            .with_context(|| {
+                format!(
+                    "cannot find the previous release: the file {MARK} is not committed in the repository {}",
+                    self.0.display()
+                )
+            })?
+            .to_owned())
     }
 
-    /// Stores `files` as a git tree. Top-level entries of the previous release that are not the course's are
-    /// kept.
+    /// Stores `files` as a git tree object. Top-level files and folders of the previous release that do not
+    /// belong to the course are kept in it.
     fn write_tree(&self, files: &Files) -> Result<String> {
         let place = tempfile::tempdir()?;
         let (stamped, index) = (place.path().join("tree"), place.path().join("index"));

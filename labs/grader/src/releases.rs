@@ -26,13 +26,14 @@ const OPEN_LEVEL_MISSING_MODULES: usize = 3;
 
 /// The unsolved source files of earlier course releases, which are embedded in the grader.
 pub struct Releases {
-    /// The unsolved Raft crate of [`FIRST`], with its tests.
+    /// The unsolved Raft crate of the course's first release ([`FIRST`]), with its tests.
     pub first: Rules,
-    /// The unsolved crates of [`LAST_WITHOUT_HANDOUT`].
+    /// The unsolved crates of the release [`LAST_WITHOUT_HANDOUT`].
     last_without_handout: Files,
 }
 
-/// What is known about the tree that a student received.
+/// The course release, difficulty level and files that a student received, as far as the grader can determine
+/// them.
 pub struct Origin {
     /// The release that the student's tree comes from, or `None` if the submission matches several.
     pub release: Option<String>,
@@ -119,8 +120,8 @@ fn compare(submitted: &Sources, one: &Files, other: &Files) -> Ordering {
     counts.0.cmp(&counts.1)
 }
 
-/// Returns the distinct lines of a text without their indentation. Lines such as `}` are too short to tell
-/// texts apart.
+/// Returns the distinct lines of a text without their indentation. Very short lines such as `}` are left out,
+/// because they occur in every text.
 pub(crate) fn lines(text: &[u8]) -> BTreeSet<&[u8]> {
     text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| line.len() > 7).collect()
 }

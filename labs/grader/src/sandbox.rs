@@ -91,7 +91,8 @@ impl Sandbox {
         matches!(self.level, Level::Landlock(_))
     }
 
-    /// Returns the command prefix that starts a worker in the sandbox. The worker may write below `scratch`.
+    /// Returns the command prefix that starts a test process (worker) in the sandbox. The process may write
+    /// below `scratch`.
     ///
     /// # Errors
     /// The path of this program is unknown.
@@ -144,7 +145,7 @@ pub fn check() -> Result<()> {
     Sandbox::detect(true).map(drop)
 }
 
-/// Enters the sandbox and executes a worker; see [`ARGUMENT`]. Returns only if that fails.
+/// Enters the sandbox and executes a test program; see [`ARGUMENT`]. Returns only if that fails.
 pub fn enter(arguments: impl Iterator<Item = OsString>) -> anyhow::Error {
     let mut arguments = arguments.peekable();
     let Err(error) = take_level(&mut arguments).and_then(|level| launch::worker(level, arguments));
@@ -158,7 +159,8 @@ pub fn enter_build(arguments: impl Iterator<Item = OsString>) -> anyhow::Error {
     error
 }
 
-/// Consumes a leading `--level=LEVEL`. The default is the strongest level, which must include Landlock.
+/// Returns the sandbox level that a leading `--level=LEVEL` in `arguments` names, and consumes that argument.
+/// Without it, returns the strongest available level, and fails if Landlock is not available.
 fn take_level(arguments: &mut Peekable<impl Iterator<Item = OsString>>) -> Result<Level> {
     let Some(option) = arguments.next_if(|word| word.to_string_lossy().starts_with(LEVEL_OPTION)) else {
         return Ok(Sandbox::detect(true)?.level);

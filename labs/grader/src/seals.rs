@@ -68,8 +68,9 @@ impl Seals {
     /// Returns a rejection reason for each obfuscated (encoded) function body in `files` that the course did
     /// not generate, which is the case if this allowlist lacks its hash.
     pub fn foreign(&self, files: &Files) -> Vec<Rejection> {
-        let why = "this obfuscated function body does not belong to this version of the course: copy the \
-             function from the tree that you were given, or write it yourself";
+        let why = "this obfuscated function body (an encoded reference solution) does not belong to this \
+             version of the course: copy the function from the tree that you were given, or write it \
+             yourself";
         let foreign = files.iter().flat_map(|(file, content)| {
             let seals = seal::find(&String::from_utf8_lossy(&content.bytes)).into_iter();
             let foreign =

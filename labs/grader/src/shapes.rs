@@ -18,9 +18,11 @@ use quote::ToTokens;
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
-/// Standard library traits that are common in trait objects, and safe there.
+/// Standard library traits that are common in trait objects, and that the scan for unsound patterns allows
+/// there.
 const HARMLESS: [&str; 6] = ["Iterator", "DoubleEndedIterator", "ExactSizeIterator", "Fn", "FnMut", "FnOnce"];
-/// Standard library traits that are common as supertraits.
+/// Standard library traits that are common as supertraits, and that the scan for unsound patterns allows
+/// there.
 const ABOVE: [&str; 14] = [
     "Clone",
     "Copy",

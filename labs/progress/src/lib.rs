@@ -16,7 +16,7 @@ impl Progress {
     pub fn new(activity: &str, steps: u64) -> Progress {
         let share = if steps > 0 { " [{bar:20}] {percent:>3}%" } else { "" };
         let style = ProgressStyle::with_template(&["{prefix}", share, " ({elapsed}) {wide_msg}"].concat());
-        let style = style.expect("the template is valid").progress_chars("=> ");
+        let style = style.expect("the progress bar's template should be valid").progress_chars("=> ");
         let bar = ProgressBar::new(steps).with_style(style).with_prefix(activity.to_owned());
         if bar.is_hidden() {
             let weak = bar.downgrade();

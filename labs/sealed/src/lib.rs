@@ -15,7 +15,7 @@ pub fn sealed(seal: TokenStream) -> TokenStream {
         let told =
             "compile_error!(\"this obfuscated function body is damaged: copy the function from the tree \
              that you were given\")";
-        told.parse().expect("the error macro is valid Rust")
+        told.parse().expect("the generated `compile_error!` call should be valid Rust")
     })
 }
 

@@ -144,8 +144,9 @@ pub fn build(root: &Path, suite: &str) -> Result<Build> {
     build_until(root, suite, Effort::Usual, &|| false)
 }
 
-/// Builds the worker of a suite from untrusted code. The command prefix `starter` starts the compiler, which
-/// may run for at most `time`. A compiler that exceeds its limits counts as a compile error.
+/// Builds the test executable (worker) of a suite from untrusted code. The command prefix `starter` starts
+/// the compiler, which may run for at most `time`. A compiler that exceeds its limits counts as a compile
+/// error.
 pub fn build_within(root: &Path, suite: &str, starter: &[String], time: Duration) -> Result<Build> {
     let (worker, began) = (format!("{suite}-worker"), Instant::now());
     let cancelled = || began.elapsed() > time;
@@ -199,10 +200,14 @@ pub fn fetch(root: &Path, suite: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns a suite's Cargo manifest with the worker binary renamed to `name`, for [`build_copy`].
+/// Returns a suite's Cargo manifest with `name` appended to the name of its test executable, as
+/// [`build_copy`] requires.
 pub fn rename_worker(manifest: &str, suite: &str, name: &str) -> Result<String> {
     let old = format!("name = \"{suite}-worker\"");
-    ensure!(manifest.contains(&old), "the test suite's Cargo.toml does not define a worker program");
+    ensure!(
+        manifest.contains(&old),
+        "the test suite's Cargo.toml does not define the executable that runs its tests (`<suite>-worker`)"
+    );
     Ok(manifest.replace(&old, &format!("name = \"{suite}-worker-{name}\"")))
 }
 
@@ -275,7 +280,8 @@ fn messages(cargo: &mut Command, cancelled: &(dyn Fn() -> bool + Sync)) -> Resul
     Ok((succeeded, lines.collect()))
 }
 
-/// Runs a script that begins with [`UNTIL_CLOSED`]. Returns whether it succeeded, and its standard output.
+/// Runs a shell script that stops when its standard input is closed (see [`UNTIL_CLOSED`]). Returns whether
+/// it succeeded, and its standard output.
 fn run(script: &mut Command, cancelled: &(dyn Fn() -> bool + Sync)) -> std::io::Result<(bool, Vec<u8>)> {
     let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0).spawn()?;
     let (mut input, mut output, mut said) = (child.stdin.take(), child.stdout.take(), Vec::new());
@@ -299,9 +305,9 @@ fn run(script: &mut Command, cancelled: &(dyn Fn() -> bool + Sync)) -> std::io::
     })
 }
 
-/// Saves a test executable under a unique name and returns its path, because this tree, or another one that
-/// shares the target folder, may be rebuilt while the tests run. Executables of finished grading runs are
-/// deleted.
+/// Saves a test executable under a unique name and returns its path. A rebuild of this tree, or of another
+/// one that shares the target folder, could otherwise replace it while the tests run. Also deletes the saved
+/// executables of finished grading runs.
 fn keep(worker: &Path, root: &Path, effort: Effort) -> Result<PathBuf> {
     let mut tree = blake3::Hasher::new();
     let tree = tree.update(root.as_os_str().as_encoded_bytes()).update(&[effort as u8]).finalize().to_hex();

@@ -16,8 +16,8 @@ use super::run::{Runner, Verdict, WorkerReport};
 use super::worker::Program;
 use super::{Status, TestResult};
 
-/// The number of passed seeds per simulation that are re-checked by a trusted process without student code:
-/// the first seed, and others derived from the test's name and the base seed.
+/// The number of passed seeds per simulation that a trusted process without student code verifies. Seed 0 is
+/// always among them, and the others are derived from the test's name and the base seed.
 const JUDGED: u64 = 3;
 /// The factor by which a test's time limit is multiplied when a passed test is run again to verify it. That
 /// run also records every response of the student's code, and this overhead must not make a correct solution
@@ -129,8 +129,9 @@ fn two_runs() -> Failure {
                 "The same seed gave a different run in another process, although two runs within one process \
              were identical."
                     .to_owned(),
-            why: "Failures could not be reproduced. Look for something that differs between processes or \
-             outlives a run: the iteration order of a HashMap, a memory address, or a static."
+            why: "Failures could not be reproduced if runs of one seed differ. Look for something that \
+                 differs between processes or outlives a run: the iteration order of a HashMap, a memory \
+                 address, or a static."
                 .to_owned(),
             ..blank()
         },
@@ -156,7 +157,8 @@ fn forged(judged: &WorkerReport) -> Failure {
                     || "the recorded outputs do not match the calls that the test makes".to_owned()
                 )
             ),
-            why: "The test process was modified from within, so no test of this part earns points."
+            why: "The false pass means that the test process was modified from within, so no test of this \
+                 part earns points."
                 .to_owned(),
             ..blank()
         },

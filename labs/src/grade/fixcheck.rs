@@ -27,7 +27,7 @@ pub fn fixcheck(
     let all = runner.list(&part.id)?;
     let info = all.iter().find(|info| info.name == plan.test);
     let info = info
-        .with_context(|| format!("the saved plan is for the test `{}`, which no longer exists", plan.test))?;
+        .with_context(|| format!("the saved run is for the test `{}`, which no longer exists", plan.test))?;
     let next = AtomicU64::new(0);
     let worst = Mutex::new((0, None::<(u64, TestResult)>));
     let work = || -> Result<()> {
@@ -53,7 +53,9 @@ pub fn fixcheck(
     };
     std::thread::scope(|scope| {
         let threads: Vec<_> = (0..options.jobs).map(|_| scope.spawn(work)).collect();
-        threads.into_iter().try_for_each(|thread| thread.join().expect("a runner's thread does not panic"))
+        threads
+            .into_iter()
+            .try_for_each(|thread| thread.join().expect("a thread that replays the saved run panicked"))
     })?;
     let (failed, first) = worst.into_inner().unwrap_or_else(|e| e.into_inner());
     Ok((failed, first.map(|(_, result)| result)))

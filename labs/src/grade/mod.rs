@@ -52,8 +52,8 @@ pub fn grade(
     graded.sealed = sealed.into_iter().map(|part| (part.id.clone(), part.points)).collect();
     ensure!(
         !parts.is_empty(),
-        "{name} is already solved (and obfuscated) in this tree, so it earns no points; `make help` lists \
-         the parts"
+        "{name} is already solved (and obfuscated) in this tree, because you received the course's solution \
+         for it. It earns no points; `make help` lists the parts"
     );
     let mut programs = Vec::new();
     for part in &parts {
@@ -88,7 +88,7 @@ pub fn grade(
         graded.tests.len() == available && options.plan.is_none() && graded.tests.iter().all(enough);
     ensure!(
         !graded.tests.is_empty(),
-        "no test of {} matches TEST: run without TEST to see all their names",
+        "no test of {} matches TEST: run `make` again without the TEST variable to see all their names",
         graded.target
     );
     Ok(graded)

@@ -40,7 +40,7 @@ pub struct Options {
     pub layers: Layers,
     /// The kinds of tests to run.
     pub kinds: Vec<TestKind>,
-    /// Maximum number of concurrent worker processes.
+    /// Maximum number of concurrent test processes.
     pub jobs: usize,
     /// The folder in which failing runs are saved. Later grading runs replay them first.
     pub failures: PathBuf,
@@ -51,7 +51,8 @@ pub struct Options {
     pub shrink_events: u64,
     /// Whether to stop after the first test that does not pass.
     pub stop_early: bool,
-    /// Command prefix that starts each worker, such as a sandbox. If empty, workers are started directly.
+    /// Command prefix that starts each test process, such as a sandbox. If empty, the processes are started
+    /// directly.
     pub starter: Vec<String>,
     /// Command prefix that starts the compiler. If empty, the compiler runs without a sandbox or limits.
     pub builder: Vec<String>,
@@ -64,13 +65,13 @@ pub struct Options {
     pub limit: Option<Duration>,
     /// The functions that the student must write but has not edited yet.
     pub untouched: Untouched,
-    /// Sections of the book whose unit tests run before the other tests.
+    /// The book sections whose unit tests are run first, before all other tests.
     pub topics: Vec<String>,
     /// Set by another thread to cancel the grading run.
     pub cancelled: Arc<AtomicBool>,
     /// Width of the report, in columns.
     pub width: usize,
-    /// The graded parts and the dropped tests.
+    /// The instructor's settings from `course.toml`: which parts are graded, and which tests are not run.
     pub config: CourseConfig,
     /// Time at which compiling and testing stop. Tests that have not run by then earn no points.
     pub deadline: Option<Instant>,
@@ -150,8 +151,8 @@ pub(super) fn is_named(info: &TestInfo, name: &str) -> bool {
 }
 
 impl TestResult {
-    /// Returns the command that reruns the failing seed without minimizing the failure; `None` if the run did
-    /// not come from a seed.
+    /// Returns the command that reruns the failing seed, which reproduces the failure as it was before it was
+    /// minimized. Returns `None` if the run did not come from a seed.
     pub fn replay_seed(&self, options: &Options) -> Option<String> {
         let base =
             if options.base_seed == 1 { String::new() } else { format!(" BASE={}", options.base_seed) };

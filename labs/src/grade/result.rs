@@ -78,9 +78,9 @@ pub struct TestResult {
     pub cost: Cost,
     /// The violated requirements, if the test failed.
     pub failure: Option<Failure>,
-    /// The reason why the worker process ended, if it ended without reporting a result.
+    /// The reason why the test process ended, if it ended without reporting a result.
     pub died: Option<String>,
-    /// The last lines of the worker's output.
+    /// The last lines of the test process's output.
     pub printed: String,
     /// The unimplemented function that the test called, if any.
     pub missing: Option<Missing>,

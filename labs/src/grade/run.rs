@@ -20,9 +20,9 @@ use crate::manifest::Course;
 /// limits.
 const SHARD_SEEDS: u64 = 200;
 
-/// Runs the tests of one worker program, with a bounded number of concurrent processes.
+/// Runs the tests of one test executable, with a bounded number of concurrent processes.
 pub struct Runner<'a> {
-    /// The worker program that runs the tests.
+    /// The executable that runs the tests.
     pub program: Program,
     /// The course manifest, which names the book section that explains each function that students write.
     pub course: &'a Course,
@@ -79,7 +79,7 @@ impl<'a> Runner<'a> {
         self.options.cancelled.load(Ordering::Relaxed)
     }
 
-    /// Asks the worker for the list of tests in `part`.
+    /// Asks the test executable for the list of tests in `part`.
     pub fn list(&self, part: &str) -> Result<Vec<TestInfo>> {
         let mut tests = None;
         let job = Job::List { part: part.into() };
@@ -137,8 +137,8 @@ impl<'a> Runner<'a> {
         Ok(result)
     }
 
-    /// Runs the requested seeds in parallel shards. If several fail, the lowest seed is reported, regardless
-    /// of which shard finishes first.
+    /// Runs the requested seeds, divided among parallel processes. If several seeds fail, the lowest is
+    /// reported, regardless of which process finishes first.
     fn seeds(&self, info: &TestInfo, result: &mut TestResult) -> Result<WorkerReport> {
         let (first, count) = match self.options.seed {
             _ if info.seeds == 0 => (0, 1),
@@ -170,7 +170,9 @@ impl<'a> Runner<'a> {
         let said = std::thread::scope(|scope| {
             let run_shard = &run_shard;
             let threads: Vec<_> = (0..shards as usize).map(|n| scope.spawn(move || run_shard(n))).collect();
-            let joined = threads.into_iter().map(|t| t.join().expect("a shard's thread does not panic"));
+            let joined = threads
+                .into_iter()
+                .map(|t| t.join().expect("a thread that runs some of a test's seeds panicked"));
             joined.collect::<Result<Vec<_>>>()
         })?;
         Ok(merge(said, &starts, first))
@@ -208,7 +210,8 @@ impl<'a> Runner<'a> {
         self.work(&self.program, info, share, &Job::Run(run), stop, passed)
     }
 
-    /// Runs one job in a worker process. The time limit is the test's own, multiplied by the given factor.
+    /// Starts a test process and runs one job in it. The time limit is the test's own, multiplied by the
+    /// given factor.
     pub(super) fn work(
         &self,
         program: &Program,
@@ -329,7 +332,7 @@ fn merge(shards: Vec<WorkerReport>, starts: &[u64], first: u64) -> WorkerReport 
     WorkerReport { verdict: Some(Verdict::Passed(total)), hash, ..WorkerReport::default() }
 }
 
-/// A semaphore that limits the number of concurrent worker processes.
+/// A semaphore that limits the number of concurrent test processes.
 struct Permits {
     free: Mutex<usize>,
     returned: Condvar,

@@ -25,7 +25,7 @@ pub use self::limits::Limits;
 use self::limits::{MemoryWatch, Method};
 pub use self::program::Program;
 
-/// The outcome of one worker process.
+/// The outcome of one test process (worker).
 #[derive(Debug)]
 pub struct Outcome {
     /// The way in which the process ended.
@@ -36,20 +36,20 @@ pub struct Outcome {
     pub printed: String,
 }
 
-/// The way in which a worker process ended.
+/// The way in which a test process (worker) ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// The worker finished normally, by sending [`Record::End`].
+    /// The test process finished normally, by sending [`Record::End`].
     Done,
     /// The process died before it had finished the job. The text gives the reason.
     Died(String),
-    /// The worker was stopped because its result is no longer needed.
+    /// The test process was stopped because its result is no longer needed.
     Cancelled,
 }
 
-/// Time that a worker gets to exit after it has sent [`Record::End`].
+/// The time that a test process gets to exit after it has sent its final message, [`Record::End`].
 const GRACE: Duration = Duration::from_secs(1);
-/// Number of bytes that are kept from the end of a worker's output.
+/// The number of bytes that are kept from the end of a test process's output.
 const TAIL: usize = 8 << 10;
 
 enum News {
@@ -123,7 +123,8 @@ fn run_with(
     Ok(Outcome { ending, in_flight, printed: printed.text() })
 }
 
-/// Kills a worker's whole process group when it is dropped, including on an error or a panic.
+/// A guard that kills the whole process group of a test process when it is dropped, including on an error or
+/// a panic.
 struct Guard(Pid);
 
 impl Drop for Guard {
@@ -158,8 +159,8 @@ fn listen(stream: UnixStream, key: Key, job: &Job, news: &Sender<News>) {
     }
 }
 
-/// Waits until the worker finishes or exceeds a limit. `Ending::Died` with an empty reason means that the
-/// process has exited, and that its exit status gives the reason.
+/// Waits until the test process finishes or exceeds a limit. `Ending::Died` with an empty reason means that
+/// the process has exited, and that its exit status gives the reason.
 fn watch(
     news: &Receiver<News>,
     limits: Limits,
@@ -181,7 +182,11 @@ fn watch(
                 record => on_record(record),
             },
             Ok(News::Closed(Error::Forged | Error::Body(_))) => {
-                return Ending::Died("code other than the test harness wrote to the result channel".into());
+                return Ending::Died(
+                    "code other than the test harness wrote to the result channel, the socket on which the \
+                     test process reports to the grader"
+                        .into(),
+                );
             }
             Ok(News::Closed(Error::Closed | Error::Io(_))) | Err(RecvTimeoutError::Disconnected) => {
                 return Ending::Died(String::new());
@@ -210,7 +215,7 @@ fn too_much(limits: Limits) -> String {
     format!("printed more than {} MiB", limits.output >> 20)
 }
 
-/// Waits briefly for a worker to exit, and determines how it ended.
+/// Waits briefly for a test process to exit, and determines how it ended.
 fn finish(child: &mut Child, ending: Ending, printed: &Printed, limits: Limits) -> Ending {
     let gone = match &ending {
         Ending::Done => return ending,
@@ -225,7 +230,11 @@ fn finish(child: &mut Child, ending: Ending, printed: &Printed, limits: Limits) 
         match child.try_wait() {
             Ok(Some(status)) => break status,
             Ok(None) if started.elapsed() < GRACE => std::thread::sleep(Duration::from_millis(5)),
-            _ => return Ending::Died("closed the result channel".into()),
+            _ => {
+                return Ending::Died(
+                    "closed the result channel, the socket on which it reports to the grader".into(),
+                );
+            }
         }
     };
     if printed.length() > limits.output {
@@ -267,7 +276,7 @@ fn explain(how: &str, printed: &str) -> String {
     }
 }
 
-/// A worker's output: the total number of bytes, and the last of them.
+/// The output of a test process: the total number of bytes printed, and the most recent bytes.
 #[derive(Default)]
 struct Printed {
     length: AtomicU64,

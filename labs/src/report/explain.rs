@@ -71,7 +71,8 @@ pub fn failure(result: &TestResult, options: &Options) -> String {
         }
     }
     if !result.inert.is_empty() {
-        let what = "these functions are still the given stubs, which do nothing: ";
+        let what =
+            "you have not written these functions yet, so they are still the given stubs, which do nothing: ";
         page.item("note", &format!("{what}{}", result.inert.join(", ")));
     }
     run(&mut page, result);
@@ -151,7 +152,7 @@ fn run(page: &mut Page, result: &TestResult) {
             words.push_str(&format!(" (shrunk from: {})", size(found)));
         }
         if result.cut_short {
-            words.push_str("; shrinking stopped at its limit");
+            words.push_str("; shrinking stopped at its limit, so a smaller failing run may exist");
         }
         page.item("size", &words);
     }

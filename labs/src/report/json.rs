@@ -123,8 +123,8 @@ pub fn plan(file: &[u8], test: Option<&str>) -> Result<Plan> {
     };
     let plan = tests.iter().map(|test| &test["failure"]["plan"]).find(is_meant);
     let plan = plan.context(
-        "the grading result contains no matching failed run with a plan: to repeat a unit test, use only \
-         TEST=name",
+        "the grading result contains no matching failed run with a plan (the saved inputs of a simulation) \
+         to replay. Unit tests have no plan: to repeat a unit test, use only TEST=name",
     )?;
     decode_plan(plan)
 }
@@ -135,7 +135,7 @@ fn decode_plan(plan: &Value) -> Result<Plan> {
     ensure!(
         version <= PLAN_VERSION.into(),
         "the plan has format {version}, and this program knows formats up to {PLAN_VERSION}: use a newer \
-         release"
+         release to replay this saved run"
     );
     Ok(Plan::deserialize(plan)?)
 }

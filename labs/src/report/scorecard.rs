@@ -10,8 +10,8 @@ use super::text::{BAD, FAINT, GOOD, Page, STRONG, columns, count, paint, say, wi
 use crate::grade::{Graded, Missing, Status, TestResult, Watch};
 use crate::manifest::Part;
 
-/// If the output is not an interactive terminal, a new progress line is printed after this long without
-/// output.
+/// The time without output after which a new progress line is printed, if the output is not an interactive
+/// terminal.
 const SILENCE: Duration = Duration::from_secs(8);
 /// The interval at which the progress line is redrawn on a terminal.
 const BEAT: Duration = Duration::from_millis(250);
@@ -72,7 +72,7 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(|e| e.into_inner())
 }
 
-/// Updates the progress line periodically until the scorecard is dropped.
+/// Updates the progress line periodically, until the printer of test results that owns `state` is dropped.
 fn keep_talking(state: &Weak<Mutex<State>>) {
     while let Some(state) = state.upgrade() {
         lock(&state).tell_progress();

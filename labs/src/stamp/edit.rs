@@ -43,7 +43,8 @@ pub fn apply(text: &str, edits: &[Edit]) -> Result<String> {
     for edit in edits {
         ensure!(
             edit.range.start >= at,
-            "two edits overlap: check whether one listed item is inside another ({:?})",
+            "two edits overlap in the source text: check whether labs/parts lists an item that is inside \
+             another listed item ({:?})",
             text[edit.range.clone()].lines().next().unwrap_or_default()
         );
         result.push_str(&text[at..edit.range.start]);

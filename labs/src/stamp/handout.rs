@@ -83,7 +83,9 @@ pub fn pack(files: &Files) -> Result<Vec<u8>> {
 pub fn zip(files: &Files) -> Result<Vec<u8>> {
     let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
     for (file, content) in files {
-        let name = file.to_str().with_context(|| format!("the name {} is not UTF-8", file.display()))?;
+        let name = file
+            .to_str()
+            .with_context(|| format!("the name {} is not UTF-8: rename the file", file.display()))?;
         let mode = if content.executable { 0o755 } else { 0o644 };
         archive.start_file(name, SimpleFileOptions::default().unix_permissions(mode))?;
         archive.write_all(&content.bytes)?;

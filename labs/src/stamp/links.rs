@@ -10,8 +10,8 @@ use syn::visit::Visit;
 use super::edit::Edit;
 use super::tree::left_out;
 
-/// Fails if a doc comment in `text` links to one of the `dropped` items, unless the edits in `gone` remove
-/// the comment too.
+/// Fails if a doc comment in `text` links to one of the `dropped` items, which student trees do not contain.
+/// A comment that the edits in `gone` remove is not checked.
 pub fn check_docs(file: &Path, text: &str, gone: &[Edit], dropped: &[&str]) -> Result<()> {
     let mut docs = Docs(Vec::new());
     docs.visit_file(&syn::parse_file(text)?);
@@ -67,8 +67,8 @@ pub(super) fn links(line: &str) -> Vec<String> {
     found
 }
 
-/// Returns whether a doc link may refer to the item at `path`: the last segments are equal, and the link's
-/// preceding segment, if any, does not rule it out.
+/// Returns whether a doc link may refer to the item at `path`. The last segments of both must be equal, and
+/// the link's preceding segment, if any, must not name a different type or module.
 pub(super) fn means(link: &str, path: &str) -> bool {
     let link = link.trim_end_matches("()");
     let (mut link, mut path) = (link.rsplit("::"), path.rsplit("::"));

@@ -47,7 +47,8 @@ pub struct Settings {
     /// Files, and folders with a slash at the end, that students do not get.
     #[serde(default)]
     pub leave_out: Vec<String>,
-    /// The ids of all parts. Stamping fails if one has no manifest, because its solution would be handed out.
+    /// The ids of all parts. Generating a student tree fails if one has no file in `labs/parts`, because its
+    /// solution would then not be removed.
     #[serde(default)]
     pub parts: Vec<String>,
 }
@@ -146,7 +147,7 @@ impl Stamper {
         Stamper { is_sealed: true, ..self }
     }
 
-    /// Returns the course manifest of the reference tree.
+    /// Returns the description of the course's parts, as read from `labs/parts` in the reference tree.
     pub fn course(&self) -> &Course {
         &self.course
     }
@@ -170,8 +171,8 @@ impl Stamper {
     }
 
     /// Writes a student tree to `out`, which must be new or empty. With `again`, `out` may be a tree that was
-    /// stamped earlier, and only changed files are written. Returns the number of bodies that the student
-    /// must write.
+    /// generated earlier, and only changed files are written. Returns the number of function bodies that the
+    /// student must write.
     pub fn stamp(&self, open: &Open, out: &Path, again: bool) -> Result<usize> {
         let (files, holes) = self.files(open)?;
         tree::write(&handout::add_to(files)?, out, again)?;
@@ -196,7 +197,13 @@ impl Stamper {
         }
         let mut files = tree::of_course(&self.root, &self.settings.leave_out)?;
         for (file, edits) in &edits {
-            let content = files.get_mut(file).with_context(|| format!("{} is left out", file.display()))?;
+            let content = files.get_mut(file).with_context(|| {
+                format!(
+                    "{} is left out of student trees, but contains a function that must be edited for them: \
+                     check `leave_out` in labs/stamp.toml",
+                    file.display()
+                )
+            })?;
             let text = std::str::from_utf8(&content.bytes).with_context(|| format!("{}", file.display()))?;
             content.bytes = edit::apply(text, edits)?.into_bytes();
         }
@@ -311,9 +318,14 @@ impl Stamper {
     pub fn open_hole(&self, part: &Part, hole: &Hole) -> Result<(PathBuf, Edit)> {
         let place = self.crates.locate(&hole.path)?;
         if let Some(reason) = place.refusal {
-            anyhow::bail!("`{}` cannot be a hole: {reason}", hole.path);
+            anyhow::bail!(
+                "`{}` cannot be a hole (a function whose body students write): {reason}",
+                hole.path
+            );
         }
-        let body = place.body.with_context(|| format!("`{}` has no body", hole.path))?;
+        let body = place.body.with_context(|| {
+            format!("the function `{}` has no body that could be removed for students to write", hole.path)
+        })?;
         let inside = hole_body(part, hole)?;
         let text = self.read(&place.file)?;
         let filled = edit::block(&text, &body, &inside);
@@ -343,7 +355,7 @@ impl Stamper {
         files.into_iter().filter(inside).map(|file| Ok((file.clone(), self.read(&file)?))).collect()
     }
 
-    /// Takes the reference's own tests out of the crates in which students write.
+    /// Removes the reference solution's unit tests from the crates in which students write code.
     fn drop_tests(&self, files: &mut tree::Files) -> Result<()> {
         let folders: Vec<_> =
             self.course.student_crates().iter().filter_map(|name| self.crates.folder(name)).collect();
@@ -376,7 +388,11 @@ impl Stamper {
 /// variables, imports and helpers unused.
 fn relax(manifest: &str) -> Result<String> {
     const HEAD: &str = "[workspace.lints.rust]\n";
-    ensure!(manifest.contains(HEAD), "Cargo.toml has no [workspace.lints.rust] to relax for open holes");
+    ensure!(
+        manifest.contains(HEAD),
+        "Cargo.toml has no [workspace.lints.rust] section: add it, so that student trees can allow the \
+         unused code that unwritten functions cause"
+    );
     let unused = format!(
         "{HEAD}# A body that is not written yet uses nothing.\nunused = {{ level = \"allow\", priority = -2 }}\n"
     );

@@ -99,7 +99,9 @@ pub fn parts(root: &Path, course: &Course) -> Result<BTreeSet<String>> {
     let crates = Crates::find(root)?;
     let mut parts = BTreeSet::new();
     for name in course.student_crates() {
-        let folder = crates.folder(name).with_context(|| format!("there is no crate `{name}`"))?;
+        let folder = crates.folder(name).with_context(|| {
+            format!("there is no crate `{name}` in the workspace, although labs/parts refers to it")
+        })?;
         for (_, content) in super::tree::files(&root.join(folder), &[])? {
             let seals =
                 find(&String::from_utf8_lossy(&content.bytes)).into_iter().filter_map(|(_, name)| name);

@@ -57,8 +57,8 @@ impl Content {
 }
 
 /// Lists the files of the tree at `root` that git tracks or would track, or all files if it is not a
-/// repository. Skips nested stamped trees and the entries of `leave_out`, which are files, or folders with a
-/// trailing slash.
+/// repository. Skips generated student trees inside it, and the entries of `leave_out`, which are files, or
+/// folders with a trailing slash.
 pub fn names(root: &Path, leave_out: &[String]) -> Result<Vec<PathBuf>> {
     let names = if root.join(".git").exists() {
         tracked(root)?
@@ -201,7 +201,7 @@ pub fn write(files: &Files, out: &Path, again: bool) -> Result<()> {
 /// would not meet.
 pub fn relabel(files: &mut Files, label: &str) -> Result<()> {
     let text = |files: &Files, name: &str| -> Result<String> {
-        let content = files.get(Path::new(name)).with_context(|| format!("the tree has no {name}"))?;
+        let content = files.get(Path::new(name)).with_context(|| format!("the tree has no {name} file"))?;
         Ok(std::str::from_utf8(&content.bytes)?.to_string())
     };
     let manifest = text(files, "Cargo.toml")?;

@@ -16,7 +16,8 @@ use crate::stamp::tree::{Content, Files};
 
 /// Maximum number of notes about one submission.
 const NOTES_MAX: usize = 50;
-/// Stack size for parsing, which is recursive. [`scan::check_text`] bounds the depth.
+/// Stack size of the thread that parses student code. The parser is recursive, and [`scan::check_text`]
+/// limits how deeply the code may be nested.
 const STACK_BYTES: usize = 1 << 30;
 /// A `compile_error!` that is appended to a file that cannot be scanned for forbidden constructs, so that no
 /// unscanned file ever compiles.
@@ -101,8 +102,10 @@ struct Assembler<'a> {
     base: &'a Base<'a>,
     submitted: &'a Sources,
     /// Whether the student's tree is of the open level, which removes unused helpers from the files that the
-    /// course provides. Fewer are removed if earlier parts are solved, so the student may have received items
-    /// that the course's unsolved tree lacks. Those items must be kept.
+    /// course provides.
+    ///
+    /// A student who received earlier parts solved also received the helpers of those solutions. The grader's
+    /// unsolved tree lacks these helpers, so they must be kept from the submission.
     is_open_level: bool,
     added_fields: AddedFields,
     /// The student's code to scan for forbidden constructs: each file with its text, and the line ranges that
@@ -211,8 +214,8 @@ impl<'a> Assembler<'a> {
             return None;
         };
         if !is_given {
-            let message = "Some files with holes were not submitted, so their unsolved versions were used. \
-                           `make handin` writes a complete archive.";
+            let message = "Some files with holes (functions for you to write) were not submitted, so their \
+                 unsolved versions were used. `make handin` writes a complete archive.";
             self.assembly.notes.push(Note::general(Effect::Assumed, message));
         }
         Some(text.to_owned())

@@ -32,9 +32,11 @@ pub fn ignored(rules: &Rules, base: &Base<'_>, submitted: &Sources) -> (Vec<Note
             _ => file.ends_with("Cargo.toml") || file.ends_with("build.rs") || is_compiled(file),
         };
         let consequence = match affects_build {
-            true if file.starts_with("tests") => "The grader runs the course's tests.",
+            true if file.starts_with("tests") => {
+                "The grader runs the course's tests, not your version of them."
+            }
             true => "The grader uses the course's version, so your code must compile without this change.",
-            false => "The grader does not use it, and the change costs no points.",
+            false => "The grader does not use it, and changing this file costs no points.",
         };
         may_break_build |= affects_build;
         let message = format!("{}. {consequence}", base.describe_change("this file"));

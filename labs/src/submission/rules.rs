@@ -137,7 +137,7 @@ impl Rules {
     }
 }
 
-/// Parses the part manifests among `files`.
+/// Parses those of `files` that are in `labs/parts`, each of which describes one part of the course.
 pub(super) fn manifests<'a>(files: impl Iterator<Item = (&'a Path, &'a [u8])>) -> impl Iterator<Item = Part> {
     files
         .filter(|(file, _)| file.starts_with("labs/parts"))
@@ -145,7 +145,7 @@ pub(super) fn manifests<'a>(files: impl Iterator<Item = (&'a Path, &'a [u8])>) -
 }
 
 fn read_toml(files: &Files, file: &Path) -> Result<toml::Table> {
-    let content = files.get(file).with_context(|| format!("the course has no {}", file.display()))?;
+    let content = files.get(file).with_context(|| format!("the course has no file {}", file.display()))?;
     toml::from_slice(&content.bytes).with_context(|| format!("in {}", file.display()))
 }
 

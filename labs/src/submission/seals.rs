@@ -14,8 +14,9 @@ use super::scan::{self, MutableTypes};
 use crate::manifest::Part;
 use crate::stamp::seal;
 
-const MISPLACED: &str = "This obfuscated function body is damaged, or it does not belong to this function. \
-     Copy the function from the tree that you were given, or write it yourself.";
+const MISPLACED: &str = "This obfuscated function body (an encoded reference solution) is damaged, or it \
+     does not belong to this function. Copy the function from the tree that you were given, or write it \
+     yourself.";
 
 /// The names of the functions whose bodies may be the course's obfuscated (encoded) solution in a submission,
 /// by part id.

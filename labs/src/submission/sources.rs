@@ -24,7 +24,8 @@ const DEPTH_MAX: usize = 64;
 /// Folders that hold build output, history or third-party code. Below `src`, these are ordinary module names.
 const SKIPPED_FOLDERS: [&str; 6] = ["target", ".git", "vendor", "node_modules", "registry", "__MACOSX"];
 
-/// Files by their path in the tree. Text has Unix line endings and no byte order mark.
+/// The files of a student's tree, held in memory by their path in the tree. Text has Unix line endings and no
+/// byte order mark.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sources {
     /// The contents of each file, or the reason why it cannot be used. An unusable file matters only if the

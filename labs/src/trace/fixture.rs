@@ -177,7 +177,7 @@ pub fn figure_8() -> Trace {
     t.lose(lost, 2).wait(1_000).crash(1);
     t.note(0, EventKind::Fault, "partition 1 from 3 begins");
     let keep = t.nodes[0].log.len();
-    assert_eq!(keep, 2, "the story needs 2@1 on disk");
+    assert_eq!(keep, 2, "the Figure 8 scenario needs the entry with index 2 and term 1 on disk");
     t.elect(3, 2, 1, 2);
     t.wait(1_000).crash(3).wait(40_000).start(1);
     t.note(0, EventKind::Fault, "partition 1 from 3 ends");

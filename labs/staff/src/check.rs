@@ -1,5 +1,5 @@
-//! `lab check`: verifies that the manifests match the source, and that generating a student tree changes only
-//! the functions that students write.
+//! `lab check`: verifies that the function lists in `labs/parts` match the source, and that generating a
+//! student tree changes only the functions that students write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -27,7 +27,9 @@ pub fn check(root: &Path) -> Result<u8> {
     // Opening every part makes the stamper resolve every item that the open level lists.
     let open_level = Stamper::new(root)?.open_level()?;
     let stamped = open_level.stamp(&Open::AllBut(Vec::new()), &root.join("target/stamped/open"), true);
-    complaints.extend(stamped.err().map(|error| format!("the open level: {error:#}")));
+    complaints.extend(
+        stamped.err().map(|error| format!("cannot generate the student tree of the open level: {error:#}")),
+    );
     for complaint in &complaints {
         println!("  ✘ {complaint}");
     }
@@ -35,7 +37,8 @@ pub fn check(root: &Path) -> Result<u8> {
     let holes: usize = parts.iter().map(|part| part.holes.len()).sum();
     let injections = switchable::injections(root, &stamper)?.len() - holes;
     println!(
-        "check: {} parts, {holes} holes, {injections} bugs and variants: {} problems",
+        "check: {} parts, {holes} functions for students to write, {injections} planted bugs and correct \
+         variants: {} problems",
         parts.len(),
         complaints.len()
     );
@@ -58,7 +61,13 @@ fn ownerless(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     let files = tree::files(&out, &[])?.into_keys();
     let ownerless = files.filter(|file| is_student(stamper, file) && !owned.contains(file));
     Ok(ownerless
-        .map(|file| format!("{} has no hole: add it to `restore` of a part", file.display()))
+        .map(|file| {
+            format!(
+                "{} has no hole (a function that students write), and no part lists it as a \
+                 provided file: add it to `restore` of a part in labs/parts",
+                file.display()
+            )
+        })
         .collect())
 }
 
@@ -87,8 +96,11 @@ pub fn round_trip(root: &Path, stamper: &Stamper, open: &Open) -> Result<Vec<Str
             false => std::fs::read(root.join(file)).unwrap_or_default(),
         };
         if expected != content.bytes {
-            complaints
-                .push(format!("{} differs from the reference outside its holes ({open:?})", file.display()));
+            complaints.push(format!(
+                "in the generated student tree, {} differs from the reference solution outside the \
+                 functions that students write (unsolved parts: {open:?})",
+                file.display()
+            ));
         }
     }
     Ok(complaints)
@@ -106,12 +118,12 @@ fn fill(stamper: &Stamper, parts: &[&Part], out: &Path) -> Result<BTreeMap<PathB
     let mut edits: BTreeMap<PathBuf, Vec<edit::Edit>> = BTreeMap::new();
     for hole in parts.iter().flat_map(|part| &part.holes) {
         let (from, to) = (stamper.crates().locate(&hole.path)?, crates.locate(&hole.path)?);
-        let body = from.body.context("a hole has a body")?;
+        let body = from.body.context("a function that students write has no body")?;
         let text = stamper.read(&from.file)?[body].to_string();
         edits
             .entry(to.file)
             .or_default()
-            .push(edit::Edit { range: to.body.context("a hole has a body")?, text });
+            .push(edit::Edit { range: to.body.context("a function that students write has no body")?, text });
     }
     let apply = |(file, edits): (PathBuf, Vec<edit::Edit>)| {
         let text = std::fs::read_to_string(out.join(&file))?;

@@ -32,7 +32,11 @@ pub fn open(root: &Path, wanted: &Checkpoints<'_>) -> Result<u8> {
     let cores = cores(root)?;
     let names: Vec<&String> = parts.iter().chain(&cores).collect();
     if let Some(only) = wanted.only {
-        ensure!(names.iter().any(|name| *name == only), "there is no part or Raft core named `{only}`");
+        ensure!(
+            names.iter().any(|name| *name == only),
+            "there is no part or Raft core named `{only}`: give a part's id, or the name of a folder in \
+             labs/cores"
+        );
     }
     let names = names
         .iter()
@@ -78,7 +82,10 @@ fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> {
     let all = guided.course().parts.iter().map(|part| part.id.clone()).collect();
     guided.stamp(&Open::AllBut(all), &solved, true)?;
     for name in guided.course().student_crates() {
-        let folder = guided.crates().folder(name).context("a crate has a folder")?;
+        let folder = guided
+            .crates()
+            .folder(name)
+            .context("cannot find the source folder of a crate that students edit")?;
         lay_over(&solved.join(folder), &out.join(folder))?;
     }
     Ok(())

@@ -39,16 +39,16 @@ pub use switchable as zoo;
 pub enum Staff {
     /// Write a student tree.
     Stamp {
-        /// The first open part. The parts before it are solved.
+        /// The first part that students must write. The parts before it are solved.
         #[arg(long, value_name = "PART", required_unless_present = "solved")]
         from: Option<String>,
-        /// The solved parts, separated by commas. All other parts are open.
+        /// The solved parts, separated by commas. Students must write all other parts.
         #[arg(long, value_name = "PARTS", value_delimiter = ',', conflicts_with = "from")]
         solved: Option<Vec<String>>,
-        /// Update a tree that was stamped earlier, instead of requiring a new folder.
+        /// Update a student tree that was generated earlier, instead of requiring a new folder.
         #[arg(long)]
         again: bool,
-        /// How much of the open parts' structure the tree keeps.
+        /// How much of the reference solution's structure remains in the parts that students write.
         #[arg(long, default_value = "guided")]
         level: Level,
         /// Obfuscate the solved parts. They also earn no points in this tree.
@@ -57,8 +57,8 @@ pub enum Staff {
         /// The folder to write the tree to.
         out: PathBuf,
     },
-    /// Check that the manifests, planted bugs and variants match the source, and that stamping changes only
-    /// holes.
+    /// Check that the part descriptions, planted bugs and alternative solutions match the source, and that
+    /// generating a student tree changes only the functions that students write.
     Check,
     /// Run the checks of `make test`.
     Test,
@@ -75,7 +75,8 @@ pub enum Staff {
         /// Test only the bugs whose ids contain this text, and do not write the file.
         #[arg(long)]
         only: Option<String>,
-        /// Skip the runs with 100 base seeds for bugs that no unit test catches.
+        /// Do not measure how reliably the simulations catch the bugs that no unit test catches, which takes
+        /// 100 gradings with different base seeds.
         #[arg(long)]
         quick: bool,
     },
@@ -92,7 +93,8 @@ pub enum Staff {
         #[arg(long)]
         test: Option<String>,
     },
-    /// Measure the time from a student's edit to the scorecard, for each hole of a part.
+    /// Measure the time from a student's edit to the test results, for each function that students write in a
+    /// part.
     BenchEdit {
         /// The part, such as `2b`.
         part: String,
@@ -100,8 +102,8 @@ pub enum Staff {
     /// Run mutation tests on the functions that students write. Resumes after an interruption. A complete run
     /// writes labs/mutants/table.md.
     Mutants(mutants::Wanted),
-    /// Build the workers that contain all planted bugs, variants and open holes, and list the numbers that
-    /// activate them.
+    /// Build the test executables that contain all planted bugs, alternative solutions and unimplemented
+    /// functions, and list the number that switches each one on.
     Zoo,
 }
 
@@ -116,12 +118,13 @@ pub enum Selftest {
     },
     /// Check that the grader can verify unit tests and simulations without running a student's code.
     Judges,
-    /// Check that each part fails when any one of its holes is open.
+    /// Check that each part's tests fail when any one of the functions that students write is left
+    /// unimplemented.
     Holes {
-        /// Check only the holes of this part.
+        /// Check only the functions of this part.
         part: Option<String>,
     },
-    /// Check that each legal variant gets full points in every part.
+    /// Check that each alternative correct solution (variant) gets full points in every part.
     Variants {
         /// Check only the variants whose ids contain this text.
         #[arg(long, default_value = "")]
@@ -133,10 +136,10 @@ pub enum Selftest {
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
         seeds: Option<u64>,
     },
-    /// Check that each student tree builds without warnings, passes its solved parts and fails its open
+    /// Check that each student tree builds without warnings, passes its solved parts and fails its unsolved
     /// parts.
     Parts {
-        /// Check only the tree that starts at this part.
+        /// Check only the student tree in which this part is the first unsolved one.
         part: Option<String>,
         /// Run only shard `i` of `n`, such as `2/3`.
         #[arg(long, default_value = "0/1")]
@@ -148,9 +151,11 @@ pub enum Selftest {
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
         seeds: Option<u64>,
     },
-    /// Check the student trees of the open level, also with the reference solution and with other Raft cores.
+    /// Check the student trees in which students design the internals (the open level): as handed out, with
+    /// the reference solution, and with the alternative Raft implementations in labs/cores.
     Open {
-        /// Check only the tree that starts at this part, or only this core.
+        /// Check only the student tree in which this part is the first unsolved one, or only the Raft
+        /// implementation of this name.
         name: Option<String>,
         /// Run only shard `i` of `n`, such as `2/9`.
         #[arg(long, default_value = "0/1")]
@@ -171,7 +176,11 @@ pub fn run(root: &Path, command: Staff) -> Result<u8> {
                 (Some(from), _) => Open::From(from),
                 (None, solved) => Open::AllBut(solved.unwrap_or_default()),
             };
-            ensure!(out != root, "cannot stamp the reference tree onto itself. Choose another folder");
+            ensure!(
+                out != root,
+                "cannot write the student tree over the reference solution that it is generated from. \
+                 Choose another folder"
+            );
             let holes = stamper.stamp(&open, &out, again)?;
             println!("{}: {holes} functions are yours to write", out.display());
             Ok(0)

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use staff::Staff;
 
-/// Stamps student trees and tests the course.
+/// Generates student trees and tests the course.
 #[derive(Parser)]
 #[command(name = "lab-staff", version, max_term_width = 108)]
 struct Arguments {

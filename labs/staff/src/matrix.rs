@@ -41,14 +41,14 @@ const ALONE: [(&str, Layers); 4] = [
 /// The results for one planted bug.
 #[derive(Clone, Serialize, Deserialize)]
 struct Row {
-    /// The unit tests that fail.
+    /// The unit tests that fail with this planted bug.
     exact: Vec<String>,
-    /// The first simulation that fails with all checks on.
+    /// The first simulation that fails with this planted bug when all correctness checks are enabled.
     random: Option<Hit>,
     /// The result of rerunning the first failing simulation with only one kind of check enabled, for each
     /// entry of [`ALONE`].
     alone: Vec<Option<Hit>>,
-    /// The first exhaustive search that fails.
+    /// The first exhaustive search that fails with this planted bug.
     search: Option<Hit>,
     /// How many of [`BASES`] gradings with different base seeds catch the bug, or `None` if a unit test
     /// catches it.
@@ -86,7 +86,7 @@ struct Done {
     /// Identifies what the saved results are valid for: a hash of the test executables, and whether all base
     /// seeds were run.
     build: String,
-    /// The rows by bug id.
+    /// The results for each planted bug, by its id.
     rows: BTreeMap<String, Row>,
 }
 
@@ -157,7 +157,7 @@ fn all_rows(
     };
     std::thread::scope(|scope| {
         let other = scope.spawn(work);
-        work().and(other.join().expect("rows are made without panics"))
+        work().and(other.join().expect("a thread that tests planted bugs panicked"))
     })?;
     let done = lock(&done);
     Ok(bugs.iter().map(|bug| done.rows[&bug.id].clone()).collect())

@@ -51,9 +51,9 @@ pub fn alive(mut program: Program, number: u16) -> Program {
 pub fn body(stamper: &Stamper, path: &str) -> Result<String> {
     let place = stamper.crates().locate(path)?;
     if let Some(reason) = place.refusal {
-        bail!("`{path}` cannot be changed: {reason}");
+        bail!("the body of `{path}` cannot be replaced: {reason}");
     }
-    let range = place.body.with_context(|| format!("`{path}` has no body"))?;
+    let range = place.body.with_context(|| format!("the function `{path}` has no body"))?;
     Ok(stamper.read(&place.file)?[range].to_owned())
 }
 
@@ -72,7 +72,7 @@ fn edits(crates: &Crates, bodies: &BTreeMap<String, String>) -> Result<BTreeMap<
     let mut edits: BTreeMap<PathBuf, Vec<Edit>> = BTreeMap::new();
     for (path, text) in bodies {
         let place = crates.locate(path)?;
-        let range = place.body.with_context(|| format!("`{path}` has no body"))?;
+        let range = place.body.with_context(|| format!("the function `{path}` has no body"))?;
         edits.entry(place.file).or_default().push(Edit { range, text: text.clone() });
     }
     Ok(edits)
@@ -104,14 +104,20 @@ pub fn write(
 ) -> Result<()> {
     let mut files = tree::of_course(root, &[])?;
     for (file, edits) in &edits(stamper.crates(), bodies)? {
-        let content =
-            files.get_mut(file).with_context(|| format!("{} is not in the tree", file.display()))?;
+        let content = files
+            .get_mut(file)
+            .with_context(|| format!("the source file {} is not among the course's files", file.display()))?;
         content.bytes = edit::apply(std::str::from_utf8(&content.bytes)?, edits)?.into_bytes();
     }
     let crates: BTreeSet<&str> = bodies.keys().filter_map(|path| path.split("::").next()).collect();
     for name in crates {
-        let source = stamper.crates().folder(name).context("a crate has a folder")?;
-        let lib = files.get_mut(&source.join("lib.rs")).context("a crate has a lib.rs")?;
+        let source = stamper
+            .crates()
+            .folder(name)
+            .context("cannot find the source folder of a crate whose functions are replaced")?;
+        let lib = files
+            .get_mut(&source.join("lib.rs"))
+            .context("a crate whose functions are replaced has no lib.rs")?;
         lib.bytes.extend_from_slice(b"\npub mod planted;\n");
         files.insert(source.join("planted.rs"), tree::Content::new(PLANTED));
     }
@@ -119,8 +125,9 @@ pub fn write(
     manifest.bytes = lenient(std::str::from_utf8(&manifest.bytes)?)?.into_bytes();
     tree::relabel(&mut files, name)?;
     for suite in stamper.course().suites() {
-        let manifest =
-            files.get_mut(&build::suite_manifest(suite)).context("the tree has no graded suites")?;
+        let manifest = files
+            .get_mut(&build::suite_manifest(suite))
+            .context("the course has no test suites for grading")?;
         manifest.bytes =
             build::rename_worker(std::str::from_utf8(&manifest.bytes)?, suite, name)?.into_bytes();
     }
@@ -130,7 +137,9 @@ pub fn write(
 /// Returns the Cargo `manifest` with the lints switched off, because planted bugs and mutants need not be
 /// free of warnings.
 fn lenient(manifest: &str) -> Result<String> {
-    let start = manifest.find("[workspace.lints.rust]").context("Cargo.toml has no lints")?;
+    let start = manifest
+        .find("[workspace.lints.rust]")
+        .context("Cargo.toml has no [workspace.lints.rust] section")?;
     let end = manifest[start..].find("[profile").map_or(manifest.len(), |at| start + at);
     Ok(format!(
         "{}[workspace.lints.rust]\nunsafe_code = \"forbid\"\nwarnings = {{ level = \"allow\", priority = -1 }}\narithmetic_overflow = \"allow\"\nunconditional_panic = \"allow\"\n\n{}",

@@ -31,7 +31,7 @@ pub struct Verdict {
     pub all_open: bool,
 }
 
-/// Runs the tests of `part` with the worker `program`.
+/// Runs the tests of `part` with the test executable `program`.
 pub fn judge(stamper: &Stamper, part: &Part, program: Program, options: &Options) -> Result<Verdict> {
     let (_, results) = run_part(part, program, stamper.course(), options, &Silent)?;
     let all_open = results.iter().all(|r| r.status == Status::NotImplemented);
@@ -105,9 +105,7 @@ fn notice(
     };
     std::thread::scope(|scope| {
         let threads: Vec<_> = (0..Options::bare().jobs).map(|_| scope.spawn(look)).collect();
-        threads
-            .into_iter()
-            .try_for_each(|thread| thread.join().expect("the threads of the self-test do not panic"))
+        threads.into_iter().try_for_each(|thread| thread.join().expect("a thread of the self-test panicked"))
     })?;
     Ok((injections.len(), missed.into_inner()))
 }
@@ -142,11 +140,11 @@ pub fn variants(root: &Path, only: &str, part: Option<&str>, seeds: Option<u64>)
         let said = if accused.is_empty() {
             variant.title.clone()
         } else {
-            format!("FALSE POSITIVE: fails {}", accused.join(", "))
+            format!("FALSE POSITIVE: this correct solution fails {}", accused.join(", "))
         };
         say(mark, &variant.id, &said);
     }
-    println!("variants: {}/{tried} pass every part", tried - failed);
+    println!("variants: {}/{tried} alternative correct solutions pass every part", tried - failed);
     Ok(u8::from(failed > 0))
 }
 
@@ -163,7 +161,11 @@ pub fn judges(root: &Path) -> Result<u8> {
         let verdict = judge(&stamper, part, switchable.reference(part), &options)?;
         is_fine &= verdict.full;
         match verdict.first {
-            None => say('✔', &part.id, "is verified from recorded calls alone"),
+            None => say(
+                '✔',
+                &part.id,
+                "can be verified without student code, by replaying the recorded calls to that code",
+            ),
             Some(by) => say('✘', &by.info.name, &format!("verification failed: {}", cause(&by))),
         }
     }
@@ -175,31 +177,38 @@ pub fn judges(root: &Path) -> Result<u8> {
 fn is_linked(root: &Path, stamper: &Stamper, injection: &Injection, suite: &str) -> Result<bool> {
     let manifest: toml::Table =
         toml::from_str(&std::fs::read_to_string(root.join(build::suite_manifest(suite)))?)?;
-    let needs = manifest.get("dependencies").context("a suite depends on what it tests")?;
+    let needs =
+        manifest.get("dependencies").context("the test suite's Cargo.toml has no [dependencies] section")?;
     let changed = switchable::bodies(stamper, injection)?;
     Ok(changed.keys().filter_map(|path| path.split("::").next()).any(|name| needs.get(name).is_some()))
 }
 
-/// Checks that each part's tests fail when any one of its functions is left unimplemented. [`parts`] checks
-/// that no earlier part needs that function, because its student trees leave all later functions
-/// unimplemented.
+/// Checks that each part's tests fail when any one of the functions that students write in it is left
+/// unimplemented. That no earlier part needs the function is checked separately, by [`parts`].
 pub fn holes(root: &Path, only: Option<&str>) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let switchable = SwitchableBuild::open(root, &stamper)?;
     let wanted = |hole: &&Injection| only.is_none_or(|part| hole.part == part);
     let tell = |hole: &Injection, by: Option<&TestResult>| match by {
         Some(by) => say('✔', &hole.id, &format!("{}  {}", hole.part, short(&by.info.name))),
-        None => say('✘', &hole.id, &format!("{} passes although this hole is unsolved", hole.part)),
+        None => say(
+            '✘',
+            &hole.id,
+            &format!("part {} passes its tests although this function is unimplemented", hole.part),
+        ),
     };
     let (tried, missed) =
         notice(&stamper, &switchable, switchable.of(Kind::Hole).filter(wanted).collect(), tell)?;
-    println!("holes: {}/{tried} needed by their part", tried - missed);
+    println!(
+        "holes: {}/{tried} functions fail their part's tests when they are left unimplemented",
+        tried - missed
+    );
     Ok(u8::from(missed > 0))
 }
 
 /// Selects the student trees to check.
 pub struct Checkpoints<'a> {
-    /// Check only the tree that starts at this part.
+    /// If set, only the student tree in which this part is the first unsolved one is checked.
     pub only: Option<&'a str>,
     /// Check only the trees in this shard.
     pub shard: Shard,
@@ -264,11 +273,11 @@ pub struct Examined<'a> {
 /// implemented yet*.
 pub fn examine(tree: &Examined<'_>, solved: impl Fn(&Part) -> bool) -> Result<usize> {
     let Examined { root, stamper, out, name, seeds } = *tree;
-    let (workers, warnings) =
-        build_suites(root, stamper, out).with_context(|| format!("cannot build the tree `{name}`"))?;
+    let (workers, warnings) = build_suites(root, stamper, out)
+        .with_context(|| format!("cannot build the student tree `{name}`"))?;
     let mut complaints = Vec::new();
     if let Some(first) = warnings.first() {
-        complaints.push(format!("{} warnings, the first: {first}", warnings.len()));
+        complaints.push(format!("{} compiler warnings, the first: {first}", warnings.len()));
     }
     let mut said = Vec::new();
     let course = Course::load(out)?;
@@ -283,13 +292,16 @@ pub fn examine(tree: &Examined<'_>, solved: impl Fn(&Part) -> bool) -> Result<us
         };
         said.push(format!("{} {state}", part.id));
         match (&verdict.first, solved(part)) {
-            (Some(by), true) => {
-                complaints.push(format!("{} is solved, but fails {} ({})", part.id, by.info.name, cause(by)))
-            }
-            (None, false) => complaints.push(format!("{} is unsolved, but has full points", part.id)),
+            (Some(by), true) => complaints.push(format!(
+                "part {} is solved, but fails the test {} ({})",
+                part.id,
+                by.info.name,
+                cause(by)
+            )),
+            (None, false) => complaints.push(format!("part {} is unsolved, but has full points", part.id)),
             (Some(by), false) if !verdict.all_open => {
                 complaints.push(format!(
-                    "{} is unsolved, but a test has a result other than `not implemented yet` ({})",
+                    "part {} is unsolved, but a test has a result other than `not implemented yet` ({})",
                     part.id,
                     cause(by)
                 ));

@@ -38,10 +38,14 @@ struct State {
 /// separate count for them.
 pub fn soak(root: &Path, suite: &str, runs: u64, test: Option<&str>) -> Result<u8> {
     let course = Course::load(root)?;
-    ensure!(course.suites().contains(&suite), "there is no suite `{suite}`: {}", course.suites().join(", "));
+    ensure!(
+        course.suites().contains(&suite),
+        "there is no suite `{suite}`: the test suites are {}",
+        course.suites().join(", ")
+    );
     let worker = match build::build_until(root, suite, Effort::Soak, &|| false)? {
         Build::Done { worker, .. } => worker,
-        Build::Broken(_) => bail!("the reference does not compile"),
+        Build::Broken(_) => bail!("the reference solution does not compile"),
     };
     let digest = blake3::hash(&std::fs::read(&worker)?).to_hex().to_string();
     let file = root.join(format!("target/soak-{suite}-{}.json", test.unwrap_or("all")));
@@ -55,7 +59,8 @@ pub fn soak(root: &Path, suite: &str, runs: u64, test: Option<&str>) -> Result<u
     let simulations = simulations(&course, suite, &program, test.unwrap_or_default())?;
     ensure!(
         !simulations.is_empty(),
-        "no simulation of `{suite}` has a name that contains TEST. Leave TEST out to run them all"
+        "no simulation of `{suite}` has a name that contains the value of the make variable TEST. Leave \
+         TEST out to run them all"
     );
     let progress = Progress::new("soak", runs);
     progress.update(state.runs, "");
@@ -79,10 +84,13 @@ pub fn soak(root: &Path, suite: &str, runs: u64, test: Option<&str>) -> Result<u
         let rate = done as f64 / elapsed.as_secs_f64();
         let speed = ticks as f64 / 100.0 / elapsed.as_secs_f64() / Options::default().jobs as f64;
         let left = time_left(elapsed, done, runs.saturating_sub(state.runs));
-        progress.update(state.runs, format!("{rate:.0} runs/s, {speed:.0} virtual s/s per core{left}"));
+        progress.update(
+            state.runs,
+            format!("{rate:.0} runs/s, {speed:.0} simulated seconds per second and core{left}"),
+        );
     }
     progress.finish();
-    println!("soak: {} runs of this build, none failed", state.runs);
+    println!("soak: {} simulation runs of this build, none failed", state.runs);
     Ok(0)
 }
 

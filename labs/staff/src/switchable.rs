@@ -61,7 +61,7 @@ pub struct Injection {
     /// For a planted bug, the misunderstanding that leads to it. For an alternative solution, the reason why
     /// it is correct.
     pub misconception: String,
-    /// The bug's id in the catalogue of student bugs, or an empty string.
+    /// The id of this planted bug in the catalogue of mistakes that students make, or an empty string.
     pub catalogue: String,
     /// The kinds of test that this change must pass, if it is an alternative correct solution.
     pub only: Only,
@@ -137,7 +137,7 @@ struct Entry {
 pub struct SwitchableBuild {
     /// All changes that can be switched on, ordered by their activation number.
     pub injections: Vec<Injection>,
-    /// The path of each suite's worker.
+    /// The path of each suite's test executable.
     programs: BTreeMap<String, PathBuf>,
 }
 
@@ -148,7 +148,11 @@ impl SwitchableBuild {
         let injections = injections(root, stamper)?;
         let folder = root.join("target/zoo");
         generate(root, stamper, &injections, &folder)?;
-        eprintln!("building the workers with {} bugs, variants and holes", injections.len());
+        eprintln!(
+            "building the test executables with {} switchable changes (planted bugs, correct variants and \
+             unimplemented functions)",
+            injections.len()
+        );
         let mut programs = BTreeMap::new();
         for suite in stamper.course().suites() {
             match build::build_copy(root, &folder, suite, "zoo")? {
@@ -156,7 +160,8 @@ impl SwitchableBuild {
                 Build::Broken(errors) => {
                     let all: Vec<_> = errors.errors.iter().map(|error| error.rendered.as_str()).collect();
                     bail!(
-                        "the workers do not compile. Check the `replace` text of the bug or variant named below.\n{}",
+                        "the test executables do not compile. Check the `replace` text of the planted bug \
+                         or correct variant named below.\n{}",
                         all.join("\n")
                     )
                 }
@@ -183,12 +188,13 @@ impl SwitchableBuild {
         program(self.programs[&part.suite].clone())
     }
 
-    /// Returns a digest of the workers' executables.
+    /// Returns a hash of the test executables.
     pub fn digest(&self) -> Result<String> {
         let mut hasher = blake3::Hasher::new();
         for program in self.programs.values() {
             hasher.update(
-                &std::fs::read(program).context("cannot read the worker program of the switchable build")?,
+                &std::fs::read(program)
+                    .context("cannot read the test executable that contains the planted bugs")?,
             );
         }
         Ok(hasher.finalize().to_hex().to_string())
@@ -230,7 +236,11 @@ pub fn injections(root: &Path, stamper: &Stamper) -> Result<Vec<Injection>> {
     for (number, injection) in (1..).zip(&mut all) {
         injection.number = number;
         if let Some(before) = seen.insert(injection.id.clone(), injection.kind) {
-            bail!("`{}` is listed twice ({before:?})", injection.id);
+            bail!(
+                "the id `{}` is listed twice, first as a {before:?}: give each planted bug and variant its \
+                 own id",
+                injection.id
+            );
         }
     }
     Ok(all)
@@ -300,7 +310,10 @@ pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
 pub fn bodies(stamper: &Stamper, injection: &Injection) -> Result<BTreeMap<String, String>> {
     let mut bodies = BTreeMap::new();
     if injection.kind == Kind::Hole {
-        let (part, hole) = stamper.course().hole(&injection.id).context("a hole is in the manifest")?;
+        let (part, hole) = stamper
+            .course()
+            .hole(&injection.id)
+            .context("labs/parts does not list the function that should be left unimplemented")?;
         stamper.open_hole(part, hole)?;
         bodies.insert(injection.id.clone(), format!("{{ {} }}", hole_body(part, hole)?));
     }
@@ -325,7 +338,8 @@ pub fn replace(body: &str, find: &str, with: &str) -> Result<String> {
         .collect();
     let [place] = places[..] else {
         bail!(
-            "`{find}` occurs {} times in the body, but must occur once. Adapt it to the reference's code",
+            "the `find` text `{find}` occurs {} times in the function's body, but must occur once. Adapt it \
+             to the current code of the reference solution",
             places.len()
         );
     };

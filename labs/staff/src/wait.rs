@@ -41,18 +41,18 @@ pub fn measure(root: &Path, part: &str) -> Result<u8> {
         tell(wait, &hole.path);
         waits.push(wait);
     }
-    edit(&tree, part.holes.first().context("the part has no holes")?, COLLECTION)?;
-    tell(grade(&tree, part)?, "a new kind of collection");
+    edit(&tree, part.holes.first().context("the part has no functions for students to write")?, COLLECTION)?;
+    tell(grade(&tree, part)?, "an edit that uses a new collection type");
     waits.sort();
-    tell(waits[waits.len() / 2], "median of the holes");
-    tell(waits[waits.len() - 1], "longest of the holes");
+    tell(waits[waits.len() / 2], "median over the edited functions");
+    tell(waits[waits.len() - 1], "longest among the edited functions");
     Ok(0)
 }
 
 /// Inserts `line` at the start of the body of the function `hole`, in the student tree `tree`.
 fn edit(tree: &Path, hole: &Hole, line: &str) -> Result<()> {
     let place = Crates::find(tree)?.locate(&hole.path)?;
-    let body = place.body.with_context(|| format!("`{}` has no body", hole.path))?;
+    let body = place.body.with_context(|| format!("the function `{}` has no body", hole.path))?;
     let file = tree.join(place.file);
     let mut text = std::fs::read_to_string(&file)?;
     text.insert_str(body.start + "{".len(), &format!("\n{line}"));
@@ -67,7 +67,10 @@ fn grade(tree: &Path, part: &Part) -> Result<Duration> {
     let began = Instant::now();
     let made = make.output().context("cannot run make")?;
     let said = String::from_utf8_lossy(&[made.stdout, made.stderr].concat()).into_owned();
-    ensure!(made.status.success(), "the edited tree did not get full points:\n{said}");
+    ensure!(
+        made.status.success(),
+        "the student tree did not get full points after the benchmark's edit:\n{said}"
+    );
     Ok(began.elapsed())
 }
 

@@ -49,7 +49,7 @@ pub fn why(
     let test = failed
         .into_iter()
         .find(|test| is_meant(&test.name))
-        .context("the result contains no matching failed test: check the test's name")?;
+        .context("the result file contains no matching failed test: check the test's name")?;
     let tree = grader.lay_out(submission)?;
     let course = &grader.course;
     let part = course.part(test.part())?;
@@ -71,20 +71,27 @@ pub fn why(
             .context("the failed test no longer exists in the course: grade the submission again")?;
         Ok(runner.test(info)?.status == Status::Passed)
     };
-    ensure!(!passes(&[])?, "{} passes now: check that the result belongs to this submission", test.name);
+    ensure!(
+        !passes(&[])?,
+        "{} passes now, although the result file says that it failed: check that the result belongs to this \
+         submission",
+        test.name
+    );
     let all = swap.fitting();
     if !passes(&all)? {
         let (name, ours, of) = (&test.name, swap.fitting().len(), swap.functions.len());
         say(format!(
-            "{name} still fails with the reference versions of {ours} of the {of} functions: check the \
-             student's other changes, such as types and helpers"
+            "{name} still fails with the reference versions of {ours} of the {of} functions that students \
+             write: check the student's other changes, such as types and helpers"
         ));
         return Ok(1);
     }
     let ours = smallest(all, &mut passes)?;
     say(format!("{} fails, but passes with the reference version of:", test.name));
     for function in ours.iter().map(|n| &swap.functions[*n]) {
-        let (part, _) = course.hole(function).context("the replaced function is not a hole of the course")?;
+        let (part, _) = course.hole(function).context(
+            "the function that was replaced with the reference solution is not one that students write",
+        )?;
         say(format!("  {function}   ({}, {})", part.id, course.handout_of(function)));
     }
     Ok(0)
@@ -105,7 +112,10 @@ fn build_both(
             Build::Done { worker, .. } => return Ok((swap, worker)),
             Build::Broken(errors) => {
                 let places = errors.errors.iter().map(|error| error.at.as_str());
-                ensure!(swap.leave_out(places), "the submission does not compile: see its result");
+                ensure!(
+                    swap.leave_out(places),
+                    "the submission does not compile: its result file lists the errors"
+                );
             }
         }
     }

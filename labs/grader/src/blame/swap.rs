@@ -13,8 +13,8 @@ use labs::syntax::Crates;
 /// the student's code.
 pub const VARIABLE: &str = "TINYKV_OURS";
 
-/// Source of the generated module that reads the list of switched functions. It reads the environment only
-/// once, because the functions are called often.
+/// Source of the module that is added to a submission to read which functions run the reference solution. It
+/// reads the environment variable only once, because the functions are called often.
 const MODULE: &str = r#"//! Selects the functions that run the reference body in this process.
 
 /// Returns whether the function with this number runs the reference body.
@@ -49,7 +49,8 @@ struct Piece {
     edit: Edit,
 }
 
-/// Returns the value of [`VARIABLE`] that switches the functions with the numbers `ours` to the reference.
+/// Returns the value of the environment variable [`VARIABLE`] that makes the functions with the numbers
+/// `ours` run the reference solution.
 pub fn list(ours: &[usize]) -> String {
     let most = ours.iter().max().map_or(0, |most| most + 1);
     (0..most).map(|n| if ours.contains(&n) { '1' } else { '0' }).collect()
@@ -99,7 +100,10 @@ impl Swap {
             swap.pieces.push(Piece { file: place.file, edit: Edit { range, text: item } });
         }
         for name in course.student_crates() {
-            let lib = theirs.folder(name).context("a crate has a folder")?.join("lib.rs");
+            let lib = theirs
+                .folder(name)
+                .context("cannot find the source folder of a crate that students edit")?
+                .join("lib.rs");
             swap.read(tree, &lib)?;
         }
         Ok(swap)

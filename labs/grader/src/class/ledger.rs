@@ -1,6 +1,7 @@
 //! `class.toml`: the roster, the submitters of each submission, and the order of attempts.
 //!
-//! This is separate from `grades.csv`, so that the columns and signatures of that file stay as released.
+//! These are not stored in `grades.csv`, so that the columns and signatures of that file stay compatible with
+//! earlier releases.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -71,7 +71,7 @@ fn by_roster<'a>(roster: &Roster, target: &'a Target) -> Assignment<'a> {
             }
         }
         if record.origin.submitters.is_empty() {
-            owners.problems.push("the download names no submitter".to_owned());
+            owners.problems.push("the download does not say which student made this submission".to_owned());
         }
         owners
     };

@@ -54,7 +54,8 @@ pub struct Sheet {
     pub entries: Vec<Entry>,
     /// For each of `entries`, the path of its result file, relative to the output folder.
     pub files: Vec<String>,
-    /// For each student in [`Scores::rows`], the index into `entries` of the submission that counts, if any.
+    /// For each student in [`Scores::rows`], the index into `entries` of the submission that determines the
+    /// grade, if any.
     pub counted: Vec<Option<usize>>,
     /// The problems that the instructor should look at.
     pub actions: Vec<Action>,
@@ -71,7 +72,8 @@ enum Choice {
     /// it arrived.
     Entry(usize, u32),
     Missing,
-    /// The student has submitted, or may have, but the grader cannot tell which submission counts.
+    /// The student has submitted, or may have, but the grader cannot tell which submission should determine
+    /// the grade.
     Undecided,
 }
 
@@ -145,7 +147,7 @@ fn latest_share(choices: Vec<(&Sheet, Choice)>, part: &str, remarks: &mut Vec<St
         remarks.push(format!("{part}: the later result from {} is used for the grade", sheet.target));
     }
     if counted.is_none() && entry.grade().is_some() {
-        remarks.push(format!("{part}: the result does not include this part; grade it again"));
+        remarks.push(format!("{part}: the submission's result does not include this part; grade it again"));
     }
     counted
 }
@@ -270,8 +272,10 @@ impl Sheet {
             let mut problems: Vec<_> =
                 owners.problems.iter().map(|why| (Problem::Unmatched, why.clone())).collect();
             if at.is_none() && owners.students.is_empty() {
-                problems =
-                    vec![(Problem::Missing, "only a document was submitted under this name".to_owned())];
+                problems = vec![(
+                    Problem::Missing,
+                    "only a document and no code was submitted under this name".to_owned(),
+                )];
             }
             let is_superseded = |n: &usize| self.counted[*n].is_some_and(|counted| Some(counted) != at);
             let matters = owners.students.is_empty() || !owners.students.iter().all(is_superseded);

@@ -36,11 +36,13 @@ impl Download {
 
     fn add_student(&mut self, platform: Platform, submitter: Submitter, uploads: Vec<Upload>) -> Result<()> {
         let (mut code, documents): (Vec<_>, Vec<_>) = uploads.into_iter().partition(is_code);
-        documents.iter().for_each(|(_, item)| self.skip(&item.name, "a document, receipt or text entry"));
+        documents.iter().for_each(|(_, item)| {
+            self.skip(&item.name, "a document, receipt or text entry, which contains no code")
+        });
         let newest = code.last().map_or(0, |(parsed, _)| parsed.position);
         let mut remark = String::new();
         for (parsed, item) in remove_superseded(platform, &mut code) {
-            self.skip(&item.name, "another upload of this student is graded");
+            self.skip(&item.name, "another upload of this student is graded instead");
             if parsed.position == newest {
                 remark = format!("{} is newer than the graded archive and was not used", item.name);
             }
@@ -95,7 +97,8 @@ fn gather(uploads: &[Upload], folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns the length of the assignment title, with its underscore, that all Blackboard names start with.
+/// Returns the length of the prefix that all file names in a Blackboard download share: the assignment's
+/// title and the underscore after it.
 fn title_len(heads: &[&str]) -> Option<usize> {
     let first = heads.first()?;
     let mut ends = first.rmatch_indices('_').map(|(at, _)| at + 1);
@@ -114,7 +117,8 @@ fn blackboard_user(head: &str, title_len: Option<usize>, uploads: &[Upload]) -> 
     Submitter { name, login, label: head.to_owned(), ..Submitter::default() }
 }
 
-/// Reads the name and the username from a receipt's first line, `Name: Jane Doe (jdoe)`.
+/// Reads the student's name and username from the first line of a Blackboard submission receipt, `Name: Jane
+/// Doe (jdoe)`.
 fn read_receipt(file: &Path) -> Option<(String, String)> {
     let mut bytes = Vec::new();
     file.is_file().then(|| std::fs::File::open(file))?.ok()?.take(1024).read_to_end(&mut bytes).ok()?;

@@ -175,7 +175,8 @@ impl Download {
         Ok(())
     }
 
-    /// Adds `submission` under a name that fits into a file name and that no other submission has.
+    /// Adds `submission` to the download. Its name is shortened if it is too long for a file name, and gets a
+    /// suffix if another submission has the same name.
     fn add(&mut self, mut submission: Submission) {
         let mut name = names::shorten(&plain(&submission.name));
         while self.submissions.iter().any(|other| other.name == name) {
@@ -228,7 +229,9 @@ pub fn by_name(submissions: &[PathBuf]) -> Result<BTreeMap<String, &Path>> {
     let mut found = BTreeMap::new();
     for submission in submissions {
         let name = submission.file_name().map(names::text);
-        let name = name.with_context(|| format!("{} has no name", submission.display()))?;
+        let name = name.with_context(|| {
+            format!("the submission path {} does not end in a file or folder name", submission.display())
+        })?;
         let before = found.insert(name.clone(), submission.as_path());
         ensure!(before.is_none(), "two submissions are called {name}: rename one of them");
     }

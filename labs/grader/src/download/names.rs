@@ -13,7 +13,7 @@ const OTHER_DOCUMENTS: [&str; 20] = [
     "txt", "md", "html", "htm", "csv", "tsv", "xls", "xlsx", "ods", "ppt", "pptx", "png", "jpg", "jpeg",
     "gif", "mp4", "yml", "yaml", "json", "key",
 ];
-/// Extensions that are removed to find the student's name in a file name.
+/// The file name extensions of archives, which are removed from a file name to find the student's name.
 const ARCHIVES: [&str; 12] =
     ["zip", "tar", "gz", "tgz", "xz", "txz", "bz2", "tbz2", "zst", "rar", "7z", "rs"];
 
@@ -170,7 +170,7 @@ pub fn shorten(name: &str) -> String {
     format!("{head}~{}~{tail}", tag(name.as_bytes()))
 }
 
-/// Returns a short hash that tells similar names apart.
+/// Returns a short hash of `bytes`, which is added to a name to make it unique.
 pub fn tag(bytes: &[u8]) -> String {
     blake3::hash(bytes).to_hex()[..8].to_owned()
 }

@@ -108,7 +108,8 @@ fn is_unwanted(path: &[String]) -> bool {
         || (folders.is_empty() && is_hidden(&path[0]))
 }
 
-/// Counts the leading folders that all files share. The next component of a path identifies the student.
+/// Returns the number of leading folders that the paths of all `files` have in common. The path component
+/// after those folders identifies the student.
 fn wrapper_depth(files: &[(usize, Vec<String>)]) -> usize {
     let Some((_, first)) = files.first() else { return 0 };
     let is_shared = |n: &usize| files.iter().all(|(_, path)| path.len() > n + 1 && path[*n] == first[*n]);

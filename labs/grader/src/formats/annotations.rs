@@ -48,7 +48,7 @@ fn remark(properties: &[(&str, &str)], message: &str) -> String {
     format!("::error{space}{}::{}\n", given.join(","), data(&cut(message, 500)))
 }
 
-/// Escapes the text of a workflow command, in which a line break would start a new command.
+/// Escapes text for a GitHub Actions workflow command, in which a line break would start a new command.
 fn data(text: &str) -> String {
     text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A")
 }

@@ -26,7 +26,7 @@ pub struct Report {
     pub status: u8,
     /// Whether all tests of the graded assignment ran.
     pub whole: bool,
-    /// The base seed, from which all other seeds were derived.
+    /// The seed from which the random seeds of all simulation runs were derived.
     pub base: u64,
     /// The compile errors or rejection reasons, if no test ran.
     #[serde(default)]
@@ -100,7 +100,7 @@ pub struct Test {
     pub passed: Option<u64>,
     /// The details of the failure, if the test failed.
     pub failure: Option<Failure>,
-    /// The reason why the worker process ended, if it ended without reporting a result.
+    /// The reason why the test process ended, if it ended without reporting a result.
     pub died: Option<String>,
     /// The unimplemented function that the test called, if any.
     pub missing: Option<Missing>,
@@ -156,7 +156,7 @@ pub struct Finding {
 }
 
 /// Upgrades a JSON result from format 1 to format 2 by adding the two fields that format 2 requires. Format 1
-/// did not record the base seed, so the default is assumed.
+/// did not record the base seed, from which all other seeds are derived, so the default is assumed.
 fn upgrade_format_1(result: &mut Value) {
     let status = if result["build"] == "broken" { 2 } else { u8::from(result["points"] != result["max"]) };
     result["status"] = status.into();

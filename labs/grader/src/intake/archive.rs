@@ -10,7 +10,8 @@ use labs::submission::sources;
 
 use super::{ARCHIVES_MAX, Listing};
 
-/// Maximum number of bytes to unpack from one submission. A tar has to be read whole, even its build output.
+/// Maximum number of bytes to unpack from one submission. A tar archive cannot skip entries, so any build
+/// output in it counts too.
 const UNPACKED_BYTES_MAX: u64 = 16 << 30;
 /// Maximum size of a nested archive, which is copied to a temporary file.
 const NESTED_BYTES_MAX: u64 = 2 << 30;
@@ -21,7 +22,7 @@ const XZ_MEMORY_KIB_MAX: u32 = 256 << 10;
 
 const DAMAGED: &str = "the archive is damaged or incomplete: submit it again";
 
-/// Office documents and similar files, which are zip archives internally.
+/// File name extensions of office documents and similar files, which are zip archives internally.
 const DOCUMENTS: [&str; 10] = ["docx", "xlsx", "pptx", "odt", "ods", "odp", "pages", "epub", "jar", "crate"];
 /// File name extensions that suggest that a file is an archive.
 const EXTENSIONS: [&str; 4] = ["zip", "tar", "tgz", "gz"];
@@ -182,8 +183,8 @@ fn too_large(limit: u64) -> String {
 
 /// Returns the path of an archive entry below `prefix`, or `None` for a folder or a file in a skipped folder.
 ///
-/// Windows tools separate folders with backslashes. A leading `/` or `..` only shows from where the archive
-/// was made.
+/// Backslashes count as separators, because Windows tools write them. The components `.` and `..` and a
+/// leading `/` are dropped, because they only reflect the folder in which the archive was made.
 fn file_name(prefix: &Path, entry: &str) -> Option<PathBuf> {
     let parts = entry.split(['/', '\\']).filter(|part| !["", ".", ".."].contains(part));
     let name: PathBuf = parts.collect();

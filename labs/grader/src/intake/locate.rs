@@ -111,7 +111,8 @@ fn loose_files(listed: &Sources, rules: &Rules) -> Result<Option<(Sources, Vec<N
         }
         origins.insert(place, file);
     }
-    let message = "The files were submitted without their folders, and were placed by name and content.";
+    let message = "The files were submitted without their folders, so the grader inferred the path of each \
+         file from its name and content.";
     Ok((!places.is_empty()).then(|| (tree, vec![Note::general(Effect::Assumed, message)])))
 }
 

@@ -19,7 +19,7 @@ pub enum Problem {
     Missing,
     /// A submitter matches no student in the roster, or several.
     Unmatched,
-    /// Several submissions of a student or team differ, and their order is unknown.
+    /// A student or team has several submissions that differ, and it is unknown which is the latest.
     Conflict,
     /// The grader found something that the instructor should look at.
     Review,

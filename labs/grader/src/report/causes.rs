@@ -12,7 +12,7 @@ const SEEN_MAX: usize = 3;
 /// A cause of failure, and the submissions that have it.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Cause {
-    /// The cause's identifier, as computed by [`key`].
+    /// The identifier of this cause of failure, as computed by [`key`].
     pub key: String,
     /// The cause's short title.
     pub title: String,
@@ -24,8 +24,8 @@ pub struct Cause {
     pub tests: BTreeSet<String>,
     /// The names of the submissions with this cause.
     pub by: BTreeSet<String>,
-    /// How often each behaviour was observed. Numbers are removed from the descriptions, so that similar ones
-    /// match.
+    /// How often each wrong behaviour was observed, by its description. Numbers are removed from the
+    /// descriptions, so that similar ones are counted together.
     seen: BTreeMap<String, usize>,
 }
 

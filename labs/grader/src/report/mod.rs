@@ -112,8 +112,8 @@ fn overview(entries: &[Entry]) -> Markup {
                     }
                 }
             }
-            figcaption { "Number of submissions by score in percent. The last bar counts those with full \
-                 points." }
+            figcaption { "The histogram shows how many submissions earned each percentage of the points. \
+                 The last bar counts those with full points." }
         }
     }
 }
@@ -153,8 +153,9 @@ fn same(alike: &[Alike]) -> Markup {
         section {
             h2 { "Similar submissions" }
             p.faint {
-                "Submissions are compared by winnowing. Names, numbers, comments, given code and code that \
-                 many students share are ignored. "
+                "Submissions are compared by winnowing, which matches hashes of token sequences. Names, \
+                 numbers, comments, code that the course provides and code that many students share are \
+                 ignored. "
                 "Independent solutions can look alike: use this list to decide what to review, not as proof \
                  of plagiarism."
             }

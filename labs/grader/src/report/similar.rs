@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 
 /// Number of tokens in each hashed sequence (a k-gram): two or three lines of code.
 const GRAM: usize = 28;
-/// Number of consecutive hashes from which one fingerprint is selected.
+/// The window size of the similarity check: it keeps the smallest of every run of this many consecutive
+/// hashes as a fingerprint.
 const WINDOW: usize = 16;
 /// Minimum number of fingerprints (sampled hashes of token sequences) that a submission needs. With fewer, it
 /// has too little code to be checked for similarity.

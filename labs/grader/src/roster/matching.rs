@@ -104,7 +104,8 @@ pub(super) fn same_id(one: &str, other: &str) -> bool {
     same_text(one, other) || same_text(one.trim_start_matches('0'), other.trim_start_matches('0'))
 }
 
-/// Compares names in any order of words. `wanted` may lack spaces, as in Canvas's `doejane`.
+/// Returns whether two names of a person consist of the same words, in any order. `wanted` may lack spaces,
+/// as in Canvas's `doejane`.
 fn same_name(wanted: &[String], mut known: Vec<String>) -> bool {
     let joined = wanted.concat();
     let is_rotation = (0..known.len()).any(|at| known[at..].concat() + &known[..at].concat() == joined);

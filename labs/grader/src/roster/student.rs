@@ -14,19 +14,20 @@ pub struct Student {
     pub login: String,
     /// The email address.
     pub email: String,
-    /// The section of the course.
+    /// The class section that the student is enrolled in.
     pub section: String,
     /// Canvas's user id.
     pub canvas_id: String,
     /// The participant number in a Moodle assignment.
     pub moodle_id: String,
-    /// The participant numbers in earlier rosters, which belong to other Moodle assignments.
+    /// The student's Moodle participant numbers from earlier rosters. Moodle assigns these numbers per
+    /// assignment.
     pub former_moodle_ids: Vec<String>,
     /// The GitHub username.
     pub github: String,
     /// The name of the team.
     pub team: String,
-    /// The indices of the other members of the team.
+    /// The roster indices of the other members of the student's team.
     pub partners: Vec<usize>,
 }
 

@@ -1,4 +1,4 @@
-//! The Landlock rules: the files that a worker and the compiler may open.
+//! The Landlock rules: the files that a test process and the compiler may open.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! Applies a sandbox level to this process and executes a worker or the compiler in it.
+//! Confines this process at a given sandbox strength, and then executes a test program or the compiler in it.
 
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
@@ -22,7 +22,8 @@ const COMPILER_LIMITS: &[(Resource, u64)] = &[
     (Resource::As, 8 << 30),
 ];
 
-/// Executes a worker. The arguments are the scratch directory, the worker and the worker's arguments.
+/// Executes a test program (worker) in the sandbox. The arguments are the scratch directory, the program and
+/// the program's arguments.
 pub fn worker(level: Level, mut arguments: impl Iterator<Item = OsString>) -> Result<Infallible> {
     let (Some(scratch), Some(worker)) = (arguments.next(), arguments.next()) else {
         bail!("the sandbox needs a scratch directory and a program");

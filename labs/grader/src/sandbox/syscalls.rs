@@ -1,6 +1,8 @@
-//! The seccomp filter. It denies what Landlock does not cover, or covers only in later ABI versions.
+//! The seccomp filter. It denies the system calls that Landlock does not restrict, or restricts only in later
+//! ABI versions.
 //!
-//! The filter is the same at every level, so student code behaves the same on old and new kernels.
+//! The filter does not depend on the Landlock version, so student code behaves the same on old and new
+//! kernels.
 
 use std::collections::BTreeMap;
 
@@ -47,8 +49,8 @@ const DENIED: &[&[c_long]] = &[
     &[SYS_iopl, SYS_ioperm, SYS_kexec_file_load],
 ];
 
-/// System calls that are denied to workers but not to the compiler. Linkers set the mode of their output, and
-/// cargo sets modification times.
+/// System calls that are denied to test processes but not to the compiler. Builds need them because linkers
+/// set the mode of their output, and cargo sets modification times.
 const DENIED_TO_WORKERS: &[&[c_long]] = &[
     &[SYS_socketpair, SYS_fchmod, SYS_fchmodat, SYS_utimensat, SYS_mknodat],
     #[cfg(target_arch = "x86_64")]
@@ -66,8 +68,8 @@ const OPENS: &[(c_long, u8)] = &[
 /// or change the attributes of a file.
 const IOCTLS: [Ioctl; 5] = [TCGETS, TIOCGWINSZ, FIONBIO, FIONREAD, FIOCLEX];
 
-/// The denied `fcntl` commands. They direct signals at a process, or block it when it opens a file. 15 is
-/// `F_SETOWN_EX`, which the `libc` crate does not define.
+/// The denied `fcntl` commands. They could send signals to another process, or make it block when it opens a
+/// file. 15 is `F_SETOWN_EX`, which the `libc` crate does not define.
 const FCNTLS: [c_int; 3] = [F_SETOWN, 15, F_SETLEASE];
 
 /// For each denied call, the cases in which it is denied. An empty list means always.

@@ -35,8 +35,9 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// Minimizes the failing runs. The n-th run may use 1/n of the configured number of simulated events,
-    /// because many failures usually share one cause, and students read only the first few.
+    /// Minimizes the failing runs. The search for the n-th failing run gets 1/n of the configured budget of
+    /// simulated events. Later runs get less because many failures usually share one cause, and students read
+    /// only the first few.
     fn shrink_all(&self, failed: Vec<&mut TestResult>, watch: &dyn Watch) -> Result<()> {
         let (all, done) = (failed.len(), Mutex::new(0));
         watch.shrinking(0, all);
@@ -51,7 +52,9 @@ impl Runner<'_> {
             let shrink = &shrink;
             let start = |(result, nth)| scope.spawn(move || shrink(result, nth));
             let threads: Vec<_> = failed.into_iter().zip(1..).map(start).collect();
-            threads.into_iter().try_for_each(|thread| thread.join().expect("the thread does not panic"))
+            threads
+                .into_iter()
+                .try_for_each(|thread| thread.join().expect("a thread that minimizes failing runs panicked"))
         })
     }
 
@@ -81,7 +84,8 @@ impl Runner<'_> {
             return Ok(());
         }
         let file = self.plan_file(&result.info);
-        std::fs::create_dir_all(&self.options.failures).context("cannot create the folder for failures")?;
+        std::fs::create_dir_all(&self.options.failures)
+            .context("cannot create the folder in which failing runs are saved")?;
         std::fs::write(&file, serde_json::to_vec_pretty(plan)?).context("cannot save the failing run")?;
         result.plan_file = Some(file);
         Ok(())
@@ -108,7 +112,8 @@ impl Runner<'_> {
         trace.replay = result.replay(self.options);
         let file = Path::new("target/trace").join(format!("{}.html", file_stem(&info.name)));
         std::fs::create_dir_all("target/trace").context("cannot create target/trace")?;
-        std::fs::write(&file, crate::trace::render(&trace)).context("cannot write the trace")?;
+        std::fs::write(&file, crate::trace::render(&trace))
+            .context("cannot write the HTML diagram of the run")?;
         Ok(Some(file))
     }
 }

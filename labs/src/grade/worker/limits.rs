@@ -1,4 +1,4 @@
-//! Enforces a worker's limits on CPU time, memory and file size.
+//! Enforces the limits of a test process (worker) on CPU time, memory and file size.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -7,10 +7,10 @@ use rustix::process::Pid;
 
 use super::Program;
 
-/// The time between two measurements of a worker's resident memory.
+/// The time between two measurements of a test process's resident memory.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The resource limits of a worker.
+/// The resource limits of a test process.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// CPU time.
@@ -19,9 +19,10 @@ pub struct Limits {
     pub wall: Duration,
     /// Memory in bytes: address space on Linux, resident memory elsewhere.
     pub memory: u64,
-    /// Maximum number of bytes that the worker may print.
+    /// Maximum number of bytes that the test process may print.
     pub output: u64,
-    /// Maximum size of a file, in bytes. An on-disk database preallocates 64 MiB for its journal.
+    /// Maximum size in bytes of a file that the test process writes. It must allow for the 64 MiB journal
+    /// that an on-disk database preallocates.
     pub file: u64,
 }
 
@@ -36,14 +37,15 @@ impl Limits {
 /// The way in which limits are enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// `prlimit` on the started process. Only Linux has that call.
+    /// Limits are set by calling `prlimit` on the started process. Only Linux has that call.
     Prlimit,
-    /// `ulimit` in a shell that executes the worker, and `ps` for memory: macOS does not enforce `RLIMIT_AS`.
+    /// Limits are set with `ulimit` in the shell that executes the test program. Memory is polled with `ps`
+    /// instead, because macOS does not enforce `RLIMIT_AS`.
     Portable,
 }
 
 impl Method {
-    /// The method for this operating system.
+    /// The method of enforcing resource limits that this operating system supports.
     pub const NATIVE: Method = if cfg!(target_os = "linux") { Method::Prlimit } else { Method::Portable };
 
     /// Returns the command that starts `program`, without its arguments.
@@ -73,7 +75,7 @@ impl Method {
     }
 }
 
-/// Polls a worker's resident memory, if the kernel does not limit it.
+/// A monitor that polls the resident memory of a test process, on systems whose kernel does not limit it.
 pub struct MemoryWatch {
     pid: Option<Pid>,
     bytes_max: u64,
@@ -98,8 +100,8 @@ fn resident_bytes(pid: Pid) -> Option<u64> {
     Some(kibibytes << 10)
 }
 
-/// Returns the soft CPU limit. It ends a process with `SIGXCPU`, which names the cause. The hard limit is one
-/// second later, and ends it with `SIGKILL`.
+/// Returns the soft limit on CPU time, in seconds. At this limit the kernel sends `SIGXCPU`, from which the
+/// grader can tell why the process ended. The hard limit is one second later, and sends `SIGKILL`.
 fn cpu_seconds(limits: Limits) -> u64 {
     limits.cpu.as_secs() + u64::from(limits.cpu.subsec_nanos() > 0)
 }

@@ -1,4 +1,4 @@
-//! The command line of a worker.
+//! The command line and environment of a test process (worker).
 
 use std::path::PathBuf;
 

@@ -115,8 +115,8 @@ impl<'a> Domain<'a> {
         Some([*name].into_iter().chain(inside).collect::<Vec<_>>().join("::"))
     }
 
-    /// Removes from `files` the items that `remains` does not keep. `body` returns the replacement body for a
-    /// function in a file that the student designs from scratch.
+    /// Removes from `files` the items that `remains` marks as removed from the student tree. `body` returns
+    /// the replacement body for a function in a file that the student designs from scratch.
     pub fn trim(&self, files: &mut Files, remains: &Remains, body: &dyn Fn(&str) -> String) -> Result<()> {
         let mut of_file: BTreeMap<&Path, Vec<(&Item, bool)>> = BTreeMap::new();
         for (item, stays) in remains.all() {

@@ -40,7 +40,7 @@ pub enum Kind {
 pub struct Item {
     /// The file that contains the item.
     pub file: PathBuf,
-    /// The item's path in the manifest's notation, as in `raft::log::RaftLog::term`.
+    /// The item's full path as `labs/parts` writes it, as in `raft::log::RaftLog::term`.
     pub path: String,
     /// The item's unqualified name.
     pub name: String,

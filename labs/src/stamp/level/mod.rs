@@ -62,7 +62,7 @@ pub const OVERLAY: &str = "labs/levels/open";
 pub struct OpenLevel {
     write: String,
     write_all: String,
-    /// Files and folders that students of this level do not get.
+    /// Files and folders that are omitted for students who design the internals themselves (the open level).
     #[serde(default)]
     pub leave_out: Vec<String>,
     #[serde(default)]
@@ -145,9 +145,9 @@ impl OpenLevel {
         Ok(parts)
     }
 
-    /// Adds to `said`, the names whose items must be kept, those that the reference solutions of the `guided`
-    /// parts use, because those parts keep their helpers. Also checks that all items listed in
-    /// `labs/levels/open.toml` exist.
+    /// Adds to `said` the names that the reference solutions of the `guided` parts use. Items with these
+    /// names stay in the student tree, because students of those parts write only function bodies and still
+    /// get the helpers. Also checks that all items listed in `labs/levels/open.toml` exist.
     fn keep_for(&self, guided: &[&Part], crates: &Crates, said: &mut BTreeMap<String, Names>) -> Result<()> {
         for hole in guided.iter().flat_map(|part| &part.holes) {
             let own = hole.path.split("::").next().unwrap_or_default();
@@ -184,11 +184,10 @@ impl OpenLevel {
                     (_, Share::Whole) => {
                         // A function that no part lists belongs to the first part that has a hole in its
                         // file.
-                        let part = owners
-                            .get(&item.file)
-                            .copied()
-                            .or(open.first().copied())
-                            .context("no part is left unsolved, so the item cannot be assigned to one")?;
+                        let part = owners.get(&item.file).copied().or(open.first().copied()).context(
+                            "cannot assign a function that students must write to a part, because all \
+                             parts are solved",
+                        )?;
                         let stub =
                             self.stubs.iter().find(|stub| stub.path == *path).map(|stub| stub.body.clone());
                         let handout = format!("{}#what-you-write", part.handout);
@@ -213,9 +212,11 @@ impl OpenLevel {
     }
 }
 
-/// Returns the manifest of `part` for the student tree. It lists the functions that remain for the student to
-/// write. Files that the student designs are taken off its `restore` list, so that the grader does not
-/// replace them with the course's.
+/// Returns the description of `part` (its file in `labs/parts`) for the student tree, listing the functions
+/// that remain for the student to write.
+///
+/// The grader replaces every file in the part's `restore` list with the course's version. Files that the
+/// student writes from scratch are therefore removed from that list.
 fn manifest(part: &Part, domain: &Domain<'_>, written: &[(String, Hole)], files: &Files) -> Part {
     let holes = written.iter().filter(|(id, _)| *id == part.id).map(|(_, hole)| hole.clone());
     let is_ours = |file: &&String| {

@@ -33,8 +33,9 @@ impl Remains {
         self.items.iter().zip(self.stays.iter().copied())
     }
 
-    /// Returns whether the crate `of` has module-level items called `name` below the module `from`, and all
-    /// of them are removed. A relative `from` (`crate`, `self` or `super`) matches every module.
+    /// Returns whether the item `name` that is imported from the module `from` of the crate `of` is removed
+    /// from the student tree. That requires at least one module-level item to match, and all matches to be
+    /// removed. A relative `from` (`crate`, `self` or `super`) matches every module.
     pub fn is_gone(&self, of: &str, from: &str, name: &str) -> bool {
         let is_meant = |item: &Item| {
             let is_below = ["crate", "self", "super"].contains(&from)
@@ -50,7 +51,8 @@ impl Remains {
         self.all().filter(|(_, stays)| !stays).map(|(item, _)| item.path.as_str()).collect()
     }
 
-    /// Marks the items that already kept code refers to as kept too. Returns whether it marked any new ones.
+    /// Runs one round of the reachability analysis: marks each item as kept if code that is already kept
+    /// refers to it. Returns whether it marked any new item.
     fn spread(&mut self) -> bool {
         let mut found = false;
         for at in 0..self.items.len() {

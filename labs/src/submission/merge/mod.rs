@@ -24,7 +24,8 @@ use crate::stamp::edit::{self, Edit};
 /// Attributes that a student may add to items that the course provides, because they do not change behavior.
 const HARMLESS_ATTRIBUTES: [&str; 7] =
     ["allow", "expect", "warn", "inline", "must_use", "macro_use", "recursion_limit"];
-/// Derives that a student may replace with an implementation. The tests rely on the others.
+/// The derived traits that a student may replace with a handwritten implementation. The tests rely on the
+/// other derives.
 const REPLACEABLE_DERIVES: [&str; 3] = ["Debug", "Default", "Copy"];
 
 /// The three versions of a file that are merged: as the student received it, as the student submitted it, and
@@ -253,7 +254,8 @@ impl Merger<'_> {
         true
     }
 
-    /// Returns the visibility of a node of `self.texts[version]`.
+    /// Returns the visibility of `node`, such as `pub(crate)`, as it is written in version number `version`
+    /// of the file.
     fn visibility(&self, version: usize, node: &Node) -> &str {
         self.texts[version].get(node.visibility.clone()).unwrap_or_default()
     }
@@ -273,7 +275,7 @@ impl Merger<'_> {
         self.merged.dropped.push((self.line(node.visibility.start), name));
     }
 
-    /// Returns the line number of an offset in the student's version.
+    /// Returns the line number of a byte offset in the student's version of the file.
     fn line(&self, offset: usize) -> usize {
         self.texts[1][..offset].matches('\n').count() + 1
     }

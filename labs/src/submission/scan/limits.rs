@@ -4,10 +4,11 @@ use proc_macro2::{Delimiter, Spacing, TokenStream, TokenTree};
 
 /// Maximum nesting of brackets, and of generic arguments.
 const DEPTH_MAX: usize = 128;
-/// Maximum number of tokens in one expression, not counting those in brackets. `!!!!x` nests without
-/// brackets.
+/// Maximum number of tokens in one expression, not counting those in brackets. This limits the parser's
+/// recursion for expressions such as `!!!!x`, which nest without brackets.
 const TOKENS_MAX: usize = 4_000;
-/// Maximum number of `|` signs in one statement. Closures nest without brackets, too.
+/// Maximum number of `|` signs in one statement. This limits the parser's recursion for closures, which can
+/// nest without brackets.
 const BARS_MAX: usize = 1_000;
 
 /// Checks that a source file is text which can be parsed safely, and returns the text.

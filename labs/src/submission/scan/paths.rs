@@ -19,7 +19,7 @@ const PAIRS: &[(&str, &[&str], Forbidden)] = &[
     ("batch", &["threads"], Forbidden::Threads),
 ];
 
-/// Modules that contain both allowed and forbidden items.
+/// Standard modules that contain both items that student code may use and items that it must not use.
 const MIXED: [&str; 3] = ["std", "thread", "process"];
 
 /// Returns the forbidden paths that begin directly in `tokens`, and not inside nested brackets.

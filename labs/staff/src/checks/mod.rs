@@ -46,7 +46,7 @@ pub fn test(root: &Path) -> Result<u8> {
     let (tests, course) = std::thread::scope(|scope| {
         let tests = scope.spawn(|| run_all(steps::workspace_tests()));
         let course = run_all(steps::course_checks());
-        (tests.join().expect("running a step does not panic"), course)
+        (tests.join().expect("the thread that runs a step of the test run panicked"), course)
     });
     outcomes.extend(tests?.into_iter().chain(course?));
     Ok(runner.summarize(&outcomes))
@@ -76,7 +76,8 @@ fn choose(all: Vec<Step>, options: &FullOptions) -> Result<Vec<Step>> {
         in_shard.map(|(_, step)| step).filter(|step| step.name.contains(&options.only)).collect();
     ensure!(
         !chosen.is_empty(),
-        "SHARD and ONLY select none of the {count} steps. `make test-full FLAGS=--list` lists them"
+        "the make variables SHARD and ONLY select none of the {count} steps. `make test-full FLAGS=--list` \
+         lists them"
     );
     Ok(chosen)
 }
@@ -84,7 +85,7 @@ fn choose(all: Vec<Step>, options: &FullOptions) -> Result<Vec<Step>> {
 /// Runs each step that has not passed yet. A failed step does not stop the others.
 fn resume(runner: &Runner, passed: &Passed, steps: &[Step]) -> Result<Vec<Outcome>> {
     let (done, left): (Vec<&Step>, Vec<&Step>) = steps.iter().partition(|step| passed.contains(step));
-    println!("{} of {} steps have already passed on this tree", done.len(), steps.len());
+    println!("{} of {} steps have already passed on this tree and are skipped", done.len(), steps.len());
     let run = |step: &Step| {
         let outcome = runner.run(step)?;
         if outcome.passed {

@@ -31,7 +31,11 @@ impl Passed {
     /// is unknown which version the step tested.
     pub fn insert(&self, step: &Step) -> Result<()> {
         if digest(&self.root)? != self.digest {
-            println!("    The tree has changed during this run, so the next run repeats {}.", step.name);
+            println!(
+                "    Source files changed during this run, so the pass is not recorded and the next run \
+                 repeats the step {}.",
+                step.name
+            );
             return Ok(());
         }
         let file = self.file(step);

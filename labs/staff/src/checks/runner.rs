@@ -1,4 +1,5 @@
-//! Runs steps, keeps their output in log files, and reports their progress and results.
+//! Runs the steps of `make test` and `make test-full`, which are named shell commands. Keeps their output in
+//! log files, and reports their progress and results.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -26,8 +26,8 @@ pub fn workspace_tests() -> Vec<Step> {
     vec![Step::new("tests", "cargo test -q --workspace --no-fail-fast")]
 }
 
-/// Returns the steps of `make test` that run beside the workspace's tests. They have a low priority, because
-/// some of those tests have deadlines.
+/// Returns the steps of `make test` that run concurrently with the workspace's tests. They run at a low CPU
+/// priority, so that they do not make those tests miss their deadlines.
 pub fn course_checks() -> Vec<Step> {
     // `labs/run` would build these programs again, because a single package has fewer features enabled.
     let step =

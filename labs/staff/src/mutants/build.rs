@@ -49,7 +49,7 @@ pub fn build(
         };
         let bodies = arms.into_iter().map(choice).collect::<Result<_>>()?;
         planted::write(root, stamper, &bodies, &name, &folder)?;
-        eprintln!("building {suite}-worker with {} mutants", mutants.len());
+        eprintln!("building the test executable {suite}-worker with {} mutants", mutants.len());
         match build_copy(root, &folder, suite, &name)? {
             Build::Done { worker, .. } => return Ok(worker),
             Build::Broken(errors) => {
@@ -74,7 +74,7 @@ fn guilty(folder: &Path, errors: &CompileErrors) -> Result<BTreeSet<u16>> {
         };
         match planted::arm_at(text, line.parse()?) {
             Some(number) => drop(numbers.insert(number)),
-            None => bail!("the tree has a compile error outside the mutants:\n{}", error.rendered),
+            None => bail!("the code has a compile error that no mutant caused:\n{}", error.rendered),
         }
     }
     Ok(numbers)

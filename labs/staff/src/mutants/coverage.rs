@@ -147,7 +147,9 @@ impl<'a> Entered<'a> {
     /// Measures the coverage by running the part's tests with the instrumented worker `program`.
     pub fn run(&self, stamper: &Stamper, mut program: Program) -> Result<()> {
         let running = self.file.with_file_name(&self.part.id);
-        std::fs::create_dir_all(self.file.parent().context("it is in a folder")?)?;
+        std::fs::create_dir_all(
+            self.file.parent().context("the path of the coverage file has no parent folder")?,
+        )?;
         let _ = std::fs::remove_file(&running);
         program.env.push(("TINYKV_ENTERED".into(), running.display().to_string()));
         let (_, results) = run_part(self.part, program, stamper.course(), &Options::bare(), &Silent)?;

@@ -56,7 +56,8 @@ impl MutantResult {
     }
 }
 
-/// The results of one suite's mutants by key, backed by a file in `target`.
+/// The test results for the mutants of one suite, by each mutant's identifying key. They are saved in a file
+/// in `target`.
 pub struct Fates {
     file: PathBuf,
     by_key: BTreeMap<String, MutantResult>,
@@ -113,8 +114,9 @@ impl MutantRunner<'_> {
         known.is_none_or(|fate| fate.build != self.build || !fate.is_final(self.exact))
     }
 
-    /// Runs tests with the worker `program`, whose mutant is active, until one fails. The test that killed
-    /// the mutant in an earlier build runs first, and the unit tests of later parts run last.
+    /// Runs tests with the executable `program`, in which one mutant is switched on, until one fails. The
+    /// test that caught the mutant in an earlier build runs first, and the unit tests of later parts run
+    /// last.
     pub fn run(&self, program: &Program, known: Option<&MutantResult>) -> Result<MutantResult> {
         let mut fate = MutantResult { build: self.build.into(), ..MutantResult::default() };
         if let Some(kill) =

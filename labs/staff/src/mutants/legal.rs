@@ -98,7 +98,8 @@ impl List {
 }
 
 impl Later {
-    /// Returns whether `changed` differs from the reference's `body` only within this entry's lines.
+    /// Returns whether the mutated body `changed` differs from the reference's `body` only within the lines
+    /// that this entry of `labs/mutants` names.
     ///
     /// # Errors
     /// Fails if the entry is stale, because the code has changed.
@@ -107,8 +108,10 @@ impl Later {
             return Ok(true);
         }
         let around = bare(&replace(body, &self.find, "\0")?);
-        let (before, after) =
-            around.split_once('\0').context("the marker for `find` is missing from the body")?;
+        let (before, after) = around.split_once('\0').context(
+            "internal error: the placeholder that replaced the `find` text is missing from the function \
+             body",
+        )?;
         let rest = bare(changed);
         Ok(rest.strip_prefix(before).is_some_and(|rest| rest.ends_with(after)))
     }

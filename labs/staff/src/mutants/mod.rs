@@ -61,10 +61,11 @@ pub struct Wanted {
     /// Report the results of earlier runs, without testing any mutant.
     #[arg(long, conflicts_with = "shard")]
     known: bool,
-    /// Only report the code in holes that no graded test reaches.
+    /// Only report the code that no graded test reaches in the functions that students write.
     #[arg(long, conflicts_with = "known")]
     coverage: bool,
-    /// The number of seeds per simulation for mutants that are listed as legal. With 0, only unit tests run.
+    /// The number of seeds per simulation for mutants that labs/mutants lists as correct implementations.
+    /// With 0, only unit tests run.
     #[arg(long)]
     seeds: Option<u64>,
 }
@@ -138,8 +139,13 @@ fn listed(root: &Path, stamper: &Stamper, all: &[Mutant]) -> Result<(BTreeMap<St
             match mutant::listed(&entry, stamper, all) {
                 Ok(mutants) => {
                     let strangers = mutants.iter().filter(|mutant| mutant.part != part.id);
-                    complaints
-                        .extend(strangers.map(|m| format!("{}: its mutants belong to {}", m.path, m.part)));
+                    complaints.extend(strangers.map(|m| {
+                        format!(
+                            "{}: its mutants belong to part {}, but are listed in another part's file in \
+                             labs/mutants",
+                            m.path, m.part
+                        )
+                    }));
                     legal.extend(mutants.iter().map(|mutant| (mutant.key(), entry.why.clone())));
                 }
                 Err(stale) => {
@@ -209,15 +215,14 @@ impl<'a> Trial<'a> {
             let stale = coverage::explain(&mut missing, &list);
             complaints.extend(stale.iter().map(|entry| {
                 format!(
-                    "{id}: `{}` is listed as unreached, but a test reaches it or it no longer exists",
+                    "{id}: the code `{}` is listed as unreached in labs/mutants, but a test reaches it or \
+                     it no longer exists",
                     entry.find
                 )
             }));
-            complaints.extend(
-                missing
-                    .iter()
-                    .map(|place| format!("{id}: no test reaches `{}` of {}", place.text, place.path)),
-            );
+            complaints.extend(missing.iter().map(|place| {
+                format!("{id}: no test reaches the code `{}` in the function {}", place.text, place.path)
+            }));
             let entered = Some((count - known, count));
             match rows.iter_mut().find(|row| row.part == *id) {
                 Some(row) => row.entered = entered,
@@ -252,7 +257,8 @@ impl<'a> Trial<'a> {
         let killed = fates.get(mutant).and_then(|fate| fate.killed.as_ref());
         match (self.legal.get(&mutant.key()), killed) {
             (Some(_), Some(kill)) => Some(format!(
-                "{}: `{}` is listed as legal, but fails the test {} ({})",
+                "{}: the mutant `{}` is listed as a correct implementation in labs/mutants, but fails the \
+                 test {} ({})",
                 mutant.path, mutant.replace, kill.test, kill.by
             )),
             (None, None) => {
@@ -284,7 +290,7 @@ impl<'a> Trial<'a> {
         };
         std::thread::scope(|scope| {
             let other = scope.spawn(work);
-            work().and(other.join().expect("the threads that test mutants do not panic"))
+            work().and(other.join().expect("a thread that tests mutants panicked"))
         })?;
         lock(&shared).0.save()
     }
@@ -294,7 +300,7 @@ impl<'a> Trial<'a> {
 fn digest(root: &Path, suite: &str) -> Result<String> {
     match build_reference(root, suite)? {
         Build::Done { worker, .. } => Ok(blake3::hash(&std::fs::read(worker)?).to_hex()[..16].to_owned()),
-        Build::Broken(_) => bail!("the reference does not compile"),
+        Build::Broken(_) => bail!("the reference solution does not compile"),
     }
 }
 

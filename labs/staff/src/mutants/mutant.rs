@@ -24,9 +24,10 @@ pub struct Mutant {
     pub operator: &'static str,
     /// The whole mutated body.
     pub body: String,
-    /// The original lines, with enough preceding lines to occur only once in the reference's body.
+    /// The lines of the reference's body that the mutant changes, extended by preceding lines until the text
+    /// occurs only once in the body.
     pub find: String,
-    /// The same lines after the change.
+    /// The text that replaces `find` in the mutated body.
     pub replace: String,
 }
 
@@ -99,7 +100,8 @@ pub fn listed<'a>(entry: &Legal, stamper: &Stamper, mutants: &'a [Mutant]) -> Re
         let same = |mutant: &&Mutant| mutant.path == entry.path && bare(&mutant.body) == meant;
         mutants.iter().find(same).with_context(|| {
             format!(
-                "no generated mutant puts `{with}` in place of `{}`: correct or remove this entry",
+                "no generated mutant puts `{with}` in place of `{}`: correct or remove this entry in \
+                 labs/mutants",
                 entry.find
             )
         })

@@ -346,7 +346,8 @@ fn shift_bound(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     }
 }
 
-/// Adds or subtracts one from numeric literals, arguments, assigned values and range bounds.
+/// Returns off-by-one mutations: edits that add 1 to, or subtract 1 from, numeric literals, arguments,
+/// assigned values and range bounds.
 fn one_off(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let more = |value: &Expr| is_place(value).then(|| body.put(value, format!("{} + 1", body.of(value))));
     match expr {
@@ -391,8 +392,8 @@ fn exchange(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     }
 }
 
-/// Replaces a variable or field with a different one that the body uses nearby. There is one edit for each of
-/// the two nearest before it and the two nearest after it.
+/// Returns mutations that replace a variable or field with a different one that the body uses nearby. The
+/// replacements are the two nearest before it and the two nearest after it.
 fn another_place(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let sites: Vec<&Expr> = match expr {
         Expr::Call(call) => call.args.iter().collect(),

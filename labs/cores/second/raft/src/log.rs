@@ -33,13 +33,18 @@ impl<S: Storage> RaftLog<S> {
     pub(crate) fn read(storage: S, committed: Index, applied: Index) -> Result<RaftLog<S>> {
         let (first, last) = (storage.first_index()?, storage.last_index()?);
         if first == 0 || last + 1 < first || committed > last {
-            let why = format!("{committed} is committed, and the log goes from {first} to {last}");
+            let why = format!(
+                "the commit index {committed} and the stored log, which spans the indexes {first} to \
+                 {last}, are inconsistent"
+            );
             return Err(Error::CorruptState(why));
         }
         let base = LogId { term: storage.term(first - 1)?, index: first - 1 };
         let committed = committed.max(base.index);
         if applied > committed {
-            return Err(Error::InvalidConfig(format!("{applied} is applied, and {committed} is committed")));
+            return Err(Error::InvalidConfig(format!(
+                "the applied index {applied} must not exceed the commit index {committed}"
+            )));
         }
         let entries = if last < first { Vec::new() } else { storage.entries(first, last + 1, u64::MAX)? };
         let applied = applied.max(base.index);
@@ -151,7 +156,7 @@ impl<S: Storage> RaftLog<S> {
         }
     }
 
-    /// Discards the log and restarts it after `snapshot`.
+    /// Discards all entries, so that the log continues after the last index of `snapshot`.
     pub(crate) fn replace(&mut self, snapshot: Snapshot) {
         self.base = position(&snapshot);
         self.entries.clear();
@@ -201,14 +206,18 @@ impl<S: Storage> RaftLog<S> {
 
     /// Records that the state machine has applied all entries up to `index`.
     pub fn applied_to(&mut self, index: Index) {
-        assert!(index <= self.committed, "{index} is applied, and {} is committed", self.committed);
+        assert!(
+            index <= self.committed,
+            "the applied index {index} must not exceed the commit index {}",
+            self.committed
+        );
         self.applied = self.applied.max(index);
         self.given = self.given.max(index);
         while self.owed.pop_front_if(|(owed, _)| *owed <= index).is_some() {}
         self.forget();
     }
 
-    /// Drops the entries that the caller has compacted from memory.
+    /// Frees the in-memory copies of the entries that the caller has compacted out of the storage.
     fn forget(&mut self) {
         let before = self.first_index() - 1;
         if let Ok(term) = self.term(before)

@@ -36,7 +36,8 @@ pub struct Raft<S: Storage> {
     /// The leader of `term`, which may be this peer.
     leader: PeerId,
     group: Group,
-    /// The index up to which membership changes are reflected in `group`.
+    /// The log index up to which membership changes have been applied to `group`, this peer's list of
+    /// members.
     changed: Index,
     clock: Clock,
 
@@ -52,7 +53,7 @@ pub struct Raft<S: Storage> {
     numbered: u64,
     /// The target of the leader transfer in progress.
     heir: PeerId,
-    /// The log has no membership change after this index.
+    /// An upper bound on the index of the last membership change in the log.
     last_change: Index,
 
     // Output that waits for the caller.
@@ -83,7 +84,10 @@ impl<S: Storage> Raft<S> {
         let found = storage.initial_state()?;
         let log = RaftLog::read(storage, found.hard_state.commit, config.applied)?;
         if log.last().term > found.hard_state.term {
-            return Err(Error::CorruptState(format!("the log is ahead of term {}", found.hard_state.term)));
+            return Err(Error::CorruptState(format!(
+                "the last log entry has a higher term than the persisted current term {}",
+                found.hard_state.term
+            )));
         }
         // A peer that voted or heard from a leader before it stopped may still have to respect a lease.
         let heard =
@@ -153,26 +157,27 @@ impl<S: Storage> Raft<S> {
         let kind = message.msg_type();
         let follows = |(at, entry): (usize, &Entry)| entry.index == message.index + 1 + at as u64;
         let wrong = if message.from == NONE || message.to != self.config.id {
-            "it is not from a peer to us"
+            "the message has no sender, or is addressed to another peer"
         } else if message.from == self.config.id && kind != MsgTransferLeader {
-            "it is our own"
+            "the message names this peer as its sender"
         } else if message.term == 0
             && matches!(kind, MsgAppend | MsgHeartbeat | MsgSnapshot | MsgRequestVote | MsgRequestPreVote)
         {
-            "nobody asks for anything in term 0"
+            "the request has term 0, but terms start at 1"
         } else if kind == MsgAppend && !message.entries.iter().enumerate().all(follows) {
-            "its entries do not follow each other"
+            "the entries of the append do not have consecutive indexes after its `index`"
         } else if kind == MsgSnapshot
             && message.snapshot.as_ref().is_none_or(|snapshot| snapshot.metadata.is_none())
         {
-            "it brings no snapshot"
+            "the snapshot message lacks the snapshot or its metadata"
         } else {
             return Ok(());
         };
         Err(Error::Malformed(kind.as_str_name(), wrong))
     }
 
-    /// Applies the term rules to `message`, then dispatches it by type.
+    /// Compares the term of `message` with this peer's and handles a stale or newer term, then dispatches the
+    /// message by type.
     fn on_message(&mut self, message: Message) -> Vec<Message> {
         let kind = message.msg_type();
         match kind {

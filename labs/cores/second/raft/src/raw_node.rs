@@ -19,7 +19,7 @@ use crate::types::{Index, LogId, PeerId, Term, Ticks};
 #[derive(Clone, Debug, Hash)]
 pub struct RawNode<S: Storage> {
     raft: Raft<S>,
-    /// The state that was last reported to the caller.
+    /// The soft state and the hard state that were last reported to the caller.
     told: (SoftState, HardState),
 }
 

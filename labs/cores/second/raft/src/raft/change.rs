@@ -28,7 +28,8 @@ impl<S: Storage> Raft<S> {
         if call.is_empty() { self.feed(heir, true) } else { call }
     }
 
-    /// Sends `MsgTimeoutNow` to the transfer target once it has caught up.
+    /// Sends `MsgTimeoutNow` to the target of the leader transfer, once that peer's log has caught up with
+    /// the leader's.
     pub(super) fn call_heir(&self) -> Vec<Message> {
         let last = self.log.last().index;
         let is_ready = self.followers.get(&self.heir).is_some_and(|follower| follower.held == last);

@@ -72,7 +72,8 @@ impl<S: Storage> Raft<S> {
         message
     }
 
-    /// Adopts the commit index in `message` if this log has the matching entry.
+    /// Adopts the commit index in `message` if this peer's log has an entry at that index with the message's
+    /// `commit_term`.
     fn learn_commit(&mut self, message: &Message) {
         let told = LogId { term: message.commit_term, index: message.commit };
         if told.term > 0 && self.role != Role::Leader && self.log.holds(told) {

@@ -87,7 +87,8 @@ impl Follower {
         is_news
     }
 
-    /// Starts probing at `next`, but not below the entries that the follower has acknowledged.
+    /// Starts probing for the index at which the follower's log matches the leader's. The probe starts at
+    /// `next`, but not below the entries that the follower has acknowledged.
     pub fn ask(&mut self, next: Index) {
         self.mode = Mode::Ask(false);
         self.next = next.max(self.held + 1);

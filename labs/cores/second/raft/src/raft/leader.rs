@@ -184,8 +184,8 @@ impl<S: Storage> Raft<S> {
         Vec::new()
     }
 
-    /// Handles a report that a snapshot arrived or was lost. The leader probes after the follower's next
-    /// response.
+    /// Handles the application's report that a snapshot reached a follower or was lost. The leader resumes
+    /// probing that follower's log after its next response.
     pub(crate) fn on_snapshot_report(&mut self, peer: PeerId, arrived: bool) -> Vec<Message> {
         if let Some(follower) = self.followers.get_mut(&peer)
             && let Mode::Install(at) = follower.mode
