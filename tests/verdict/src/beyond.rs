@@ -1,5 +1,5 @@
 //! Simulation settings for cluster features that go beyond the course. Graded runs randomize only the
-//! settings for pollers and limits, and leave the rest at their defaults.
+//! settings for poller threads and for the store's configured limits. The other settings keep their defaults.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,8 @@ pub struct BeyondKnobs {
     pub stray_ppm: u32,
     /// Whether the network keeps old messages, so that `stray_ppm` or a fault can deliver them again.
     pub strays: bool,
-    /// Number of pollers, the threads that run a store's FSMs, of each kind in a store. 0 is treated as 1.
+    /// Number of threads (pollers) that run a store's Raft FSMs, and also of those that run its apply FSMs. 0
+    /// is treated as 1.
     pub pollers: u64,
     /// Probability, per million, that a store's poller pauses after it has collected a batch of writes and
     /// before it writes them to disk, while the rest of the store keeps running.
@@ -33,8 +34,8 @@ pub struct BeyondKnobs {
     pub limits: BTreeMap<String, u64>,
     /// Maximum transfer time of a snapshot chunk, in microseconds. 0 selects the usual delay.
     pub piece_us: u64,
-    /// Client request timeout while faults are injected, in virtual milliseconds. 0 selects the same timeout
-    /// as after the faults have ended.
+    /// Client request timeout while faults are injected, in virtual milliseconds. With 0, clients use their
+    /// normal timeout throughout the run.
     pub impatient_ms: u64,
     /// Maximum number of bytes that a store may hold in memory and on disk besides its data. 0 disables the
     /// check.

@@ -34,7 +34,7 @@ impl Key {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The other end has closed the channel.
-    #[error("the result channel is closed")]
+    #[error("the result channel between the grader and the test process is closed")]
     Closed,
     /// The frame failed authentication: other code wrote to the worker's descriptor.
     #[error("a record on the result channel is forged or damaged")]

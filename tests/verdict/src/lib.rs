@@ -9,8 +9,8 @@
 //! worker that stops without that record has failed, whatever its exit status. Output of student code is
 //! never parsed as a result.
 
-/// The path of this source tree. It is read only so that cargo distinguishes two trees that share a target
-/// directory; see `.cargo/config.toml`.
+/// The path of this source tree. Reading it at compile time makes cargo rebuild the crate when another tree
+/// that shares the target directory was built last; see `.cargo/config.toml`.
 const _: Option<&str> = option_env!("TINYKV_TREE");
 
 mod beyond;
@@ -88,7 +88,7 @@ pub struct Evidence(pub Vec<u8>);
 pub struct Run {
     /// The test's full name, including its course part, such as `2aa::one_vote_per_term`.
     pub test: String,
-    /// All seeds of the run derive from this one.
+    /// The base seed, from which the seeds of all the test's runs are derived.
     pub base_seed: u64,
     /// The first seed to run, of the range `first..first + count`. Ignored by tests without seeds.
     pub first: u64,

@@ -20,9 +20,9 @@ pub struct Plan {
     pub version: u32,
     /// Test that the run belongs to.
     pub test: String,
-    /// Seed of the random delays, losses, duplicates and timeouts. Each random value is derived from this
-    /// seed and from the decision that it is used for. Removing a fault from the plan therefore changes the
-    /// rest of the run as little as the code under test allows.
+    /// Seed of the run's random delays, losses, duplicates and timeouts. Each random value is derived from
+    /// this seed and from the decision that it is used for, and not from earlier values. Removing a fault
+    /// from the run therefore changes the other random decisions as little as possible.
     pub noise: u64,
     /// Parameters of the group and its environment.
     pub knobs: Knobs,
@@ -198,8 +198,8 @@ impl Step {
     }
 }
 
-/// Parameters that are drawn for each run (swarm testing). Tiny batches and unusual timeouts find more bugs
-/// than additional faults do.
+/// The settings of a simulated Raft group and its network, chosen at random for each run (swarm testing).
+/// Tiny batches and unusual timeouts find more bugs than additional faults do.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Knobs {
     /// Number of peers in the group at the start. Their ids are `1..=nodes`.

@@ -36,8 +36,8 @@ pub struct StoreKnobs {
     pub chunk_bytes: u64,
     /// Probability, per million, that a snapshot chunk is lost, which fails the transfer.
     pub snapshot_loss_ppm: u32,
-    /// The read path: 0 through the log, 1 by read index, 2 by lease, 3 by lease without going through the
-    /// peer's FSM.
+    /// How stores serve reads: 0 through the log, 1 by read index, 2 under a lease in the peer's FSM, 3 under
+    /// a lease on the caller's thread.
     pub read_mode: u8,
     /// Parameters for features that students do not implement in the course.
     #[serde(default)]

@@ -80,7 +80,10 @@ fn lists(history: &[Appender]) -> Result<BTreeMap<&Bytes, &[u64]>, Violation> {
     }
     for (key, list) in &longest {
         if list.iter().collect::<BTreeSet<_>>().len() < list.len() {
-            return broken(format!("{} contains the same transaction twice: {list:?}", key.escape_ascii()));
+            return broken(format!(
+                "the list stored under {} contains the same transaction id twice: {list:?}",
+                key.escape_ascii()
+            ));
         }
     }
     Ok(longest)

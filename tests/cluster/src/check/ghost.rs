@@ -58,7 +58,8 @@ pub struct Group {
     votes: BTreeMap<(u64, Term), u64>,
     /// The region's metadata, by `conf_ver` and version.
     epochs: BTreeMap<(u64, u64), Region>,
-    /// The highest index that a client can know to be committed, because a successful response reflected it.
+    /// The highest log index whose effects a successful response has shown to a client. Later reads must not
+    /// return older data.
     pub shown: Index,
 }
 
@@ -82,7 +83,7 @@ impl Group {
 
     /// Returns the region's metadata as of the last committed entry.
     pub fn region(&self) -> &Region {
-        &self.regions.last().expect("it begins with one").1
+        &self.regions.last().expect("a region's history starts with its initial metadata").1
     }
 
     /// Returns the region's metadata from before its last membership change, if there was one.
@@ -254,7 +255,7 @@ pub struct Ghost {
     /// The id of the last removed peer whose apply state has also been deleted, by store id and region id.
     /// This is a subset of `tombstones`.
     pub buried: BTreeMap<(u64, u64), u64>,
-    /// The store and region of each command whose callback a running store dropped. That is legal only if the
-    /// peer is then destroyed.
+    /// The store and region of each command whose callback a running store dropped. Dropping a callback is
+    /// legal only if the command's peer is then destroyed.
     pub dropped: BTreeMap<CommandId, (u64, u64)>,
 }

@@ -60,7 +60,8 @@ pub fn check_end(history: &[Seen], found: &BTreeMap<Bytes, Bytes>) -> Verdict {
         let is = found.get(&key);
         if is != *expected {
             let seen = format!(
-                "at the end {} is {}, but transaction {start_ts}, committed at {commit_ts}, set it to {}",
+                "at the end of the run {} is {}, but its last writer, transaction {start_ts} with commit \
+                 timestamp {commit_ts}, set it to {}",
                 name(&key),
                 told(is),
                 told(*expected)
@@ -115,8 +116,8 @@ fn check_first_wins(key: &Bytes, versions: &[Version<'_>]) -> Verdict {
         let [(earlier, one, _), (later, other, _)] = pair else { continue };
         if other <= earlier {
             let seen = format!(
-                "{} was written by the overlapping transactions {one}..{earlier} and {other}..{later}, so \
-                 neither saw the other's write",
+                "{} was written by two overlapping transactions, so neither saw the other's write. Their \
+                 start and commit timestamps are {one}..{earlier} and {other}..{later}",
                 name(key)
             );
             return Err(Violation { rule: &FIRST_WINS, node: 0, seen });
@@ -134,7 +135,10 @@ fn check_read(seen: &Seen, key: &Bytes, found: Option<&Bytes>, versions: &[Versi
     let why = match visible {
         None => "no version was committed before it started".to_owned(),
         Some((commit_ts, start_ts, _)) => {
-            format!("transaction {start_ts} set it to {} at {commit_ts}", told(expected))
+            format!(
+                "transaction {start_ts} set it to {} and committed at timestamp {commit_ts}",
+                told(expected)
+            )
         }
     };
     let (start_ts, found) = (seen.start_ts, told(found));

@@ -112,8 +112,8 @@ pub fn check(history: &History, log: &[Applied]) -> Verdict {
     Ok(())
 }
 
-/// The number of log entries whose effects clients have already seen in responses. Later requests must not
-/// see less.
+/// A record of how far into the log clients have seen, counted in entries whose effects appeared in
+/// responses. A later request that sees fewer entries is a stale read.
 #[derive(Default)]
 struct Shown<'a> {
     /// The highest number of log entries whose effects any response has shown.
@@ -144,8 +144,8 @@ impl<'a> Shown<'a> {
         }
     }
 
-    /// Returns the minimum number of log entries whose effects a new `call` must see. Clients have already
-    /// seen that many in earlier responses, so seeing fewer would be a stale read.
+    /// Returns how many log entries must already be applied in the data that `call` reads. Earlier responses
+    /// have shown clients the effects of that many entries, so older data would be a stale read.
     fn to(&self, call: &Call) -> usize {
         if !self.has_regions {
             return self.most;
@@ -239,8 +239,8 @@ impl<'a> Replay<'a> {
         let entry = &self.log[place - 1];
         let found = value_text(found.map(|value| &value[..]));
         Err(explains(format!(
-            "{operation}. The log has this operation at index {} of region {}, where {key} was \
-                 {found} before it",
+            "{operation}. The log has this operation at index {} of region {}, and just before that entry \
+             {key} was {found}",
             entry.index, entry.region_id
         )))
     }
@@ -286,13 +286,15 @@ impl<'a> Replay<'a> {
         };
         match (earlier, later) {
             (Some(place), _) => format!(
-                "That was the state at {}, but {} was known to clients before this request. {now}",
+                "That was the state at {}, but the later state at {} was already known to clients before \
+                 this request. {now}",
                 at(place),
                 at(known)
             ),
             (None, Some(place)) => {
                 format!(
-                    "The returned state exists only from {} on, which was applied later. {now}",
+                    "The returned state exists only from {} on, and that entry was applied later than the \
+                     response. {now}",
                     at(place)
                 )
             }
@@ -365,7 +367,8 @@ fn match_writes(history: &History, log: &[Applied]) -> Result<Vec<Option<usize>>
     };
     match (0..places.len()).find(is_missing) {
         Some(number) => Err(once(format!(
-            "{}. No log entry applied during that time contains this write: the write is lost",
+            "{}. No log entry applied between the request and its response contains this write: the write is \
+             lost",
             history.operations[number]
         ))),
         None => Ok(places),
@@ -395,7 +398,7 @@ fn unasked(history: &History, (key, value): (&DataKey, Option<&Bytes>), entry: &
     let why = match (refused, asking.next()) {
         (Some(refused), _) => format!("it was rejected as having no effect ({refused})"),
         (None, Some(other)) => {
-            format!("it takes effect twice, or not between its request and its response ({other})")
+            format!("the write takes effect twice, or not between its request and its response ({other})")
         }
         (None, None) => "no client requested it".to_owned(),
     };

@@ -117,12 +117,14 @@ impl Records {
             let Write { start_ts, kind, .. } = *write;
             if before.writes.contains_key(ts) || before.end_of(start_ts).is_some() {
                 return Err(format!(
-                    "a write record of transaction {start_ts} is added at {ts}, but that timestamp or \
-                     transaction already has one"
+                    "a write record of transaction {start_ts} is added at timestamp {ts}, but the key \
+                     already has one at that timestamp or of that transaction"
                 ));
             }
             if kind != Kind::Rollback && (held != Some(start_ts) || *ts <= start_ts) {
-                return Err(format!("transaction {start_ts} is committed at {ts} without an earlier lock"));
+                return Err(format!(
+                    "transaction {start_ts} is committed at timestamp {ts} without an earlier lock"
+                ));
             }
         }
         self.check_values()

@@ -26,7 +26,8 @@ rules! {
             from its log cannot start, and looks the same as one that has lost committed entries"
     DISJOINT "S4" Safety "invariant" "2b-store.md#three-terms" "regions of a store do not overlap"
         promised "the key ranges of the regions that a store holds have no key in common"
-        why "two Raft groups write the same key, and neither knows of the other"
+        why "if two regions overlapped, their Raft groups would write the same key without knowing of each \
+            other"
     EPOCH "S6" Safety "invariant" "GLOSSARY.md#nouns" "an epoch identifies one range and one membership"
         promised "a region with a given epoch always has the same key range and the same peers, on every \
             store"
@@ -40,22 +41,23 @@ rules! {
     TOMBSTONE "S8" Safety "invariant" "data-on-disk.md#when-they-are-written" "a removed peer never comes back"
         promised "once a store has marked a region as a tombstone, that peer writes nothing and sends \
             nothing except vote rejections; only a peer with a higher id may replace it"
-        why "a removed peer that keeps running votes and acknowledges entries with a log that is no longer \
-            maintained"
+        why "a removed peer that kept running would vote and acknowledge entries, although its log is no \
+            longer maintained"
     DESTROYED "S9" Contract "invariant" "data-on-disk.md#when-they-are-written" "a removed peer leaves nothing behind"
         promised "a removed peer's log entries and data are deleted from the store"
-        why "leftover data shows up in the next region that covers the range"
+        why "leftover data would show up in the next region that covers the same keys on this store"
     SNAPSHOT "S10" Safety "invariant" "§7, 2c-store.md#install" "a snapshot is installed atomically"
         promised "installing a snapshot takes the region from its old state to exactly the state at the \
             snapshot's index: first one batch writes the region state *Applying*, the apply state and the \
             snapshot's Raft state; then the old data is replaced; then the region state becomes *Normal*; \
             no entry is applied in between"
-        why "a crash during the installation must recover to the old or the new state; any other data \
-            matches no log index"
+        why "after a crash during the installation, the store must recover to the old or the new state; a \
+            mix of the two would match no log index"
     SNAPSHOT_FILE "S11" Contract "invariant" "2c-store.md#install" "a snapshot file stays as long as it is needed"
         promised "a snapshot file is not deleted while it is being read, and a received file is not \
             deleted before its installation is durable"
-        why "after a crash the store must install the snapshot again, and cannot start without the file"
+        why "a store that crashes during an installation must install the snapshot again, and cannot start \
+            without the file"
     ANSWERED_ONCE "S12" Contract "invariant" "2b-store.md#propose" "every command gets exactly one response"
         promised "a running store responds to every command that it accepts, with the result or with an \
             error that the client can act on; the outcome may be left unknown only if a snapshot replaced \
@@ -65,8 +67,9 @@ rules! {
         promised "a store reports success only after it has applied that exact command, identified by \
             index *and* term; it returns an error that guarantees no effect only if the command never \
             takes effect; and a command takes effect at most once"
-        why "a callback matched by index alone gets the result of another leader's command: a lost write \
-            is reported as successful, or a successful write is reported as lost and the client repeats it"
+        why "if a callback is matched to an entry by index alone, it can get the result of another leader's \
+            command. Then a lost write is reported as successful, or a successful write is reported as lost \
+            and the client repeats it"
     READ_FRESH "S14" Safety "invariant" "§8, 2b-store.md#read" "reads are fresh"
         promised "a read sees everything that was known to be committed when it was requested; a read \
             through the log also sees every entry before it"
@@ -79,8 +82,8 @@ rules! {
     LOG_GC "S16" Safety "invariant" "§7, 2c-store.md#compact" "the log is the redo log of the data"
         promised "log entries are deleted only up to the truncated index that is durable in kvdb; that \
             index never exceeds the applied index, and its term is recorded"
-        why "kvdb is not synced after every batch, so the entries must be replayed after a power loss; \
-            deleting them early loses acknowledged writes"
+        why "kvdb is not synced after every batch, so after a power loss its lost changes are replayed from \
+            the log; deleting those entries early loses acknowledged writes"
     LINEAGE "S17" Safety "invariant" "3b-regions.md#split" "a region's metadata follows from its log"
         promised "on every store, a region's range, peers and epoch are the result of applying its log up \
             to the applied index: a split divides the range and increases the version by the number of new \
@@ -89,8 +92,9 @@ rules! {
         why "stores that disagree about key ownership or about the set of voters end up with two leaders, \
             or with none"
     OWN_KEYS "S20" Contract "invariant" "data-on-disk.md#keys" "every record is written to the right database and key"
-        promised "raftdb holds Raft logs and Raft states, kvdb holds data, apply states and region states, each under the keys of the \
-                  table in *data on disk*; and data is written only inside the store's own regions"
+        promised "raftdb holds Raft logs and Raft states, and kvdb holds data, apply states and region \
+            states. Each record uses the key that the page *data on disk* lists for it. A store writes data \
+            only inside its own regions"
         why "a record in the wrong place is not found after a restart, or is mistaken for something else"
     FAIL_STOP "S22" Safety "invariant" "2b-store.md#ready" "a store stops after a failed write or sync"
         promised "after a failed write or sync, a store sends no messages, reports no success and writes \
@@ -100,8 +104,8 @@ rules! {
     NO_LEFTOVERS "S23" Contract "invariant" "2b-store.md#log" "no entries remain after the end of the log"
         promised "when new entries overwrite old ones, the old entries after them are deleted in the same \
             write"
-        why "those entries were never committed; a peer that later reads them as part of its log diverges \
-            from all other peers"
+        why "the leftover entries were never committed; a peer that later reads them as part of its log \
+            diverges from all other peers"
     LOG_EXPLAINS "H1" Safety "history" "§8, reading-a-failure.md#failures-of-the-store" "the log explains every response"
         promised "every response equals the result that the committed log gives at some moment between the \
             request and the response"
@@ -113,8 +117,8 @@ rules! {
     LINEARIZABLE "H3" Safety "history" "§8, reading-a-failure.md#failures-of-the-store" "the history is linearizable"
         promised "there is a single order of all operations that explains every response, with each \
             operation placed between its request and its response"
-        why "otherwise a client can read an older value after a newer one, or two clients can disagree \
-            about the order of writes"
+        why "without linearizability, a client can read an older value after a newer one, or two clients can \
+            disagree about the order of writes"
     SNAPSHOT_READ "H4" Safety "history" "4b-commit.md#get" "a transaction reads the snapshot at its start timestamp"
         promised "each read in a transaction returns the newest version of the key that was committed at \
             or before the start timestamp"
@@ -122,18 +126,20 @@ rules! {
     FIRST_WINS "H5" Safety "history" "4b-commit.md#prewrite" "the first committer wins"
         promised "two transactions that write the same key both commit only if one starts after the other \
             has committed"
-        why "both would compute their write from the old value, and the first update would be lost"
+        why "if two overlapping transactions both committed, each would compute its write from the old \
+            value, and the first update would be lost"
     ALL_OR_NOTHING "H6" Safety "history" "4c-recovery.md#resolve" "a transaction is atomic"
         promised "a transaction whose primary key is committed eventually commits all its keys at the same \
             timestamp; any other transaction changes nothing"
-        why "money leaves one account, and never reaches the other one"
+        why "if only some keys were committed, a bank transfer could take money from one account and never \
+            add it to the other"
     RECORDS "H7" Safety "history" "4c-recovery.md#resolve" "locks, write records and values are consistent"
         promised "a lock is removed in the same step that adds its write record, and all locks of a \
             transaction have the same outcome; a key is never committed without a lock, or locked after \
             the transaction has ended; a long value exists exactly as long as a lock or write record \
             refers to it"
-        why "later transactions rely on these records alone, and may be the first to be affected by an \
-            inconsistency"
+        why "later transactions decide from these records alone, so an inconsistency may go unnoticed until \
+            it gives one of them a wrong result"
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ pub static TESTS: &[Test] = &[
     exact(PART, "old_epochs_are_refused", 5, HEARTBEATS, "a heartbeat with a lower version or conf_ver is rejected", heartbeats::old_epochs_are_refused),
     exact(PART, "deposed_leaders_are_refused", 3, HEARTBEATS, "a heartbeat from a leader with a lower term is rejected", heartbeats::deposed_leaders_are_refused),
     exact(PART, "keys_that_others_hold_are_not_taken", 7, HEARTBEATS, "a heartbeat that overlaps a region with an equal or higher version is rejected", heartbeats::keys_that_others_hold_are_not_taken),
-    exact(PART, "news_in_any_order_end_in_the_newest", 5, HEARTBEATS, "the region map ends up current, whatever the order of the heartbeats", heartbeats::news_in_any_order_end_in_the_newest),
+    exact(PART, "news_in_any_order_end_in_the_newest", 5, HEARTBEATS, "the scheduler's region map ends up current, in whatever order the heartbeats arrive", heartbeats::news_in_any_order_end_in_the_newest),
     exact(PART, "from_the_fullest_to_the_emptiest", 5, BALANCE, "a region moves from the most loaded store to the least loaded one", balance::from_the_fullest_to_the_emptiest),
     exact(PART, "data_counts_and_not_regions", 3, BALANCE, "a store's load is the size of its regions, not their number", balance::data_counts_and_not_regions),
     exact(PART, "nothing_moves_to_and_fro", 4, BALANCE, "a move never leaves the target more loaded than the source", balance::nothing_moves_to_and_fro),

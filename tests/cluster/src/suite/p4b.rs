@@ -14,7 +14,7 @@ const TOGETHER: &str = "4b-commit.md#all-together";
 #[rustfmt::skip]
 pub static TESTS: &[Test] = &[
     exact(PART, "get_sees_its_snapshot", 2, GET, "a read returns the value in the snapshot at its timestamp", get::get_sees_its_snapshot),
-    exact(PART, "get_waits_for_earlier_locks", 4, GET, "a read fails on the lock of a transaction that could commit before it", get::get_waits_for_earlier_locks),
+    exact(PART, "get_waits_for_earlier_locks", 4, GET, "a read fails on the lock of a transaction that could commit before the read's timestamp", get::get_waits_for_earlier_locks),
     exact(PART, "prewrite_locks_every_key", 4, PREWRITE, "a prewrite locks every key and stores its pending change", prewrite::prewrite_locks_every_key),
     exact(PART, "prewrite_again_changes_nothing", 3, PREWRITE, "a repeated prewrite succeeds and keeps the existing locks", prewrite::prewrite_again_changes_nothing),
     exact(PART, "prewrite_respects_foreign_locks", 3, PREWRITE, "a prewrite fails on a key that another transaction has locked", prewrite::prewrite_respects_foreign_locks),

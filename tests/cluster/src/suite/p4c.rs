@@ -28,7 +28,7 @@ pub static TESTS: &[Test] = &[
     exact(PART, "rollback_leaves_a_record", 3, ROLLBACK, "a rollback removes the lock and the value, and leaves a rollback record", ends::rollback_leaves_a_record),
     exact(PART, "committed_transactions_stay", 2, ROLLBACK, "a committed transaction cannot be rolled back", ends::committed_transactions_stay),
     exact(PART, "late_prewrites_are_refused", 2, ROLLBACK, "a prewrite that arrives after the rollback is rejected", ends::late_prewrites_are_refused),
-    exact(PART, "locks_go_as_the_primary_has_decided", 4, RESOLVE, "resolved locks are committed or rolled back like the primary key", ends::locks_go_as_the_primary_has_decided),
+    exact(PART, "locks_go_as_the_primary_has_decided", 4, RESOLVE, "lock resolution commits or rolls back each lock according to the outcome on the primary key", ends::locks_go_as_the_primary_has_decided),
 
     simulated(PART, "transfers", 4, SIMULATION, "concurrent transactions satisfy snapshot isolation while regions split", &StoreTest::new("4c::transfers", TRANSACTIONS), 60),
     simulated(PART, "chaos", 8, SIMULATION, "snapshot isolation survives crashes of stores and clients, partitions and lost messages", &StoreTest::new("4c::chaos", TRANSACTIONS.story(Story::Random(Kinds::ALL)).unreliable().snapshots()), 200),

@@ -19,9 +19,15 @@ const FOUND: &[(&str, u64, &str)] = &[
     (
         "soak::regions",
         1710,
-        "as seed 471, but the removed voter had been elected with its own removal in its log",
+        "one of two voters was removed, and the other did not learn of the commit; the removed voter had \
+         been elected with its own removal in its log",
     ),
-    ("soak::placement", 1911, "as seed 471, but the tombstone had lost the commit index in a power loss"),
+    (
+        "soak::placement",
+        1911,
+        "one of two voters was removed, and the other did not learn of the commit; the removed voter's \
+         tombstone had lost the commit index in a power loss",
+    ),
     ("soak::regions", 4929, "a peer was removed while hibernating and partitioned, and never woke up"),
     ("soak::regions", 6250, "a destroyed peer deleted the snapshot that a restart would have had to install"),
     (

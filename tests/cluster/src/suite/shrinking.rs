@@ -15,9 +15,9 @@ use super::SUITES;
 /// The number of simulation events that the shrinker may spend on minimizing one run.
 const EVENTS_MAX: u64 = 150_000;
 
-/// A simulation wrapper that runs the reference solution on each simplified run that the shrinker tries, and
-/// records any real failure. It reports invented failures for some of these runs, so that the shrinker
-/// explores arbitrary simplifications.
+/// A test wrapper for the shrinker, which minimizes failing runs. It runs the reference solution on each
+/// simplified run that the shrinker tries, and records any real failure. It also pretends that some runs
+/// fail, so that the shrinker keeps trying further simplifications.
 struct Pretender {
     simulation: &'static dyn Simulation,
     original: Plan,

@@ -34,7 +34,8 @@ impl<T: Answer<OfCluster>> Evidence for T {}
 type Repeat = Box<dyn Fn(&[u8])>;
 
 thread_local! {
-    /// Whether side effects are being recorded. They are not while the code under test is being dropped.
+    /// Whether the side effects of the code under test are being recorded. Recording is off while that code's
+    /// objects are being dropped.
     static IS_WATCHED: Cell<bool> = const { Cell::new(false) };
     /// The function that replays the recorded side effects of each [`Relay`], by relay id. Used by the
     /// process that verifies a recorded test.
@@ -105,7 +106,10 @@ impl<D: Evidence> Relay<D> {
     /// # Panics
     /// If called inside a [`call`], because the verifier does not run that code.
     pub fn to<T: 'static>(target: Weak<T>, repeat: impl Fn(&T, D) + 'static) -> Relay<D> {
-        assert!(!IS_WATCHED.get(), "a relay must be created outside of a call");
+        assert!(
+            !IS_WATCHED.get(),
+            "create a Relay outside witness::call, because the verifier does not run the code inside a call"
+        );
         // The current offset in the evidence serves as a unique id.
         let id = answer(evidence::length);
         if evidence::mode() == Mode::Read {
@@ -113,7 +117,8 @@ impl<D: Evidence> Relay<D> {
                 if let Some(target) = target.upgrade() {
                     repeat(
                         &target,
-                        D::read(&mut side_effect).expect("the recorded side effect has another type"),
+                        D::read(&mut side_effect)
+                            .expect("the recorded side effect does not have the type that its relay expects"),
                     );
                 }
             };

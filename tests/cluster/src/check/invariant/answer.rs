@@ -95,8 +95,8 @@ pub fn on_answer(
     let place = world.ghost.places.get(&id).filter(|_| kind.is_some() && !reads);
     ensure(place.is_none(), &ANSWER_TRUE, store, || {
         format!(
-            "Store {store} responds to {told} with \"{}\", which guarantees that it has no effect, but it \
-             took effect at index {}",
+            "Store {store} responds to {told} with the error \"{}\". That error guarantees that the command \
+             has no effect, but the command took effect at log index {}",
             kind.unwrap_or_default(),
             place.map_or(0, |&(_, index)| index)
         )
@@ -166,8 +166,8 @@ fn written(world: &mut World, store: StoreId, id: CommandId, command: &Command) 
     let Some(&(_, index)) = world.ghost.places.get(&id) else {
         return ensure(false, &ANSWER_TRUE, store, || {
             format!(
-                "Store {store} reports success for {told}, but no entry applied by any store (here up to \
-                 index {applied}) executes it"
+                "Store {store} reports success for {told}, but no store has applied an entry that executes \
+                 it. This store has applied up to index {applied}"
             )
         });
     };
@@ -225,7 +225,8 @@ fn read(world: &mut World, store: StoreId, id: CommandId, command: &Command, res
 }
 
 /// Checks the applied index and term in the response to a snapshot read that went through the log at index
-/// `place`. The reported index may be `place` or the one before it, because a read's entry changes no data.
+/// `place`. The response may report `place` or `place - 1`: a read's entry changes no data, so the data is
+/// the same at both.
 fn stands(group: &Group, window: &Window, view: &RegionSnapshot, place: Index) -> Verdict {
     let Some(entry) = group.committed(place) else { return Ok(()) };
     let counts = view.applied_index == place || view.applied_index + 1 == place;
@@ -251,9 +252,9 @@ struct Window {
 }
 
 impl Window {
-    /// Returns the lowest log index in this window for which `fits` is true. If there is none, returns as the
-    /// error the highest earlier index, not below `base`, for which it is true. Such an index indicates a
-    /// stale read.
+    /// Returns the lowest log index in this window at which the data matches a read's result, as decided by
+    /// `fits`. If there is none, the error holds the latest matching index between `base` and the window, if
+    /// any. A match there means that the read was stale.
     fn find(&self, base: Index, fits: impl Fn(Index) -> bool) -> Result<Index, Option<Index>> {
         let within = (self.fresh.max(base)..=self.applied).find(|&index| fits(index));
         within.ok_or_else(|| (base..self.fresh).rev().find(|&index| fits(index)))
@@ -262,7 +263,7 @@ impl Window {
     fn stale(&self, what: &str, index: Index) -> Verdict {
         ensure(false, &READ_FRESH, self.store, || {
             format!(
-                "Store {} responds to {} with {what}, as of index {index}; {}",
+                "Store {} responds to {} with stale data: {what}, as of log index {index}; {}",
                 self.store, self.told, self.why
             )
         })

@@ -43,7 +43,7 @@ pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     }
     let (from, to) = (old.applied(), new.applied());
     ensure(to >= from, &COMMIT_MONOTONIC, store, || {
-        format!("The applied index of region {region_id} on store {store} goes from {from} to {to}")
+        format!("The applied index of region {region_id} on store {store} goes back from {from} to {to}")
     })?;
     truncation(world, case, truncated)?;
     ensure(to > from || !writes_data, &APPLY_ATOMIC, store, || {
@@ -69,7 +69,8 @@ fn truncation(world: &World, case: &Case<'_>, truncated: LogId) -> Verdict {
     }
     let told = |what: &str| {
         format!(
-            "Store {store} truncates the log of region {region_id} at index {} of term {} (before: {}), {what}",
+            "Store {store} truncates the log of region {region_id} at index {} of term {} (the previous \
+             truncated index was {}), {what}",
             truncated.index, truncated.term, before.index
         )
     };
@@ -78,7 +79,7 @@ fn truncation(world: &World, case: &Case<'_>, truncated: LogId) -> Verdict {
     })?;
     let applied = new.applied();
     ensure(truncated.index <= applied, &LOG_GC, store, || {
-        told(&format!("but has applied only up to {applied}"))
+        told(&format!("but has applied only up to index {applied}"))
     })?;
     let group = &world.ghost.groups[&region_id];
     let slot = world.stores[&store].raft.get(&region_id).and_then(|group| group.term(truncated.index));
@@ -107,7 +108,8 @@ fn applied(world: &mut World, store: StoreId, region_id: u64, index: Index) -> V
     ensure(view.holds_durably(region_id, index, Some(term)), &RESTARTABLE, store, || {
         format!(
             "Store {store} records entry {index} (term {term}) of region {region_id} as applied before the \
-             entry is durable in raftdb: a power loss could keep the applied index and lose the entry"
+             entry is durable in raftdb. After a power loss, kvdb could have the applied index while raftdb \
+             lacks the entry"
         )
     })?;
     let Some(committed) = world.ghost.groups[&region_id].committed(index) else {

@@ -43,8 +43,8 @@ pub fn on_send(world: &mut World, store: StoreId, sent: &RaftMessage) -> Verdict
     };
     ensure(disk.vote == needed, &VOTE_DURABLE, store, || {
         format!(
-            "Store {store} sends {}, but the durable vote of region {region_id} in its raftdb is {} (0: \
-             none)",
+            "Store {store} sends {}, but the vote that the message depends on is not durable. The durable \
+             vote of region {region_id} in its raftdb is for store {} (0 means no vote)",
             words::message(sent),
             view.states(region_id).store_of(disk.vote)
         )

@@ -46,7 +46,8 @@ pub fn leads(world: &mut World, store: StoreId, region_id: u64, term: Term) -> V
     let other = group.note_leader(term, store);
     ensure(other.is_none(), &ONE_LEADER, store, || {
         format!(
-            "Store {store} leads region {region_id} in term {term}, which store {} led already",
+            "Store {store} leads region {region_id} in term {term}, but store {} was already the leader in \
+             that term",
             other.unwrap_or_default()
         )
     })?;
@@ -63,8 +64,9 @@ fn is_complete(world: &mut World, store: StoreId, region_id: u64, term: Term) ->
     ensure(below || held == Some(committed.term), &LEADER_COMPLETENESS, store, || {
         let held = held.map_or("nothing".to_owned(), |term| format!("an entry of term {term}"));
         format!(
-            "Store {store} has become leader of region {region_id} in term {term} and holds {held} at index {index}, where an \
-             entry of term {} was committed in term {} or earlier",
+            "Store {store} has become leader of region {region_id} in term {term} without a committed entry. \
+             It holds {held} at index {index}, but an entry of term {} was committed there in term {} or \
+             earlier",
             committed.term, committed.commit_term
         )
     })

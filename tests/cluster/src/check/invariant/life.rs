@@ -33,7 +33,10 @@ pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     let lives = new.held().is_some() && (writes_data || old != new);
     let is_newer = peer_of(new).is_some_and(|peer| peer > gone);
     ensure(!lives || is_newer, &TOMBSTONE, store, || {
-        format!("Store {store} writes to region {region_id} again, although its peer {gone} is a tombstone")
+        format!(
+            "Store {store} writes to region {region_id} again, although its peer {gone} was removed and \
+             marked as a tombstone"
+        )
     })
 }
 
@@ -45,7 +48,8 @@ pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verd
     let peer = message.from_peer.as_ref().map_or(0, |peer| peer.id);
     ensure(is_refusal(message) || gone.is_none_or(|gone| peer > gone || gone == 0), &TOMBSTONE, store, || {
         format!(
-            "Peer {peer} of region {} sends a message from store {store}, where it is a tombstone",
+            "Peer {peer} of region {} sends a message from store {store}, although that store has marked the \
+             peer as removed (a tombstone)",
             message.region_id
         )
     })
@@ -69,7 +73,8 @@ pub fn at_end(world: &mut World) -> Verdict {
         ensure(left.is_none(), &DESTROYED, store, || {
             let (region_id, group) = left.expect("a violation implies leftover entries");
             format!(
-                "Store {store} still holds {} log entries of region {region_id}, which is a tombstone",
+                "Store {store} still holds {} log entries of region {region_id}, although it has marked the \
+                 region as removed (a tombstone)",
                 group.log.len()
             )
         })?;

@@ -50,15 +50,16 @@ fn check(group: &Group, case: &Case<'_>, region: &Region) -> Verdict {
     }
     ensure(is_same(&found, expected), &LINEAGE, store, || {
         format!(
-            "Store {store} has applied up to entry {applied} of region {region_id} and records {}, but the \
-             log results in {}",
+            "Store {store} has applied up to entry {applied} of region {region_id}, and records the metadata \
+             as {}. Applying the log gives {} instead",
             describe_region(region),
             describe_region(expected)
         )
     })
 }
 
-/// Checks the data of a region that a store got from a split or a bootstrap, rather than from a snapshot.
+/// Checks that a region that a split or a bootstrap has just created on a store starts with the right data.
+/// Regions that are created from a snapshot are checked elsewhere.
 pub fn on_birth(world: &World, case: &Case<'_>) -> Verdict {
     let Case { store, region_id, new, .. } = *case;
     let group = &world.ghost.groups[&region_id];

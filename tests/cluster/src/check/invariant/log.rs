@@ -41,13 +41,15 @@ pub fn on_write(world: &mut World, store: StoreId, region_id: u64, change: &mut 
 
 fn hard_state(store: StoreId, region_id: u64, old: HardState, group: &Group, states: &States) -> Verdict {
     let Some(new) = group.state.map(|state| state.hard_state.unwrap_or_default()) else { return Ok(()) };
-    let told =
-        || format!("the term of region {region_id} on store {store} goes from {} to {}", old.term, new.term);
+    let told = || {
+        format!("the term of region {region_id} on store {store} goes back from {} to {}", old.term, new.term)
+    };
     ensure(new.term >= old.term, &TERM_MONOTONIC, store, told)?;
     let keeps = new.term > old.term || old.vote == 0 || new.vote == old.vote;
     ensure(keeps, &ONE_VOTE, store, || {
         format!(
-            "Store {store} replaces its vote of region {region_id} in term {}: {} instead of {}",
+            "Store {store} changes its vote of region {region_id} within term {}: it now votes for store {} \
+             instead of store {}",
             new.term,
             states.store_of(new.vote),
             states.store_of(old.vote)
@@ -55,7 +57,7 @@ fn hard_state(store: StoreId, region_id: u64, old: HardState, group: &Group, sta
     })?;
     ensure(new.commit >= old.commit, &COMMIT_MONOTONIC, store, || {
         format!(
-            "the commit index of region {region_id} on store {store} goes from {} to {}",
+            "the commit index of region {region_id} on store {store} goes back from {} to {}",
             old.commit, new.commit
         )
     })
@@ -69,8 +71,8 @@ fn deleted(store: StoreId, region_id: u64, change: &Change, group: &Group, durab
     let early = change.deleted.iter().find(is_kept);
     ensure(early.is_none() || durable.is_tombstone(), &LOG_GC, store, || {
         format!(
-            "Store {store} deletes entry {} of region {region_id}, but the durable state in its kvdb has \
-             truncated index {truncated} and applied index {}",
+            "Store {store} deletes entry {} of region {region_id} too early: the durable truncated index in \
+             its kvdb is only {truncated}, and the durable applied index is {}",
             early.copied().unwrap_or_default(),
             durable.applied()
         )
@@ -83,7 +85,8 @@ fn reaches(store: StoreId, region_id: u64, group: &Group, states: &States) -> Ve
     let (last, truncated) = (group.last_index(), states.truncated().index);
     ensure(last <= truncated || group.log.contains_key(&last), &RESTARTABLE, store, || {
         format!(
-            "Store {store} records that the log of region {region_id} ends at {last}, but holds no such entry"
+            "Store {store} records that the log of region {region_id} ends at index {last}, but holds no \
+             such entry"
         )
     })?;
     let applied = states.applied();
@@ -106,8 +109,8 @@ fn ends(store: StoreId, region_id: u64, change: &Change, group: &Group) -> Verdi
     ensure(left.is_none(), &NO_LEFTOVERS, store, || {
         let (index, slot) = left.expect("a violation implies leftover entries");
         format!(
-            "Store {store} records that the log of region {region_id} ends at {last}, but keeps an entry \
-             of term {} at index {index}",
+            "Store {store} records that the log of region {region_id} ends at index {last}, but keeps an \
+             entry of term {} at index {index}",
             slot.entry.term
         )
     })
@@ -130,7 +133,11 @@ fn written(
     let hole = change.written.iter().map(|slot| slot.entry.index).find(|&index| !is_joined(index));
     ensure(hole.is_none(), &RESTARTABLE, store, || {
         let index = hole.unwrap_or_default();
-        format!("Store {store} writes entry {index} of region {region_id}, but holds no entry {}", index - 1)
+        format!(
+            "Store {store} writes entry {index} of region {region_id}, but holds no entry {} before it, so \
+             the log has a gap",
+            index - 1
+        )
     })?;
     let Some(ghost) = ghost else { return Ok(()) };
     // Digests are chained, so the entries after the new ones need new digests too.
@@ -152,16 +159,16 @@ fn written(
         let agrees = before.is_none_or(|chain| ghost.note_prefix(index, term, chain));
         ensure(agrees, &LOG_MATCHING, store, || {
             format!(
-                "The log of region {region_id} on store {store} differs, up to the entry at index {index} of term {term}, from \
-                 another log that holds an entry with that index and term"
+                "Store {store} and another store both hold the entry at index {index} of term {term} of \
+                 region {region_id}, but their logs differ at or before that entry"
             )
         })?;
         let committed = ghost.committed(index).filter(|_| index <= states.applied() && states.is_normal());
         ensure(committed.is_none_or(|entry| entry.term == term), &STATE_MACHINE_SAFETY, store, || {
             let was = committed.map_or(0, |entry| entry.term);
             format!(
-                "Store {store} writes an entry of term {term} at index {index} of region {region_id}, where it has applied one \
-                 of term {was}"
+                "Store {store} writes an entry of term {term} at index {index} of region {region_id}, but at \
+                 that index it has already applied an entry of term {was}"
             )
         })?;
     }

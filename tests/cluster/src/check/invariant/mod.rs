@@ -119,7 +119,10 @@ fn read_batch(store: StoreId, db: Db, batch: &WriteBatch) -> Result<Changes, sup
     let stray = changes.misplaced.as_deref();
     ensure(stray.is_none(), &OWN_KEYS, store, || {
         let key = text(stray.unwrap_or_default());
-        format!("Store {store} writes the key {key} to {}, where no such key belongs", db.name())
+        format!(
+            "Store {store} writes the key {key} to {}, but that database is not allowed to hold such a key",
+            db.name()
+        )
     })?;
     Ok(changes)
 }

@@ -26,7 +26,10 @@ pub fn on_peer(world: &mut World, store: StoreId, shown: &PeerStatus) -> Verdict
             })?;
             let grows = status.commit >= last.commit && status.applied >= last.applied;
             ensure(grows, &COMMIT_MONOTONIC, store, || {
-                told(&format!("it had previously committed {} and applied {}", last.commit, last.applied))
+                told(&format!(
+                    "it had previously reached commit index {} and applied index {}",
+                    last.commit, last.applied
+                ))
             })?;
         }
         None => {
@@ -35,7 +38,10 @@ pub fn on_peer(world: &mut World, store: StoreId, shown: &PeerStatus) -> Verdict
             // Casting a vote may be the peer's first action after it starts.
             ensure(kept || disk.vote == 0 && status.term == disk.term, &RESTART, store, || {
                 let vote = words::store_of(&shown.region, disk.vote);
-                told(&format!("its disk holds term {} and vote {vote}", disk.term))
+                told(&format!(
+                    "at its start, its disk held term {} and a vote for store {vote} (0 means no vote)",
+                    disk.term
+                ))
             })?;
         }
     }

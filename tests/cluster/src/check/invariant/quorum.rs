@@ -36,8 +36,8 @@ pub fn on_commit(world: &World, store: StoreId, region_id: u64, entry: &Entry) -
         || group.region_with_other_members().is_some_and(is_majority);
     ensure(is_committed, &COMMITTED_DURABLE, store, || {
         format!(
-            "Store {store} applies entry {index} (term {term}) of region {region_id}, but of the region's \
-             {} stores only {:?} hold it durably",
+            "Store {store} applies entry {index} (term {term}) of region {region_id} before a majority holds \
+             it. Of the region's {} stores, only the stores {:?} hold it durably",
             region.peers.len(),
             holders(region)
         )

@@ -35,7 +35,7 @@ pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
         let (other, epoch) = (other.unwrap_or_default(), region.region_epoch.unwrap_or_default());
         format!(
             "Store {store} writes region {region_id} at conf_ver {} and version {} with the range {} and {} \
-             peers, but at that epoch it had the range {} and {} peers",
+             peers. But the same epoch was seen earlier with the range {} and {} peers",
             epoch.conf_ver,
             epoch.version,
             range(region),

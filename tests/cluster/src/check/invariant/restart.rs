@@ -57,7 +57,9 @@ fn fits(store: StoreId, region_id: u64, group: &Group, states: &States) -> Verdi
     };
     if states.is_applying() {
         return ensure(states.snapshot.is_some() && states.apply.is_some(), &|| {
-            "a snapshot is half installed, and the states to resume it are missing".to_owned()
+            "a snapshot is half installed, and the records that are needed to finish installing it are \
+             missing"
+                .to_owned()
         });
     }
     let (Some(_), true) = (&states.apply, states.is_normal()) else { return Ok(()) };
@@ -65,19 +67,22 @@ fn fits(store: StoreId, region_id: u64, group: &Group, states: &States) -> Verdi
     // An interrupted bootstrap or split has written only kvdb.
     let is_fresh = last == 0 && applied == truncated;
     ensure(is_fresh || last >= applied, &|| {
-        format!("kvdb has applied up to {applied}, but the log in raftdb ends at {last}")
+        format!("kvdb has applied up to index {applied}, but the log in raftdb ends at index {last}")
     })?;
     ensure(truncated <= applied, &|| {
-        format!("the log is truncated at {truncated}, but applied only up to {applied}")
+        format!("the log is truncated at index {truncated}, but applied only up to index {applied}")
     })?;
     let hole = (truncated + 1..=last).find(|&index| group.slot(index).is_none());
     ensure(hole.is_none(), &|| {
         let index = hole.unwrap_or_default();
-        format!("the log, truncated at {truncated} and ending at {last}, has no entry {index}")
+        format!(
+            "the log is truncated at index {truncated} and ends at index {last}, but entry {index} in \
+             between is missing"
+        )
     })?;
     let commit = group.hard_state().commit;
     ensure(is_fresh || commit <= last, &|| {
-        format!("the commit index is {commit}, but the log ends at {last}")
+        format!("the commit index is {commit}, but the log ends at index {last}")
     })
 }
 

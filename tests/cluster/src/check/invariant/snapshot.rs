@@ -28,7 +28,7 @@ pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verd
         )
     };
     ensure(meta.index <= applied, &SNAPSHOT, store, || {
-        told(format!("but has applied only up to {applied}"))
+        told(format!("but has applied only up to index {applied}"))
     })?;
     ensure(term.is_none_or(|term| term == meta.term), &SNAPSHOT, store, || {
         told(format!("but the committed entry at that index has term {}", term.unwrap_or_default()))
@@ -45,8 +45,8 @@ pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
         }
         (true, true) => ensure(new.apply == old.apply, &SNAPSHOT, case.store, || {
             format!(
-                "Store {} applies entries of region {} up to {} while it is still installing a snapshot at \
-                 index {}",
+                "Store {} applies entries of region {} up to index {} while it is still installing a \
+                 snapshot at index {}",
                 case.store,
                 case.region_id,
                 new.applied(),
@@ -70,10 +70,10 @@ fn begun(world: &mut World, case: &Case<'_>) -> Verdict {
         )
     };
     ensure(applied > old.applied(), &SNAPSHOT, store, || {
-        told(&format!("but has already applied up to {}", old.applied()))
+        told(&format!("but has already applied up to index {}", old.applied()))
     })?;
     ensure(truncated.index == applied, &SNAPSHOT, store, || {
-        told(&format!("but records the truncated index {}", truncated.index))
+        told(&format!("but records the truncated index {} instead of the snapshot's index", truncated.index))
     })?;
     ensure(new.snapshot.is_some(), &SNAPSHOT, store, || {
         told(

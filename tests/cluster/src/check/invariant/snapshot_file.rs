@@ -36,6 +36,6 @@ fn deleted(world: &mut World, store: StoreId, file: SnapshotFile) -> Verdict {
     let waiting = view.durable_kv.get(&region_id).filter(|states| states.is_applying());
     let is_needed = received && waiting.is_some_and(|states| states.applied() == index);
     ensure(!is_needed, &SNAPSHOT_FILE, store, || {
-        told("but the durable state in its kvdb says that it must still be installed")
+        told("but the durable state in its kvdb says that the snapshot must still be installed")
     })
 }

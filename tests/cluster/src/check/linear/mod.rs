@@ -86,8 +86,9 @@ pub fn check(history: &History, budget: u64) -> Verdict {
     }
 }
 
-/// Checks the operations on one group of keys that scans cover together. Each key is checked alone first,
-/// because that is cheap, identifies the key, and finds nearly every violation.
+/// Checks that the operations on one group of keys are linearizable. Keys are grouped if scans read them
+/// together. Each key is first checked alone, which is cheap, finds nearly every violation, and shows which
+/// key is affected.
 fn judge(history: &History, component: &Component, budget: u64) -> Verdict {
     let joined = component.keys.len() > 1;
     let mut undecided = 0;

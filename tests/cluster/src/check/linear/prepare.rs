@@ -43,9 +43,9 @@ pub(super) enum Effect {
     Read(Vec<(usize, Value)>),
     /// Sets a key.
     Write { key: usize, value: Value },
-    /// A compare-and-swap, which sets a key to `to` if it has the value `from`. With any other value, the
-    /// operation cannot be ordered there if it is known to have swapped (`certain`), and has no effect
-    /// otherwise.
+    /// A compare-and-swap from the value `from` to the value `to`. If it is known to have swapped
+    /// (`certain`), it can be ordered only where the key has the value `from`. If its outcome is unknown, it
+    /// can also be ordered elsewhere, and then has no effect.
     Swap { key: usize, from: Value, to: Value, certain: bool },
     /// An operation whose response would be wrong whatever the data is.
     Impossible,

@@ -64,8 +64,8 @@ impl States {
         self.region.as_ref().is_some_and(|state| state.state() == PeerState::Applying)
     }
 
-    /// Returns whether `self` and `other` hold the very same region state record, or both hold none. A record
-    /// that was written again counts as different, even if its contents are equal.
+    /// Returns whether the region state record was left untouched between `self` and `other`, or is absent in
+    /// both. A record that was written again counts as changed, even if its contents are equal.
     pub fn has_region_of(&self, other: &States) -> bool {
         match (&self.region, &other.region) {
             (Some(a), Some(b)) => Arc::ptr_eq(a, b),

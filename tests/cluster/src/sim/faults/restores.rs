@@ -29,9 +29,9 @@ const RETRY_US: u64 = 20_000;
 /// guard, which detects that a store has lost data.
 #[derive(Default)]
 pub struct Restores {
-    /// The restore guard, which detects lost data, of each store that has run, by store index. A guard writes
-    /// to a private copy of raftdb, so that the checker does not take its writes for the raftstore's. They
-    /// are copied to the store's disk when the store is down.
+    /// Each store's restore guard, which detects that the store has lost data, by store index. A guard writes
+    /// its records to a private copy of raftdb, so that the checker does not mistake them for the raftstore's
+    /// writes. The records are copied to the store's disk when the store is down.
     guards: BTreeMap<usize, (RestoreGuard, Arc<SimEngine>)>,
     store_copies: BTreeMap<usize, [Disk; 2]>,
     /// Whether the restore guards are disabled, so that a store that has lost data starts undetected. A test
@@ -128,7 +128,7 @@ impl World<'_> {
         peers.iter().for_each(|peer| _ = guard.observe(&peer.region));
         let id = self.stores[i].id;
         let reported = guard.advance().and_then(|()| report(guard, scheduler, id, false, self.now / 1_000));
-        reported.expect("a store that was admitted does not become outdated while it runs");
+        reported.expect("a store that passed the start-up check for lost data is not rejected while it runs");
     }
 }
 

@@ -31,7 +31,8 @@ pub fn draw_plan(test: &StoreTest, seed: u64) -> Plan {
     plan
 }
 
-/// Adds to `plan` the scenario or the random features of a test that goes beyond what the course covers.
+/// Adds features that the course does not cover to `plan`, the settings, faults and requests of one run.
+/// Depending on the test, they are a fixed scenario or a random choice.
 fn draw_beyond(test: &StoreTest, seed: u64, plan: &mut Plan) {
     let mut rng = Rng::new(seed, rng::name(test.name) ^ rng::name("beyond"));
     match test.profile.story {

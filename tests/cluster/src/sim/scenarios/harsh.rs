@@ -13,8 +13,8 @@ use crate::sim::world::limits::BYTE_LIMITS;
 /// The maximum size of an entry, and of the entries in one message, in bytes. No client request is larger.
 const PIECE_BYTES: u64 = 4_000;
 
-/// Adds tight byte limits, scheduler restarts and a permanently lost store to `plan`, as far as the test's
-/// profile allows.
+/// Adds tight byte limits, scheduler restarts and a permanently lost store to `plan`, if the test enables
+/// them.
 pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     if test.profile.story == Story::RegionSweep {
         // Use the same time for all seeds, early enough for the scheduler to declare the store down within

@@ -42,7 +42,7 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
 const BOUNDARIES: u64 = 1_200;
 /// The number of stores in the scenario that [`sweep`] runs with a power loss at each disk operation.
 const STORES: u64 = 4;
-/// The number of seeds needed to inject a power loss at every crash point (disk operation) of every store.
+/// The number of seeds needed to try a power loss at each disk operation of each store, one per seed.
 pub const SWEEP: u64 = STORES * BOUNDARIES;
 
 /// Fills `plan` with a short fixed scenario in which regions split and add, remove and replace peers. With

@@ -74,8 +74,8 @@ pub enum Story {
     OneSnapshot,
     /// A short script in which the seed selects the store and the disk operation at which power fails.
     PowerSweep,
-    /// The same fixed scenario as `PowerSweep`, but the seed selects the store and the fail point (a named
-    /// place in the store's code) at which power fails.
+    /// A short fixed scenario in which the seed selects the store and the fail point (a named place in the
+    /// store's code) at which power fails.
     NamedPlaces,
     /// A short script of splits and membership changes, in which the seed selects the store and the disk
     /// operation at which power fails.
@@ -215,11 +215,11 @@ pub const PROFILES: [StoreTest; 9] = [
     ),
 ];
 
-/// The soak test in which regions split and move.
+/// The ungraded long-running (soak) test in which regions split and move.
 pub static REGIONS: StoreTest = StoreTest::new("soak::regions", Profile::REGIONS);
-/// The soak test in which the scheduler moves regions between stores.
+/// The ungraded long-running (soak) test in which the scheduler moves regions between stores.
 pub static PLACED: StoreTest = StoreTest::new("soak::placement", Profile::REGIONS.regions(Regions::Placed));
-/// The soak test in which transactions run while regions split and move.
+/// The ungraded long-running (soak) test in which transactions run while regions split and move.
 pub static TRANSACTIONS: StoreTest =
     StoreTest::new("soak::transactions", Profile::REGIONS.clients(&[1, 3]).transactions());
 /// The soak test in which data directories of stores and of the scheduler are lost, or restored from old

@@ -99,7 +99,7 @@ const BOUNDARIES: u64 = 750;
 /// The number of power losses that `named_places` tries at each fail point, a named place in the store's
 /// code. They differ in how often the store passes that place before it loses power there.
 const NAMED_PASSES: u64 = 60;
-/// The number of seeds needed to inject a power loss at every crash point (disk operation) of every store.
+/// The number of seeds needed to try a power loss at each disk operation of each store, one per seed.
 pub const SWEEP: u64 = 3 * BOUNDARIES;
 /// The number of seeds that `named_places` needs to try all of its power losses at every fail point on every
 /// store.

@@ -188,7 +188,7 @@ pub fn draw_fault(kind: u64, nodes: u64, rng: &mut Rng) -> Fault {
     }
 }
 
-/// The relative weights of the request types in a run.
+/// The relative frequencies with which a run's clients send each type of request, such as gets and puts.
 struct Taste {
     gets: u64,
     puts: u64,

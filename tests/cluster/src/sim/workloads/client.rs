@@ -395,7 +395,7 @@ impl World<'_> {
             Oddity::OtherRegion => "a region that does not exist",
         };
         let node = store as u64 + 1;
-        let seen = format!("n{node} served a request that named {what}");
+        let seen = format!("n{node} served a request that named {what}, instead of rejecting it");
         Err(Violation { rule: &laws::REFUSES, node, seen }.into())
     }
 

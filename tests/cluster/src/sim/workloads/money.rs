@@ -21,8 +21,8 @@ use crate::check::rules::ALL_OR_NOTHING;
 use crate::sim::World;
 use crate::sim::world::stop::Stop;
 
-/// The first key number that stands for a transactional key. A run's plan refers to keys by number, and lower
-/// numbers stand for keys of the raw API.
+/// The lowest number that identifies a key of transactions. A run's scheduled requests refer to keys by
+/// number, and lower numbers identify keys of the raw API.
 pub const TXN_KEYS: u64 = 1_000;
 /// The prefix of all transactional keys, and of no others.
 const PREFIX: &str = "t";
@@ -228,13 +228,17 @@ fn check_told(seen: &Seen, told: Told) -> Result<(), Violation> {
     let (start_ts, is) = (seen.start_ts, seen.commit_ts);
     let seen = match told {
         Told::Committed(ts) if ts != is && !seen.writes.is_empty() => format!(
-            "the client of transaction {start_ts} was told that it committed at {ts}, but on its primary \
-             key {}",
-            if is == 0 { "it is not committed".to_owned() } else { format!("it is committed at {is}") }
+            "the client of transaction {start_ts} was told that it committed at timestamp {ts}, but on its \
+             primary key {}",
+            if is == 0 {
+                "it is not committed".to_owned()
+            } else {
+                format!("it is committed at timestamp {is}")
+            }
         ),
         Told::Failed if is > 0 => format!(
-            "the client of transaction {start_ts} was told that it had no effect, but on its primary key \
-             it is committed at {is}"
+            "the client of transaction {start_ts} was told that it had no effect, but on its primary key it \
+             is committed at timestamp {is}"
         ),
         _ => return Ok(()),
     };

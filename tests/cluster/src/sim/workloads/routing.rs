@@ -75,8 +75,8 @@ impl Routing {
     }
 }
 
-/// Returns whether `error` is a rare region error: one that is not among the eight kinds that the retry
-/// policy of graded tests handles individually.
+/// Returns whether `error` is a rare region error, such as a full disk. The simulated clients of graded tests
+/// have special handling for eight common kinds of region error, and all other kinds count as rare.
 fn is_rare(error: &errorpb::Error) -> bool {
     error.not_leader.is_none()
         && error.region_not_found.is_none()

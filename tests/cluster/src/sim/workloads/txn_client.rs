@@ -53,7 +53,7 @@ pub struct TxnClient {
     /// The sequence number of the request or backoff that the client is waiting for. Responses with an
     /// earlier number are ignored.
     wish: u64,
-    /// The request that is on hold until its region has been looked up.
+    /// The request that is waiting until the scheduler has told the client which region holds its key.
     held: Option<LinkRequest>,
     routing: Routing,
     /// The route of the request in flight.
@@ -272,7 +272,7 @@ impl World<'_> {
         self.give(at, wish, LinkResponse::Timestamp(ts))
     }
 
-    /// Caches the result of a region lookup, and continues the request that was on hold.
+    /// Caches the result of a region lookup, and continues the request that was waiting for it.
     pub fn find_region(&mut self, at: usize, wish: u64, info: Option<RegionInfo>) -> Result<(), Stop> {
         let txn_client = &mut self.txn_clients.all[at];
         if txn_client.wish != wish || txn_client.program.is_none() {
@@ -293,7 +293,10 @@ impl World<'_> {
             _ => self.fail(
                 at,
                 wish,
-                Failure::NoEffect("the region is out of date, or has no leader".to_owned()),
+                Failure::NoEffect(
+                    "the client's information on the region is out of date, or the region has no leader"
+                        .to_owned(),
+                ),
             ),
         }
     }

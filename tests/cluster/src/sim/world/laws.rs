@@ -37,7 +37,8 @@ rules! {
             region and its leader."
         why "Clients locate regions by asking the scheduler."
     RESTS "SB1" Contract "budget" "2b-store.md#ready" "a store becomes idle"
-        promised "Without external input, a store becomes idle after a few rounds."
+        promised "Without external input, a store becomes idle after a few iterations of its pollers and \
+            workers."
         why "State machines that wake each other forever waste CPU time and make no progress."
     STORM "SB2" Contract "budget" "2b-store.md#ready" "no message storm"
         promised "The number of messages stays in proportion to ticks, requests and elections."
@@ -46,15 +47,15 @@ rules! {
         promised "A simulated run needs a bounded number of events."
         why "Unbounded work for a bounded number of requests indicates an infinite loop."
     HOLDS_LITTLE "SB4" Contract "budget" "resources.md#memory-and-disk-budget" "a store's memory and disk usage are bounded"
-        promised "However much clients send, and however slow a disk or peer is, a store holds no more \
-            bytes than the sum of its limits."
+        promised "However much clients send, and however slow a disk or peer is, a store holds no more bytes \
+            than the sum of its configured limits."
         why "Unbounded growth exhausts memory or disk space, and takes down every region on the store."
     STARTS "SC1" Contract "invariant" "2b-store.md#restart" "a store recovers from any crash"
         promised "A store restarts from whatever state a crash or power loss leaves in its two databases."
         why "A store that cannot restart after a power loss has lost all its replicas."
     GOES_ON "SC2" Contract "invariant" "2b-store.md#restart" "a store stops only if its disk fails"
         promised "As long as its disks work, no message, request or restart makes a store stop."
-        why "An input that stops one store stops every replica that receives it."
+        why "Replicas receive the same inputs, so an input that stops one store can stop all of them."
     STOPS "SC3" Contract "invariant" "2b-store.md#ready" "a store whose disk fails stops"
         promised "After a failed write or sync, a store reports a fatal error and does nothing more."
         why "The contents of the disk are then unknown, so anything that the store acknowledges may be lost."
@@ -67,9 +68,11 @@ rules! {
         why "The client's view of the cluster is stale: it would read or write keys that the region no \
             longer owns."
     CLEAN "SC6" Contract "invariant" "2c-store.md#compact" "log deletion leaks no entries"
-        promised "No entry at or below a region's recorded deletion index remains on disk."
-        why "Such entries are never looked at again, so they occupy disk space forever."
+        promised "Once a store records that it has deleted a region's log up to an index, no entry at or \
+            below that index remains on disk."
+        why "The store never visits those indexes again, so leftover entries occupy disk space forever."
     EQUAL "SX1" Safety "invariant" "§5.4.3, 2b-store.md#apply" "equal logs produce equal data"
         promised "Stores that have applied the same entries hold the same data."
-        why "Whichever replica leads next serves reads from its own data."
+        why "Any replica can become leader and serve reads from its own data, so differing replicas give \
+            clients differing results."
 }

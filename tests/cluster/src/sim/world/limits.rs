@@ -13,8 +13,8 @@ pub struct Limit {
     set: fn(&mut RaftStoreConfig, u64),
 }
 
-/// The store limits that soak tests set at random. Most limits that graded tests vary are not listed here,
-/// because they are separate settings of a run.
+/// The store limits that ungraded long-running (soak) tests set at random. Most limits that graded tests vary
+/// are not in this list, because they have their own fields in a run's settings.
 #[rustfmt::skip]
 pub const LIMITS: &[Limit] = &[
     Limit { name: "raft_log_gc_bytes_limit", values: &[300, 2_000, 20_000], set: |config, value| config.raft_log_gc_bytes_limit = value },

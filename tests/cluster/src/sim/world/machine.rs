@@ -61,8 +61,8 @@ impl Machine {
     }
 }
 
-/// Replays one recorded side effect of a store. Its result is ignored, because the store's reaction to that
-/// result is among the side effects recorded later.
+/// Replays one recorded side effect of a store, such as a write, to verify a run. Its result is ignored:
+/// whatever the store did in response was also recorded, and is replayed next.
 fn repeat(side_effect: SideEffect, seam: &Seam, engines: [&SimEngine; 2]) {
     match side_effect {
         SideEffect::Write(db, batch) => _ = engines[db as usize].write(batch),

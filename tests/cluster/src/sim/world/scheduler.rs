@@ -27,8 +27,8 @@ const CALM_US: u64 = 2_000;
 
 /// The scheduler core and its messages in flight.
 pub struct Scheduler {
-    /// The scheduler's core logic, which is code under test. Even starting it runs student code, so every
-    /// access goes through a wrapper that records results for the grader to verify.
+    /// The scheduler's core logic. It is code under test, even at start-up, so every access goes through a
+    /// wrapper that records the results for the grader to verify.
     core: Tested<Core>,
     /// The messages in flight to and from the scheduler.
     words: Slab<SchedulerMsg>,
@@ -97,7 +97,7 @@ impl World<'_> {
                         split,
                         kv::raftstore::msg::Callback::none(),
                     );
-                    refused.expect("the store has chosen its keys itself");
+                    refused.expect("the split keys are valid, because the store chose them itself");
                 })
             }
             SchedulerMsg::Gone { to, region_id, peer_id, since } => {

@@ -129,8 +129,8 @@ impl Core {
         self.load();
     }
 
-    /// Advances the scheduler's clock by the time that restarts have made its timestamps jump forward. Until
-    /// the clock catches up with the timestamps, the TTLs of transaction locks do not run down.
+    /// Advances the scheduler's clock until it has caught up with the timestamps, which jump ahead at each
+    /// restart. Lock TTLs are measured in timestamps, so no lock would age while the clock is behind them.
     pub fn heal(&mut self) {
         self.made_up_ms = self.skipped_ms;
     }

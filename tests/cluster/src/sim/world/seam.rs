@@ -63,8 +63,8 @@ pub struct Shared {
     pub checker: Checker,
     /// The fault injection state of each store, by store index.
     pub stores: Vec<StoreSeam>,
-    /// The side effects that the store has had during the current simulation event. Each comes with its delay
-    /// in microseconds, which is the time that slow syncs had taken before it.
+    /// The side effects that the store has had during the current simulation event. Each comes with a delay
+    /// in microseconds: the time that the store had spent in slow syncs earlier in the event.
     pub effects: Vec<(u64, Effect)>,
     /// The number of side effects, such as writes and sent messages, since the current simulation event
     /// began.

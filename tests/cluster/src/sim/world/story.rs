@@ -262,7 +262,7 @@ fn told_event(event: &StoreEvent) -> String {
             format!("{}has destroyed its peer", of_region(*region_id))
         }
         StoreEvent::ReplicaDiffers { region_id, index, .. } => {
-            format!("{}differs from the majority at index {index}", of_region(*region_id))
+            format!("{}has data that differs from the majority's at log index {index}", of_region(*region_id))
         }
         StoreEvent::Deserted { region_id } => {
             format!("{}drops its proposals because the region has no leader", of_region(*region_id))
@@ -278,7 +278,7 @@ fn told_event(event: &StoreEvent) -> String {
             format!("{}has installed a snapshot at index {index}", of_region(*region_id))
         }
         StoreEvent::LogCompacted { region_id, index } => {
-            format!("{}has deleted its log up to {index}", of_region(*region_id))
+            format!("{}has deleted its log up to index {index}", of_region(*region_id))
         }
         StoreEvent::Fatal { reason } => format!("stops: {reason}"),
         #[expect(unreachable_patterns, reason = "StoreEvent may gain variants")]
@@ -370,7 +370,10 @@ fn fault_in_words(fault: &Fault) -> String {
             format!("n{node} will lose power after {calls} more disk operations")
         }
         StoreFault::PowerLossAt { node, point, passes, .. } => {
-            format!("n{node} will lose power at {} after passing that point {passes} times", point.name())
+            format!(
+                "n{node} will lose power at the fail point {} after passing that point {passes} times",
+                point.name()
+            )
         }
         StoreFault::AllDown { power: true, down_ms } => format!("all stores lose power for {down_ms} ms"),
         StoreFault::AllDown { power: false, down_ms } => format!("all stores stop for {down_ms} ms"),
@@ -388,10 +391,10 @@ fn fault_in_words(fault: &Fault) -> String {
             format!("each write of n{node} takes {write_ms} ms, for {for_ms} ms")
         }
         StoreFault::SlowApply { node, wait_ms, for_ms } => {
-            format!("n{node} waits {wait_ms} ms before it applies, for {for_ms} ms")
+            format!("n{node} waits {wait_ms} ms before it applies each batch of entries, for {for_ms} ms")
         }
         StoreFault::Strays { ppm, for_ms } => {
-            format!("old messages are replayed for {for_ms} ms, at a rate of {ppm} per million")
+            format!("old messages are replayed for {for_ms} ms, at a rate of {ppm} per million sent messages")
         }
         StoreFault::FullDisk { node, room_bytes, for_ms } => {
             format!("the disk of n{node} has {room_bytes} bytes left, for {for_ms} ms")

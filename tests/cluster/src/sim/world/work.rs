@@ -220,7 +220,7 @@ impl World<'_> {
         self.noise.below(Stream::Apply, entity, 2 * counter + 1, most + 1)
     }
 
-    /// Runs one poller round or worker task on store `i`.
+    /// Runs one iteration of a poller, or one task of a background worker, on store `i`.
     pub fn on_work(&mut self, i: usize, life: u64, duty: Duty) -> Result<(), Stop> {
         if self.stores[i].life != life || !self.stores[i].is_up() {
             return Ok(());

@@ -226,7 +226,8 @@ impl Bench {
         ensure!(
             CLOSED,
             (snapshots, iterators) == (0, 0),
-            "after {after}, {snapshots} snapshots and {iterators} iterators are open"
+            "after {after}, {snapshots} snapshots and {iterators} iterators are still open, but all should \
+             be released"
         );
         Ok(())
     }

@@ -307,8 +307,8 @@ pub fn iter_with_raw_delete() -> Check {
     ensure!(
         SCAN,
         seen == ["1", "2", "3", "4", "1", "2", "3", "4"],
-        "a reader that was opened before the deletions saw {} in two scans, but must see 1, 2, 3, 4 \
-         in each",
+        "a reader that was opened before the deletions must see the keys 1, 2, 3, 4 in each of its two \
+         scans, but together they returned {}",
         seen.describe()
     );
     Ok(())

@@ -40,7 +40,7 @@ pub fn survives_a_restart() -> Check {
     let directory = tempfile::tempdir().expect("a temporary directory can be created");
     let path = directory.path().join("kv");
     for round in 0..3_usize {
-        story::note(format!("the storage is opened (round {round})"));
+        story::note(format!("the storage is opened (cycle {round} of writing and reopening)"));
         let storage =
             call(|| open(&path).map(|engine| Tested::new(StandaloneStorage::new(Arc::new(engine)))))?;
         let reader = read(&storage)?;
@@ -48,7 +48,7 @@ pub fn survives_a_restart() -> Check {
         ensure!(
             REOPENED,
             held.as_ref().is_ok_and(|held| *held == round * 2),
-            "after {round} rounds that each wrote two keys, a scan returns {}",
+            "after {round} cycles that each wrote two keys and reopened the storage, a scan returns {}",
             held.map(|count| format!("{count} keys")).describe()
         );
         let changes = [0, 1].map(|n| put(Cf::Default, &format!("{round}-{n}"), "1"));
@@ -66,7 +66,7 @@ pub fn survives_a_restart() -> Check {
 const AS_A_MAP: Promise = Promise::new(
     "handout 1, going further",
     "any sequence of requests returns the same results as an ordered map",
-    "this is the definition of get, put, delete and scan",
+    "an ordered map defines what get, put, delete and scan must return",
 );
 
 /// Tests that 3000 random requests on a few keys return the same results as an ordered map. The seed is

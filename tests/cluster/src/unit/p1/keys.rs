@@ -169,7 +169,8 @@ pub fn errors_of_the_reader_are_passed_on() -> Check {
             ensure!(
                 PASSED_ON,
                 told,
-                "pair {bad} (counting from 0) of three cannot be read, but raw_scan ({how}) returns {}",
+                "the pair at position {bad} (counting from 0) of three is corrupt, so raw_scan ({how}) \
+                 should return an engine error, but it returns {}",
                 answer.describe()
             );
         }

@@ -67,7 +67,7 @@ const WHAT_IS_THERE: Promise = Promise::new(
     "handout 1, reader",
     "a reader reads the requested column family; a scan runs from its start (inclusive) to its end \
      (exclusive), and an empty bound means no bound",
-    "every request built on it would read the wrong data",
+    "every request that uses the reader would read the wrong data",
 );
 
 /// Tests that a reader's gets and its scans in both directions respect the requested column family and
@@ -149,7 +149,7 @@ pub fn reader_sees_all_that_was_answered() -> Check {
         ensure!(
             FRESH,
             value == Some(n.to_string()),
-            "the reader opened after n={n} was acknowledged sees {}",
+            "a reader was opened after the write of n={n} was acknowledged, but it reads n as {}",
             value.describe()
         );
         let count = keys(&**reader, Cf::Write)?.len();
@@ -210,7 +210,7 @@ pub fn scan_reads_what_is_asked_for() -> Check {
         ensure!(
             LAZY,
             taken == 3 && read <= 3 + SLACK,
-            "to return 3 of 800 pairs, the scan read {read} from the engine"
+            "to return 3 of 800 pairs, the scan read {read} pairs from the engine"
         );
     }
     Ok(())

@@ -21,7 +21,7 @@ fn check_all_or_nothing(states: &[Table], before: &Table, after: &Table, who: &s
         ensure!(
             WHOLE,
             state == before || state == after,
-            "the data before the write is {}, and after it {}; {who} {}",
+            "a write must be all or nothing. The data before it is {}, and after it {}, but {who} {}",
             describe_table(before),
             describe_table(after),
             describe_table(state)
@@ -138,7 +138,7 @@ pub fn answered_means_durable() -> Check {
             ensure!(
                 DURABLE,
                 left == expected,
-                "{name}, and acknowledged: the data should be {}, but a power loss leaves {}",
+                "{name}, and the write is acknowledged; the data should be {}, but a power loss leaves {}",
                 describe_table(&expected),
                 describe_table(&left)
             );
@@ -167,7 +167,8 @@ pub fn answered_means_durable() -> Check {
 }
 
 /// Tests that a write is durable when it is acknowledged, even if it started while the engine was syncing
-/// another write. Some of its changes are then already visible through the first write, but not durable.
+/// another write. In some cases both writes make the same change, so the second write finds its change
+/// already visible but not yet durable.
 fn two_at_once_are_durable() -> Check {
     let all = || Modify::DeleteRange { cf: Cf::Default, start: Bytes::new(), end: Bytes::new() };
     let cases = [
@@ -201,7 +202,13 @@ fn check_failure(fault: Fault) -> Check {
     bench.fail(fault);
     let answer = bench.write(vec![put(Cf::Default, "a", "3")])?;
     let told = matches!(answer, Err(Error::Engine(_)));
-    ensure!(FAILURE, told, "with {fault:?} failing, the write returned {}", answer.describe());
+    ensure!(
+        FAILURE,
+        told,
+        "the engine's next {fault:?} operation was made to fail, so the write should return an engine error, \
+         but it returned {}",
+        answer.describe()
+    );
     bench.fail(Fault::None);
     let later = bench.write(vec![put(Cf::Default, "a", "4")])?;
     ensure!(
@@ -262,7 +269,12 @@ pub fn bad_keys_change_nothing() -> Check {
                 answer.describe()
             );
             let table = bench.table();
-            ensure!(BAD_KEY, table == before, "a rejected write left {}", describe_table(&table));
+            ensure!(
+                BAD_KEY,
+                table == before,
+                "a rejected write must change nothing, but the data is now {}",
+                describe_table(&table)
+            );
         }
     }
     bench.write_well(vec![put(Cf::Default, "a", "2")])

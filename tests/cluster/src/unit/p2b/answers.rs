@@ -83,7 +83,7 @@ const FIELDS: Promise = Promise::new(
 );
 
 /// Tests that every field of a response describes the command's own log entry. The test applies twelve
-/// entries with pending commands: all in one round, three per round, and one per round.
+/// entries with pending commands: all at once, three at a time, and one at a time.
 pub fn answers_match_their_entries() -> Check {
     for together in [12, 3, 1] {
         let mut side = Applying::of(bounded())?;
@@ -99,8 +99,8 @@ pub fn answers_match_their_entries() -> Check {
         ensure!(
             NEIGHBOURS,
             found == pairs(&[("d", "1"), ("e", "1")]) && data(&image, Cf::Lock).is_empty() && applied == last,
-            "with {together} entries per round, the valid commands should leave d and e; the data is \
-             {found:?}, and the applied index is {applied} of {last}"
+            "with {together} entries applied at a time, the valid commands should leave only the keys d and \
+             e; the data is {found:?}, and the applied index is {applied} (expected: {last})"
         );
     }
     membership_entries_are_for_members()
@@ -166,7 +166,7 @@ fn check_answer(index: u64, case: &Case, ask: &Ask) -> Check {
     ensure!(
         FIELDS,
         kinds == asked,
-        "the requests of entry {place} are {asked:?}; the responses are {kinds:?}"
+        "the request types of entry {place} are {asked:?}, but the response types are {kinds:?}"
     );
     let gets = response.responses.iter().filter_map(|one| one.get.as_ref());
     let found: Vec<String> = gets.map(|get| String::from_utf8_lossy(&get.value).into_owned()).collect();
@@ -224,8 +224,8 @@ fn check_view(index: u64, term: u64, view: Option<&RegionSnapshot>, shown: &[(&s
     ensure!(
         FIELDS,
         view.term == term,
-        "the snapshot of entry {place} carries term {}: a write that depends on it would be accepted in \
-         that term",
+        "the snapshot of entry {place} carries term {} instead of the entry's term, so a write that depends \
+         on the snapshot would be accepted in that term",
         view.term
     );
     // The read's own entry changes no data, so the applied index may or may not include it.

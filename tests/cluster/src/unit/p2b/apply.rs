@@ -22,7 +22,7 @@ use crate::witness::call;
 const TOGETHER: Promise = Promise::new(
     "2b-store.md#apply",
     "the data of an entry and the applied index that includes it are in one batch",
-    "a power loss between the two would cause entries to be applied twice, or never",
+    "a power loss between two separate batches would cause entries to be applied twice, or never",
 );
 
 /// Simulates a power loss at each boundary between unsynced kvdb batches. Yields a description of the
@@ -59,8 +59,8 @@ pub fn data_and_applied_index_survive_together() -> Check {
             ensure!(
                 TOGETHER,
                 found == expected,
-                "entries 6 to 11 each write their own index as the value; a power loss kept {kept}: applied \
-                 index {applied}, data {found:?}"
+                "entries 6 to 11 each write their own index as the value; a power loss kept {kept}, and left \
+                 applied index {applied} with the data {found:?}, which do not match"
             );
         }
     }
@@ -91,8 +91,8 @@ fn deleted_range_survives() -> Check {
         ensure!(
             TOGETHER,
             held.get((applied - INIT) as usize) == Some(&found),
-            "entries 6, 7 and 9 put k, l and n, 8 deletes k to m; a power loss kept {kept}: applied index {applied}, \
-             data {found:?}"
+            "entries 6, 7 and 9 put k, l and n, 8 deletes k to m; a power loss kept {kept}, and left applied \
+             index {applied} with the data {found:?}, which do not match"
         );
     }
     Ok(())
@@ -119,8 +119,9 @@ fn large_commands_survive() -> Check {
         ensure!(
             TOGETHER,
             held.get((applied - INIT) as usize) == Some(&found),
-            "entry 6 puts a key, 7 puts 3000 keys, 8 puts {LONG} bytes to the first of them; a power loss kept {kept}: \
-             applied index {applied}, (keys, bytes of the first one's value) {found:?}"
+            "entry 6 puts one key, entry 7 puts 3000 keys, and entry 8 puts {LONG} bytes to the first of \
+             those. A power loss kept {kept}, and the data does not match the applied index {applied}: the \
+             number of keys and the length of that value are {found:?}"
         );
     }
     let applied = apply_state(&store.data()).applied_index;
@@ -152,7 +153,7 @@ pub fn applied_index_moves_with_every_entry() -> Check {
         ensure!(
             WRITTEN,
             on_disk == commit,
-            "entry {commit} of {} is committed, but the applied index on disk is {on_disk}",
+            "entry {commit} of the log {} is committed, but the applied index on disk is {on_disk}",
             ids(&log)
         );
         store.wakes()?;
@@ -160,7 +161,7 @@ pub fn applied_index_moves_with_every_entry() -> Check {
         ensure!(
             WRITTEN,
             known == commit,
-            "entry {commit} of {} is applied, but the peer's applied index is {known}",
+            "entry {commit} of the log {} is applied, but the peer's applied index is {known}",
             ids(&log)
         );
     }
@@ -263,7 +264,8 @@ pub fn overwritten_commands_are_stale() -> Check {
             ensure!(
                 OVERWRITTEN,
                 ask.is_stale(),
-                "commands 1 to 3 of term {term} were overwritten by {} of term {}, which {} applied; command {n} got {}",
+                "commands 1 to 3 of term {term} were overwritten by {} of term {}, which {} applied; command \
+                 {n} should fail with StaleCommand, but got {}",
                 ids(&new),
                 term + 1,
                 if theirs == 1 { "is" } else { "are" },
@@ -297,7 +299,7 @@ pub fn command_survives_its_leader() -> Check {
     ensure!(
         CARRIED,
         ask.succeeded(),
-        "its entry was committed by the next leader; the client got {}",
+        "the first command's entry was committed by the next leader; the client got {}",
         ask.describe()
     );
     ensure!(
@@ -344,8 +346,8 @@ pub fn pending_commands_by_the_table() -> Check {
         ensure!(
             PENDING,
             early.is_empty(),
-            "the commands {waiting:?} are pending, and entry {index}@{term} is applied; resolve() dropped \
-             {early:?}"
+            "the commands with (index, term) {waiting:?} are pending, and entry {index}@{term} is applied; \
+             resolve() itself dropped the commands at the list positions {early:?}"
         );
         told_stale.sort_unstable();
         let left = left.len();
@@ -355,12 +357,12 @@ pub fn pending_commands_by_the_table() -> Check {
         ensure!(
             PENDING,
             told_found == Vec::from_iter(found),
-            "{name}: the resolved command is {told_found:?} instead of {found:?}"
+            "{name}: the resolved command is at list position {told_found:?} instead of {found:?}"
         );
         ensure!(
             PENDING,
             told_stale == stale,
-            "{name}: the stale commands are {told_stale:?} instead of {stale:?}"
+            "{name}: the stale commands are at the list positions {told_stale:?} instead of {stale:?}"
         );
         let expected = waiting.len() - stale.len() - usize::from(found.is_some());
         ensure!(PENDING, left == expected, "{name}: {left} commands are still pending, not {expected}");
@@ -461,7 +463,8 @@ pub fn damaged_entry_stops_the_store() -> Check {
     ensure!(
         NO_COMMAND,
         stopped.is_some() && applied < 7,
-        "entry 7 cannot be decoded; the applied index is {applied}, and the store {}",
+        "entry 7 cannot be decoded, so the store should stop without applying it; the applied index is \
+         {applied}, and the store {}",
         stopped.map_or("keeps running".to_owned(), |why| format!("stops: {why}"))
     );
     Ok(())
@@ -486,7 +489,8 @@ pub fn epoch_is_checked_again() -> Check {
     ensure!(
         CHECKED_AGAIN,
         found == pairs(&[("b", "1")]),
-        "the log is {on_disk}; entry 6 carries version 9, but the region has version 1; the data is {found:?}"
+        "the log is {on_disk}; entry 6 should have no effect, because it carries epoch version 9 and the \
+         region has version 1; the data is {found:?}"
     );
     Ok(())
 }

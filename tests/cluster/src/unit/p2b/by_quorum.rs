@@ -20,7 +20,8 @@ pub(super) const BY_INDEX: Promise = Promise::new(
     "2b-store.md#ready",
     "the reads that a Ready confirms are served; with `ReadMode::Index`, which real stores use, reads do \
      not go through the log",
-    "a store that passes the other tests would serve no read in production",
+    "a store that served reads only through the log would pass the other tests, but serve no read in \
+     production",
 );
 
 /// Responds to the messages in `sent` as peer 102.
@@ -29,7 +30,7 @@ fn two_answers(store: &Store, sent: &[Message]) {
 }
 
 /// Tests that with read index, the quorum's confirmation of one read does not serve a later read. The test
-/// sends two reads in different ticks, and also covers both confirmations arriving in one round.
+/// sends two reads in different ticks, and also covers both confirmations arriving in one poller iteration.
 pub(super) fn reads_are_confirmed_in_turn() -> Check {
     for together in [false, true] {
         let mut setup = Setup::new(3);
@@ -56,7 +57,8 @@ pub(super) fn reads_are_confirmed_in_turn() -> Check {
             ensure!(
                 BY_INDEX,
                 silent,
-                "peer 102 has responded only to messages from before the second read, but that read got {}",
+                "peer 102 has responded only to messages from before the second read, so that read should \
+                 still wait, but it got {}",
                 second.describe()
             );
         }
@@ -91,7 +93,8 @@ pub(super) fn reads_wait_for_what_is_committed() -> Check {
     ensure!(
         BY_INDEX,
         silent,
-        "a put was committed before the read arrived, but is not applied yet; the read got {}",
+        "a put was committed before the read arrived, but is not applied yet; the read should wait, but got \
+         {}",
         read.describe()
     );
     store.replicates()?;
@@ -165,9 +168,10 @@ pub(super) fn lease_is_shared() -> Check {
     }
     let read = reads_by_itself(&store, snap());
     let Some(Answer::Said(result, _)) = read.answer() else {
-        return Err(
-            BY_LEASE.broken(format!("a read was just confirmed; the next one got {}", read.describe()))
-        );
+        return Err(BY_LEASE.broken(format!(
+            "a quorum has just confirmed a read, so the lease should serve the next read; that read got {}",
+            read.describe()
+        )));
     };
     let seen = result.snapshot.map(|view| (view.term, view.applied_index));
     ensure!(
@@ -206,7 +210,7 @@ pub(super) fn lease_is_not_shared_in_a_split() -> Check {
     ensure!(
         BY_LEASE,
         silent,
-        "the region is being split, so z may have another leader, but a lease read got {}",
+        "the region is being split, so the key z may soon have another leader, but a lease read got {}",
         read.describe()
     );
     Ok(())

@@ -30,7 +30,7 @@ pub fn entries_are_written() -> Check {
 
 const LAST_INDEX: Promise = Promise::new(
     "2b-store.md#log",
-    "the batch that writes entries also records the new last index",
+    "the batch that writes entries also records the new last index of the log",
     "a restart would not find the entries, although they are on disk",
 );
 
@@ -57,7 +57,8 @@ pub fn last_index_is_saved() -> Check {
 
 const TAIL: Promise = Promise::new(
     "2b-store.md#log",
-    "all old entries after the last new entry are deleted from disk",
+    "when new entries overwrite part of the log, all old entries after the last new entry are deleted from \
+     disk",
     "after a restart or the next append, entries that were never committed would reappear in the log",
 );
 
@@ -93,7 +94,7 @@ pub fn old_tail_is_deleted() -> Check {
 
 const LAST_TERM: Promise = Promise::new(
     "2b-store.md#log",
-    "the storage knows the term of the last entry as soon as the round is over",
+    "the storage knows the term of the last entry as soon as the Ready with that entry is saved",
     "the peer would compare logs using an outdated term, and vote for a candidate that lacks entries",
 );
 

@@ -24,7 +24,8 @@ pub(in crate::unit) fn refused(
     ensure!(
         promise,
         last == before,
-        "the command should be rejected without being proposed, but the log grew from {before} to {last}"
+        "the command should be rejected without being proposed, but the log grew from index {before} to \
+         {last}"
     );
     let Some(response) = ask.response() else {
         return Err(promise.broken(format!(
@@ -57,17 +58,36 @@ pub fn follower_names_the_leader() -> Check {
     let response = refused(&mut store, &NOT_LEADER, command(&[put("a", "1")]))?;
     let told = error_of(&response).and_then(|error| error.not_leader);
     let leader = told.and_then(|told| told.leader).map(|peer| (peer.id, peer.store_id));
-    ensure!(NOT_LEADER, told.is_some(), "peer {TWO} leads; the client got {}", describe(&response));
-    ensure!(NOT_LEADER, leader == Some((TWO, 2)), "peer {TWO} on store 2 leads; NotLeader names {leader:?}");
+    ensure!(
+        NOT_LEADER,
+        told.is_some(),
+        "peer {TWO} leads, so the response should be NotLeader; the client got {}",
+        describe(&response)
+    );
+    ensure!(
+        NOT_LEADER,
+        leader == Some((TWO, 2)),
+        "peer {TWO} on store 2 is the leader, but the NotLeader error names {leader:?}"
+    );
     // NotLeader takes precedence over the command's size.
     let response = refused(&mut store, &NOT_LEADER, command(&[put("a", &"v".repeat(500))]))?;
     let is_told = error_of(&response).is_some_and(|error| error.not_leader.is_some());
-    ensure!(NOT_LEADER, is_told, "peer {TWO} leads; a put that is too long got {}", describe(&response));
+    ensure!(
+        NOT_LEADER,
+        is_told,
+        "peer {TWO} is the leader; a put that is too long was sent to a follower, and got {}",
+        describe(&response)
+    );
 
     let mut store = Setup::new(3).start()?;
     let response = refused(&mut store, &NOT_LEADER, command(&[get("a")]))?;
     let told = error_of(&response).and_then(|error| error.not_leader);
-    ensure!(NOT_LEADER, told.is_some(), "there is no leader yet; the client got {}", describe(&response));
+    ensure!(
+        NOT_LEADER,
+        told.is_some(),
+        "there is no leader yet, so the response should be NotLeader; the client got {}",
+        describe(&response)
+    );
     let leader = told.and_then(|told| told.leader).map_or(0, |peer| peer.id);
     ensure!(NOT_LEADER, leader == 0, "there is no leader yet, but NotLeader names {leader}");
     Ok(())
@@ -132,7 +152,8 @@ pub fn other_store_is_refused() -> Check {
     ensure!(
         STORE,
         told == Some((9, 1)),
-        "the command is addressed to store 9, and this is store 1; the client got {}",
+        "the command is addressed to store 9, and this is store 1, so the response should be StoreNotMatch; \
+         the client got {}",
         describe(&response)
     );
     Ok(())
@@ -156,12 +177,17 @@ pub fn other_epoch_is_refused() -> Check {
         let response = refused(&mut store, &EPOCH, request)?;
         let Some(told) = error_of(&response).and_then(|error| error.epoch_not_match.clone()) else {
             return Err(EPOCH.broken(format!(
-                "the command's header has version {version}, but the region has version 1; the client got {}",
+                "the command's header has version {version}, but the region has version 1, so the response \
+                 should be EpochNotMatch; the client got {}",
                 describe(&response)
             )));
         };
         let regions = told.current_regions;
-        ensure!(EPOCH, regions == [region(3)], "EpochNotMatch lists the regions {regions:?}");
+        ensure!(
+            EPOCH,
+            regions == [region(3)],
+            "the EpochNotMatch error should carry the current region, but lists the regions {regions:?}"
+        );
     }
     // A different `conf_ver` does not affect the key range, so puts must still succeed.
     for conf_ver in [0, 9] {
@@ -266,20 +292,20 @@ pub fn entry_holds_the_command() -> Check {
     ensure!(
         AS_IT_CAME,
         last.as_ref().is_some_and(|last| last.as_ref() == Ok(&request)),
-        "the entry holds {last:?}"
+        "the log entry should hold the unchanged command, but holds {last:?}"
     );
     Ok(())
 }
 
 const ITS_OWN: Promise = Promise::new(
     "2b-store.md#propose",
-    "each command waits for its own entry, however many are proposed in one round, and gets its response \
-     when that entry is applied",
+    "each command waits for its own entry, however many are proposed together, and gets its response when \
+     that entry is applied",
     "clients would get each other's responses, or wait until another command arrives",
 );
 
 /// Tests that each command gets the response for its own log entry. The test proposes one command, then four
-/// in one round, and then 500.
+/// together, and then 500.
 pub fn each_command_waits_for_its_entry() -> Check {
     let mut setup = Setup::new(3);
     setup.config.messages_per_round = 1_000;
@@ -298,7 +324,12 @@ pub fn each_command_waits_for_its_entry() -> Check {
     for (n, ask) in (1..=4).zip(asks) {
         let count = ask.response().map_or(0, |response| response.responses.len());
         let expected = if n % 2 == 0 { 1 } else { n };
-        ensure!(ITS_OWN, ask.succeeded(), "command {n} of 4 in one round; the client got {}", ask.describe());
+        ensure!(
+            ITS_OWN,
+            ask.succeeded(),
+            "four commands were proposed together; the client of command {n} got {}",
+            ask.describe()
+        );
         ensure!(ITS_OWN, count == expected, "command {n} has {expected} requests, but got {count} responses");
         let told =
             ask.response().and_then(|response| response.header).map_or(0, |header| header.current_term);
@@ -315,7 +346,7 @@ pub fn each_command_waits_for_its_entry() -> Check {
     ensure!(
         ITS_OWN,
         unlucky.is_none(),
-        "500 puts were proposed in one round; one of the clients got {unlucky:?}"
+        "500 puts were proposed together; one of the clients got {unlucky:?}"
     );
     Ok(())
 }

@@ -34,8 +34,8 @@ fn found(view: &RegionSnapshot, key: &str) -> Option<String> {
 
 const IN_TURN: Promise = Promise::new(
     "2b-store.md#read",
-    "a read sees exactly the writes of the entries before it, even if later entries are applied in the \
-     same round",
+    "a read sees exactly the writes of the entries before it, even if later entries are applied together \
+     with it",
     "a client would miss its own acknowledged write, or see a later one",
 );
 
@@ -62,7 +62,7 @@ pub fn reads_take_their_turn() -> Check {
         ensure!(
             IN_TURN,
             seen == [value.as_str(), "v", ""],
-            "after put {n} of 3, reading a, k{n} and k{} returns {seen:?}; the client got {}",
+            "after put {n} of 3, reading the keys a, k{n} and k{} returns {seen:?}; the client got {}",
             n + 1,
             at_once.describe()
         );
@@ -130,7 +130,8 @@ pub fn snap_stands_still() -> Check {
     ensure!(
         VIEW,
         seen == (Some("1".to_owned()), None),
-        "a was put before the Snap, and a and b after it; the snapshot shows {seen:?}"
+        "the key a was put before the Snap request, and a and b were put after it; the snapshot should show \
+         only the first put, but shows {seen:?}"
     );
     ensure!(
         VIEW,
@@ -143,7 +144,7 @@ pub fn snap_stands_still() -> Check {
     ensure!(
         VIEW,
         applied == own || applied + 1 == own,
-        "the Snap is entry {own}, but the snapshot reports the applied index {applied}"
+        "the Snap request is entry {own}, but the snapshot reports the applied index {applied}"
     );
     Ok(())
 }
@@ -204,7 +205,7 @@ pub fn reads_of_others_are_passed_over() -> Check {
     ensure!(
         FOLLOWERS,
         applied == 8,
-        "a put, a get and a snap up to entry 8 were committed; applied index {applied}"
+        "a put, a get and a Snap request were committed, so the applied index should be 8, but is {applied}"
     );
     Ok(())
 }

@@ -44,7 +44,7 @@ pub fn nothing_is_sent_before_it_is_durable() -> Check {
     voter.has_not_lied()
 }
 
-/// Sends a follower a vote request, entries, and their commit index, in three rounds.
+/// Sends a follower a vote request, entries, and their commit index, in three separate steps.
 fn follow(store: &mut Store) -> Check {
     store.hears(msg::vote(TWO, ME, 6, msg::at(5, 5)));
     store.runs()?;
@@ -81,7 +81,11 @@ pub fn promises_survive_a_power_cut_anywhere() -> Check {
                 let image = reborn.data();
                 let (applied, last) =
                     (apply_state(&image).applied_index, raft_state(&reborn.disks.raft.image()).last_index);
-                ensure!(KEPT, applied <= last, "entry {applied} is applied, but the log ends at {last}");
+                ensure!(
+                    KEPT,
+                    applied <= last,
+                    "entry {applied} is applied, but the log ends at index {last}"
+                );
             }
         }
     }
@@ -99,13 +103,18 @@ fn kept(sent: &[Message], reborn: &Store) -> Check {
         match message.msg_type() {
             MessageType::MsgRequestVoteResponse => {
                 let voted = state.term > message.term || state.vote == message.to;
-                ensure!(KEPT, voted, "the peer sent {told}; after the power loss its vote is {}", state.vote);
+                ensure!(
+                    KEPT,
+                    voted,
+                    "the peer sent {told}; after the power loss its vote is for peer {}",
+                    state.vote
+                );
             }
             MessageType::MsgAppendResponse => {
                 ensure!(
                     KEPT,
                     message.index <= last,
-                    "the peer sent {told}; after the power loss its log ends at {last}"
+                    "the peer sent {told}; after the power loss its log ends at index {last}"
                 );
             }
             _ => {}
@@ -143,7 +152,8 @@ pub fn nothing_is_applied_before_it_is_durable() -> Check {
                 ensure!(
                     LOG_FIRST,
                     applied <= synced,
-                    "kvdb got applied index {applied} while the log was durable up to {synced}"
+                    "applied index {applied} was written to kvdb while the log was durable only up to index \
+                     {synced}"
                 );
             }
             DiskOp::Synced(Db::Kv) => {}
@@ -152,7 +162,7 @@ pub fn nothing_is_applied_before_it_is_durable() -> Check {
     ensure!(
         LOG_FIRST,
         synced == 8,
-        "three entries up to index 8 arrived, but the log is durable only up to {synced}"
+        "three entries up to index 8 arrived, but the log is durable only up to index {synced}"
     );
     Ok(())
 }
@@ -240,8 +250,8 @@ pub fn committed_entries_are_handed_on_in_order() -> Check {
         ensure!(
             ONCE,
             found == pairs(&[("k", &value)]) && applied == commit,
-            "entries up to {commit} are committed, and each writes its own index as the value; applied \
-             index {applied}, data {found:?}"
+            "entries up to {commit} are committed, and each writes its own index as the value; the applied \
+             index is {applied}, and the data is {found:?}"
         );
         store.wakes()?;
         let known = store.applied();
@@ -252,7 +262,8 @@ pub fn committed_entries_are_handed_on_in_order() -> Check {
 
 const GOES_ON: Promise = Promise::new(
     "2b-store.md#ready",
-    "a peer that has more to do after a round is polled again, without waiting for a message or a tick",
+    "a peer that has more to do after handling a Ready is polled again, without waiting for a message or a \
+     tick",
     "a region with a single peer gets no messages: its clients would wait for the next tick, or forever",
 );
 
@@ -275,8 +286,8 @@ pub fn lone_peer_goes_on_by_itself() -> Check {
 
 const EVERYBODY: Promise = Promise::new(
     "2b-store.md#ready",
-    "a round sends, commits and applies everything that it contains, in any combination",
-    "a follower would lag until something else happens",
+    "a peer sends, commits and applies everything that is due in one poller iteration, in any combination",
+    "a follower would lag until the next message or tick made the leader act",
 );
 
 /// Tests that a leader can handle, in the same poller iteration, a response that commits one entry and a

@@ -87,8 +87,8 @@ fn told_of(fault: Fault, region: &Region, key: &str) -> errorpb::Error {
 
 const IN_ORDER: Promise = Promise::new(
     "2b-store.md#propose",
-    "an invalid command is rejected before it is proposed, with a fully populated error for the first \
-     defect in the order of `pre_propose_raft_command`",
+    "an invalid command is rejected before it is proposed; the error has all its fields set, and reports the \
+     first defect in the order in which `pre_propose_raft_command` checks for them",
     "a command for another peer would be executed, or the client would react to the wrong error",
 );
 
@@ -137,7 +137,7 @@ fn check_refusal(store: &mut Store, faults: Vec<Fault>, requests: (&Request, &Re
 const BY_RAFT: Promise = Promise::new(
     "2b-store.md#propose",
     "a command whose proposal Raft drops gets an immediate error",
-    "its callback would wait for an entry that was never proposed, and the client would time out",
+    "the command's callback would wait for an entry that was never proposed, and the client would time out",
 );
 
 /// Checks that a command was either proposed or rejected. Returns whether it was rejected.
@@ -169,7 +169,8 @@ pub fn refused_by_raft_is_answered() -> Check {
         ensure!(
             BY_RAFT,
             told == Some(leader),
-            "this peer is not the leader, and should name {leader} (0: none); the client got {}",
+            "this peer is not the leader, so its NotLeader error should name {leader} as the leader (0 means \
+             none); the client got {}",
             ask.describe()
         );
     }
@@ -182,7 +183,7 @@ pub fn refused_by_raft_is_answered() -> Check {
     let last = store.last_index();
     let second = store.is_asked(command(&[put("b", &value)]));
     store.runs()?;
-    let when = "700 of at most 1000 bytes are uncommitted, and a command adds 700 more";
+    let when = "700 bytes are uncommitted, the limit is 1000 bytes, and a command adds 700 more";
     if settled(&store, last, &second, when)? {
         let error = second.response().and_then(|response| error_of(&response).cloned()).unwrap_or_default();
         let why = error.server_is_busy.map_or(String::new(), |busy| busy.reason);
@@ -194,7 +195,12 @@ pub fn refused_by_raft_is_answered() -> Check {
         );
     }
     store.replicates()?;
-    ensure!(BY_RAFT, first.succeeded(), "the command before it got {}", first.describe());
+    ensure!(
+        BY_RAFT,
+        first.succeeded(),
+        "the first command, which fits within the limit on uncommitted bytes, got {}",
+        first.describe()
+    );
     while_handing_over()
 }
 
@@ -231,7 +237,7 @@ fn while_handing_over() -> Check {
 
 const NEIGHBOURS: Promise = Promise::new(
     "2b-store.md#propose",
-    "a rejected command does not affect the other commands of its round",
+    "a rejected command does not affect the other commands that the peer handles together with it",
     "one client's mistake would cost other clients their writes or responses",
 );
 
@@ -256,10 +262,20 @@ pub fn refused_commands_leave_the_others_alone() -> Check {
     store.replicates()?;
     for (n, ask) in refused.iter().enumerate() {
         let told = ask.response().is_some_and(|response| error_of(&response).is_some());
-        ensure!(NEIGHBOURS, told, "rejected command {n} of the round got {}", ask.describe());
+        ensure!(
+            NEIGHBOURS,
+            told,
+            "valid and invalid commands were sent together; invalid command {n} got {}",
+            ask.describe()
+        );
     }
     for (n, ask) in good.iter().enumerate() {
-        ensure!(NEIGHBOURS, ask.succeeded(), "valid command {n} of the round got {}", ask.describe());
+        ensure!(
+            NEIGHBOURS,
+            ask.succeeded(),
+            "valid and invalid commands were sent together; valid command {n} got {}",
+            ask.describe()
+        );
     }
     let expected: Vec<(&str, &str)> = expected.iter().map(|key| (key.as_str(), "1")).collect();
     let expected = pairs(&[&expected[..], &[("last", "1")]].concat());

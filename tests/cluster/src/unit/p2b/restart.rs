@@ -82,8 +82,8 @@ pub fn acknowledged_writes_survive_power_cuts() -> Check {
                     LASTS,
                     last >= acknowledged
                         && (1..=4).all(|n| found.contains_key(&format!("k{n}")) == (n <= last)),
-                    "{acknowledged} puts were acknowledged before the power loss (raftdb {raft:?}, kvdb \
-                     {kv:?}); the data is {found:?}"
+                    "{acknowledged} puts were acknowledged before the power loss (unsynced writes: raftdb \
+                     {raft:?}, kvdb {kv:?}); the data is {found:?}"
                 );
             }
         }
@@ -149,7 +149,8 @@ pub fn failing_disk_silences_the_store() -> Check {
             ensure!(
                 FAIL_STOP,
                 store.disks.power.is_off(),
-                "6 puts arrived, but {db:?} was written fewer than {after} times"
+                "6 puts arrived, but the database {db:?} was written fewer than {after} times, so the \
+                 injected disk failure never occurred"
             );
             let late = asks.iter().find(|ask| ask.was_late());
             if let Some(late) = late {
@@ -176,7 +177,12 @@ pub fn failing_disk_silences_a_follower() -> Check {
         store.runs()?;
         store.has_not_lied()?;
         let off = store.disks.power.is_off();
-        ensure!(FAIL_STOP, off, "entries arrived, but raftdb was written fewer than {after} times");
+        ensure!(
+            FAIL_STOP,
+            off,
+            "entries arrived, but raftdb was written fewer than {after} times, so the injected disk failure \
+             never occurred"
+        );
         let said = store.sent_late();
         ensure!(FAIL_STOP, said.is_empty(), "raftdb's disk failed; then the store sent {}", said.join("; "));
     }

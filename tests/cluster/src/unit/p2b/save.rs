@@ -100,7 +100,7 @@ pub fn entries_and_hard_state_are_saved() -> Check {
 
 const SYNC: Promise = Promise::new(
     "2b-store.md#save",
-    "if a Ready must be synced, the round is synced, whatever else is in the round",
+    "if a Ready must be synced, the shared write batch is synced, whatever other peers add to it",
     "a power loss would undo votes and acknowledgements that other peers rely on",
 );
 
@@ -115,7 +115,11 @@ pub fn sync_is_asked_for() -> Check {
         let mut fixture = StorageFixture::new()?;
         let (_, writes) = fixture.collects(&news)?;
         let what = (ids(&news.entries), news.hard_state);
-        ensure!(SYNC, writes.sync_raft, "a Ready has must_sync and {what:?}, but sync_raft is false");
+        ensure!(
+            SYNC,
+            writes.sync_raft,
+            "a Ready has must_sync set, with the entries and hard state {what:?}, but sync_raft is false"
+        );
     }
     Ok(())
 }
@@ -132,14 +136,14 @@ pub fn sync_is_never_taken_back() -> Check {
     ensure!(
         SYNC,
         round.sync_raft,
-        "the first two of three Readys in a round must be synced, but sync_raft is false"
+        "three Readys share one write batch, and the first two must be synced, but sync_raft is false"
     );
     Ok(())
 }
 
 const ROUND: Promise = Promise::new(
     "2b-store.md#save",
-    "save_ready_state adds to the round's writes, and keeps those of other peers",
+    "save_ready_state adds to the shared write batches, and keeps the writes that other peers have put there",
     "peers of one store would lose each other's votes",
 );
 
@@ -159,7 +163,7 @@ pub fn writes_of_other_peers_stay() -> Check {
     ensure!(
         ROUND,
         found(&raft) && found(&kv),
-        "the round contained another peer's writes, but they are gone after save_ready_state"
+        "the shared write batches contained another peer's writes, but they are gone after save_ready_state"
     );
     ensure!(ROUND, ids(&log(&raft)) == "[6@6]", "entry 6@6 was saved; raftdb holds {}", ids(&log(&raft)));
     Ok(())

@@ -44,7 +44,7 @@ pub fn confirmed_reads_are_served() -> Check {
         ensure!(
             BY_INDEX,
             found.as_ref().is_some_and(|found| *found == value),
-            "a is {value}, and all followers have responded; the read got {}",
+            "the key a is {value}, and all followers have responded; the read got {}",
             reads[0].describe()
         );
         let view = matches!(reads[1].answer(), Some(Answer::Said(result, _)) if result.snapshot.is_some());
@@ -162,7 +162,8 @@ fn leaders_look_after_their_regions() -> Check {
         ensure!(
             JOBS,
             grown == compares,
-            "replicas are compared every {every} ticks (0: never), 6 ticks passed; the log ended at {last}, and ends at {}",
+            "the consistency check should propose an entry every {every} ticks (0 means never); in 6 ticks, \
+             the last log index went from {last} to {}",
             store.last_index()
         );
         store.is_asked(command(&[put("b", "1")]));
@@ -180,14 +181,14 @@ fn leaders_look_after_their_regions() -> Check {
 
 const APART: Promise = Promise::new(
     "2b-store.md#apply",
-    "regions on one store share its rounds and databases, but a command's outcome in one region never \
+    "regions on one store share its write batches and databases, but a command's outcome in one region never \
      affects another",
     "with a second region on the store, acknowledged writes would vanish, or old values would reappear \
      after a restart",
 );
 
 /// Tests that two regions on one store do not interfere with each other. The test sends valid and invalid
-/// commands for two regions in the same rounds, and then injects a power loss.
+/// commands for two regions in the same poller iterations, and then injects a power loss.
 pub fn regions_share_a_store() -> Check {
     let mut setup = Setup::new(1);
     setup.region.end_key = text("m");
@@ -209,7 +210,8 @@ pub fn regions_share_a_store() -> Check {
             ensure!(
                 APART,
                 refused,
-                "a key of the other region was put ({what}); the client got {}",
+                "a command put a key that belongs to the store's other region (case {what}), so it should be \
+                 rejected; the client got {}",
                 ask.describe()
             );
         }
@@ -263,8 +265,8 @@ pub fn majority_serves_while_a_follower_is_away() -> Check {
 const GOES_ON: Promise = Promise::new(
     "2b-store.md#ready",
     "committed entries are applied and acknowledged without waiting for a tick, however many arrive at once",
-    "Raft limits the bytes that it returns but has not seen applied, so a burst of writes would stall \
-     until another event",
+    "Raft limits the bytes of committed entries that it has handed out but not seen applied, so the rest of \
+     a burst of writes would stall until the next tick or message",
 );
 
 /// Tests that a burst of writes that exceeds Raft's limit on unapplied bytes is applied without waiting for a
@@ -301,7 +303,7 @@ pub fn a_burst_is_applied_at_once() -> Check {
     ensure!(
         GOES_ON,
         long.succeeded(),
-        "a short put arrived with one of 3 MiB, which got {}",
+        "a short put and a put of 3 MiB arrived together; the large one should succeed, but got {}",
         long.describe()
     );
     Ok(())
@@ -309,13 +311,14 @@ pub fn a_burst_is_applied_at_once() -> Check {
 
 const TURNS: Promise = Promise::new(
     "2b-store.md#write",
-    "a command's writes are counted (`count_written`), and a region that has used its share of a round \
-     defers the rest to the next round",
+    "the bytes that each command writes are counted (`count_written`); a region that reaches its byte limit \
+     for one iteration of the apply poller defers its other entries to the next iteration",
     "one region with many writes would delay all other regions of its store",
 );
 
 /// Tests that a region with many writes yields the apply poller to other regions. The test queues four
-/// batches of committed entries at the apply FSM, each larger than one region may write in a round.
+/// batches of committed entries at the apply FSM, each larger than one region may write in one iteration of
+/// that poller.
 pub fn a_region_takes_turns() -> Check {
     let mut setup = Setup::new(3);
     setup.config.apply_round_bytes_max = 1_000;
@@ -333,8 +336,8 @@ pub fn a_region_takes_turns() -> Check {
     ensure!(
         TURNS,
         (6..9).contains(&applied),
-        "four committed batches of 2000 bytes are waiting, and a region's share of a round is 1000 bytes, \
-         but one round applied up to index {applied}"
+        "four committed batches of 2000 bytes are waiting, and a region's limit per iteration of the apply \
+         poller is 1000 bytes, but one iteration applied up to index {applied}"
     );
     store.runs()?;
     let applied = apply_state(&store.data()).applied_index;
@@ -383,7 +386,8 @@ fn check_proportion(store: &Store, entries: usize, sent: usize, who: &str) -> Ch
         ensure!(
             PROPORTION,
             count <= most * entries,
-            "a {who} did {done:?} for {entries} entries: {count} {what}"
+            "a {who} needed {count} {what} for {entries} entries, which is too many; all its counts are \
+             {done:?}"
         );
     }
     Ok(())

@@ -38,7 +38,8 @@ fn holds(
 const PUT: Promise = Promise::new(
     "2b-store.md#write",
     "a put sets the key in the column family that it names, or in default if it names none",
-    "part 4 keeps locks, values and commits of one key in three column families",
+    "transactions (part 4 of the course) keep a key's locks, values and commit records in three column \
+     families, and these would overwrite each other",
 );
 
 /// Tests that a put goes to the column family that it names, by putting the same key in three families.
@@ -48,7 +49,7 @@ pub fn put_goes_to_its_family() -> Check {
     for (cf, value) in puts {
         carries_out(&mut store, &PUT, &[put_cf(cf, "k", value)])?;
     }
-    let after = "k was set to d in default, to l in lock, and to w in write";
+    let after = "the key k was set to d in the column family default, to l in lock, and to w in write";
     for (cf, value) in [(Cf::Default, "d"), (Cf::Lock, "l"), (Cf::Write, "w")] {
         holds(&store, &PUT, cf, &[("k", value)], after)?;
     }

@@ -27,9 +27,9 @@ use crate::witness::call;
 
 const WHEN: Promise = Promise::new(
     "2c-store.md#compact",
-    "a log over a limit is compacted by at least half, even past lagging followers; a log over the \
-     threshold is compacted as far as all peers hold it; compaction never passes the last free index and \
-     never removes the whole log",
+    "a log that exceeds its count or size limit is compacted by at least half, even past lagging followers. \
+     A log that only exceeds the threshold is compacted as far as all peers hold it. Compaction never passes \
+     `last_free_index`, and never removes the whole log",
     "the disk would fill, followers would need a snapshot after every pause, or unapplied entries would be \
      deleted",
 );
@@ -143,7 +143,7 @@ pub fn compact_log_truncates() -> Check {
     ensure!(
         EVERYWHERE,
         kept == [10, 11, 12, 13],
-        "the log was 6 to 13, compacted up to 9; raftdb holds {}",
+        "the log held entries 6 to 13, and was compacted up to index 9; raftdb now holds {}",
         ids(&on_disk)
     );
     let first = store.status().map_or(0, |status| status.raft.first_index);
@@ -156,7 +156,7 @@ pub fn compact_log_truncates() -> Check {
         ensure!(
             EVERYWHERE,
             found == pairs(&[("k", "14@6")]),
-            "after a power loss and entry 14 the data is {found:?}"
+            "after a power loss, and after entry 14 was applied, the data is {found:?}"
         );
     }
     let mut leader = Setup::new(1).serving()?;
@@ -172,7 +172,12 @@ pub fn compact_log_truncates() -> Check {
     let ask = leader.is_asked(compact_log(leader.last_index() + 10, term));
     leader.runs()?;
     let is_refused = ask.response().is_some() && !ask.succeeded();
-    ensure!(ANSWERED, is_refused, "CompactLog of entries that are not applied got {}", ask.describe());
+    ensure!(
+        ANSWERED,
+        is_refused,
+        "a CompactLog command for entries that are not applied yet got {}",
+        ask.describe()
+    );
     Ok(())
 }
 
@@ -198,8 +203,8 @@ pub fn truncated_index_never_moves_back() -> Check {
         ensure!(
             FORWARD,
             truncated(&state) == (9, 6) && state.applied_index == 14,
-            "the log was compacted up to 9@6, and then entry 14 was CompactLog up to {}@{}; the truncated \
-             state is {:?}, and the applied index is {}",
+            "the log was compacted up to index 9, term 6. Entry 14, a CompactLog up to index {}, term {}, \
+             should be applied without effect, but the truncated state is {:?}, and the applied index is {}",
             late.0,
             late.1,
             truncated(&state),
@@ -254,7 +259,8 @@ pub fn kvdb_is_synced_before_entries_go() -> Check {
                     ensure!(
                         SYNCED,
                         durable,
-                        "entry {index} was deleted; kvdb was durable with applied index {}, truncated index {}",
+                        "entry {index} was deleted while the durable applied index in kvdb was {} and the \
+                         durable truncated index was {}",
                         synced.applied_index,
                         truncated(&synced).0
                     );
@@ -292,9 +298,17 @@ pub fn deleted_index_is_kept() -> Check {
         image.write(&batch);
         told = told.max(states::load_raft_gc_index(&image, REGION).unwrap_or(0));
         let last = deleted_entries(&batch).into_iter().max().unwrap_or(0);
-        ensure!(REMEMBERS, told >= last, "a batch deletes up to {last}; the deleted index is {told}");
+        ensure!(
+            REMEMBERS,
+            told >= last,
+            "a batch deletes the entries up to index {last}, but the index recorded as deleted is {told}"
+        );
     }
-    ensure!(REMEMBERS, told == 9, "entries up to 9 are deleted; the deleted index on disk is {told}");
+    ensure!(
+        REMEMBERS,
+        told == 9,
+        "entries up to 9 are deleted; the index that the disk records as deleted is {told}"
+    );
     Ok(())
 }
 
@@ -309,7 +323,8 @@ impl Observer for Deaf {
 
 const WORKER: Promise = Promise::new(
     "2c-store.md#compact",
-    "the worker deletes the entries below its task's end, but none that the truncated state in kvdb does not cover",
+    "the log GC worker deletes the entries below its task's end index, but only those that the truncated \
+     state in kvdb covers",
     "a late or wrong task would delete entries that are still needed",
 );
 
@@ -387,8 +402,9 @@ fn log_is_truncated_meanwhile() -> Check {
     ensure!(
         WORKER,
         first <= covered + 1,
-        "the log was truncated at 10, and at 15 while the worker was running; after a power loss the log \
-         begins at {first}, but the truncated index is {covered}"
+        "the log was truncated at index 10, and then at 15 while the log GC worker was running. After a \
+         power loss the log begins at index {first}, but the truncated index is {covered}, so entries are \
+         missing"
     );
     Ok(())
 }
@@ -447,8 +463,8 @@ pub fn worker_deletes_no_more_than_it_may() -> Check {
         ensure!(
             WORKER,
             right,
-            "the log is 6 to {last}, truncated at {covered}, and the tasks end (exclusive) at {ends:?}; {} \
-             entries remain, from {from} to {to}",
+            "the log held entries 6 to {last} and is truncated at index {covered}. After log GC tasks with \
+             the exclusive end indexes {ends:?}, {} entries remain, from index {from} to {to}",
             left.len()
         );
     }
@@ -481,8 +497,8 @@ pub fn leader_compacts_by_itself() -> Check {
     ensure!(
         BY_ITSELF,
         index > 8 && left.iter().all(|entry| entry.index > index),
-        "all followers have all 13 entries, the threshold is 5, and the check runs every 2 ticks; after 12 \
-         ticks the truncated index is {index}, and raftdb holds {}",
+        "all followers have all 13 entries, the compaction threshold is 5 entries, and the compaction check \
+         runs every 2 ticks; after 12 ticks the truncated index is {index}, and raftdb holds {}",
         ids(&left)
     );
     Ok(())

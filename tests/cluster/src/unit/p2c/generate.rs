@@ -26,7 +26,7 @@ fn peer() -> Check<StorageFixture> {
     fixture
         .storage
         .call_mut(|storage| storage.set_applied(RaftApplyState { applied_index: 20, truncated_state }, 6));
-    story::note("the log is 16 to 20, all applied; Raft asks for a snapshot".to_owned());
+    story::note("the log holds entries 16 to 20, all applied; Raft asks for a snapshot".to_owned());
     Ok(fixture)
 }
 
@@ -47,7 +47,7 @@ pub fn snapshot_is_asked_for_once() -> Check {
         return Err(ONE.broken("snapshot() was called, but take_gen_snap_task() returns no task".to_owned()));
     };
     let region_id = task.call(|task| task.region_id);
-    ensure!(ONE, region_id == REGION, "the task is for region {region_id}");
+    ensure!(ONE, region_id == REGION, "the snapshot generation task is for the wrong region: {region_id}");
     for n in 2..=5 {
         let early = fixture.snapshot().is_some();
         ensure!(ONE, !early, "snapshot() returned a snapshot before one was generated");
@@ -56,21 +56,30 @@ pub fn snapshot_is_asked_for_once() -> Check {
     }
     let snapshot = described(&region(3), 18, 6);
     let heard = task.call(|task| task.notifier.try_send(snapshot.clone()).is_ok());
-    ensure!(ONE, heard, "the snapshot was generated, but the storage has dropped the task's receiver");
+    ensure!(
+        ONE,
+        heard,
+        "the snapshot was generated, but the storage has dropped the channel on which the generation task \
+         returns it"
+    );
     let given = fixture.snapshot();
-    ensure!(ONE, given == Some(snapshot), "a snapshot at 18 was generated; snapshot() returned {given:?}");
+    ensure!(
+        ONE,
+        given == Some(snapshot),
+        "a snapshot at index 18 was generated; snapshot() returned {given:?}"
+    );
     let kept = fixture.storage.call(|storage| storage.snapshot_floor());
     ensure!(
         ONE,
         kept.is_none(),
-        "no snapshot is being generated, but snapshot_floor() still retains the log from {kept:?}"
+        "no snapshot is being generated, but snapshot_floor() still retains the log from index {kept:?}"
     );
     Ok(())
 }
 
 const AGAIN: Promise = Promise::new(
     "2c-store.md#generate",
-    "if an attempt fails, another is started when Raft asks again",
+    "if an attempt to generate a snapshot fails, another is started when Raft asks again",
     "this peer would never send a snapshot again, and a follower would wait forever",
 );
 
@@ -127,27 +136,29 @@ pub fn snapshots_are_made_in_turn() -> Check {
         ensure!(
             IN_TURN,
             heard,
-            "a snapshot at {index} was generated, but the storage has dropped the task's receiver"
+            "a snapshot at index {index} was generated, but the storage has dropped the channel on which the \
+             generation task returns it"
         );
         let given = fixture.snapshot();
         ensure!(
             IN_TURN,
             given == Some(snapshot),
-            "a snapshot at {index} was generated; snapshot() returned {given:?}"
+            "a snapshot at index {index} was generated; snapshot() returned {given:?}"
         );
     }
     let mut news = ready(Some(hard(8, 0, 30)), Vec::new());
     news.snapshot = Some(described(&region(3), 30, 7));
     fixture.saves(&news)?;
-    story::note("a snapshot at 30 is being installed; Raft asks for one".to_owned());
+    story::note("a snapshot at index 30 is being installed; Raft asks for a snapshot to send".to_owned());
     let given = fixture.snapshot().is_some();
     let started = fixture.started().is_some();
     let waits = fixture.storage.call(|storage| storage.is_applying_snapshot());
     ensure!(
         IN_TURN,
         !given && !started && waits,
-        "the peer is installing a snapshot; snapshot() returned one: {given}; a task was started: \
-         {started}; the peer is still installing: {waits}"
+        "while the peer is installing a snapshot, snapshot() should return nothing and start no task, and \
+         the installation should continue (snapshot returned: {given}; task started: {started}; still \
+         installing: {waits})"
     );
     Ok(())
 }
@@ -155,7 +166,8 @@ pub fn snapshots_are_made_in_turn() -> Check {
 const OF_USE: Promise = Promise::new(
     "2c-store.md#generate",
     "a snapshot is returned to Raft only if the log continues right after it and its conf_ver is current",
-    "a follower would install it and then need compacted entries, or not be a member in it",
+    "a follower would install a stale snapshot, and then need entries that are compacted, or find that it is \
+     not among the snapshot's members",
 );
 
 /// Tests that a snapshot older than the truncated index is not sent. The test passes generated snapshots at
@@ -185,7 +197,7 @@ pub fn old_snapshot_is_not_sent() -> Check {
         ensure!(
             OF_USE,
             given == of_use,
-            "the log is truncated at 15, and a snapshot {name} was generated; it was returned to Raft: \
+            "the log is truncated at index 15, and a snapshot {name} was generated; it was returned to Raft: \
              {given}"
         );
         if !of_use {
@@ -323,7 +335,10 @@ pub fn snapshot_is_of_one_moment() -> Check {
         .filter(|sent| sent.to == TWO)
         .filter_map(answer_of)
         .for_each(|answer| lagging.store.hears(answer));
-    story::note("in one round, peer 102 acknowledges a put and peer 103 responds to a heartbeat".to_owned());
+    story::note(
+        "in one poller iteration, peer 102 acknowledges a put and peer 103 responds to a heartbeat"
+            .to_owned(),
+    );
     lagging.three_answers();
     // Hold back the snapshot worker until more entries are applied.
     lagging.store.runs_but(|job| matches!(job, kv::raftstore::system::Job::Snapshot))?;
@@ -352,7 +367,9 @@ pub fn snapshot_bears_the_term_of_its_entry() -> Check {
     lagging.store = lagging.store.restarts(Tail::Kept, Tail::Kept)?;
     lagging.store.wins()?;
     let now = lagging.store.term();
-    story::note(format!("the leader of term {now} has applied entries of term {term} only"));
+    story::note(format!(
+        "the leader of term {now} has so far applied only entries of the earlier term {term}"
+    ));
     for _ in 0..10 {
         lagging.store.runs()?;
         let sent = lagging.store.sends();

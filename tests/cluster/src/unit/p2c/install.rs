@@ -88,7 +88,8 @@ pub fn snapshot_replaces_the_data() -> Check {
     ensure!(
         REPLACED,
         applied == (30, 30),
-        "after a snapshot at 30, the applied indexes of the peer and on disk are {applied:?}"
+        "after a snapshot at index 30, the applied index should be 30 both in the peer and on disk, but the \
+         two are {applied:?}"
     );
     Ok(())
 }
@@ -125,8 +126,8 @@ pub fn nothing_is_left_behind() -> Check {
     ensure!(
         CLEAN,
         ended == task::JobStatus::Finished && !is_stopped,
-        "the region is Normal, so a repeated installation task should finish without stopping the store; \
-         it ended as {ended:?}"
+        "the region is Normal, so a repeated installation task should finish without stopping the store; its \
+         final status is {ended:?}"
     );
     region_is_known_as_it_is_now()
 }
@@ -217,7 +218,7 @@ pub fn peer_waits_for_its_data() -> Check {
     for key in ["late", "later"] {
         expected.insert(("default", key.to_owned()), "1".to_owned());
     }
-    holds(&store, &WAITS, &expected, "a snapshot at 30, then entries 31 and 32")?;
+    holds(&store, &WAITS, &expected, "after a snapshot at index 30 and then entries 31 and 32")?;
     store.wakes()?;
     let status = store.status().map(|status| status.raft).unwrap_or_default();
     ensure!(
@@ -243,7 +244,7 @@ const GOES_ON: Promise = Promise::new(
     "2c-store.md#install",
     "once the data is installed, Raft is told that the snapshot is applied, and the leader gets an \
      acknowledgement",
-    "Raft would wait for the notification, and return no more committed entries",
+    "Raft would wait to be told that the snapshot is applied, and return no more committed entries",
 );
 
 /// Tests that Raft and the leader are notified when the snapshot is installed, without any further message or
@@ -257,7 +258,7 @@ pub fn raft_is_told_that_it_is_applied() -> Check {
     ensure!(
         GOES_ON,
         status.applied == 30,
-        "the snapshot at 30 is installed, but Raft's applied index is {}",
+        "the snapshot at index 30 is installed, but Raft's applied index is {}",
         status.applied
     );
     let sent = store.sends();
@@ -267,7 +268,7 @@ pub fn raft_is_told_that_it_is_applied() -> Check {
     ensure!(
         GOES_ON,
         answered,
-        "the follower should acknowledge the snapshot at 30, but sent {}",
+        "the follower should acknowledge the snapshot at index 30, but sent {}",
         msg::describe_all(&sent)
     );
     Ok(())
@@ -276,7 +277,7 @@ pub fn raft_is_told_that_it_is_applied() -> Check {
 const ORDER: Promise = Promise::new(
     "2c-store.md#install",
     "kvdb is written and synced with the state Applying before raftdb deletes the old log",
-    "a power loss between the two would leave the log deleted and no record of the snapshot in kvdb",
+    "in the opposite order, a power loss could leave the log deleted and no record of the snapshot in kvdb",
 );
 
 /// Tests that a store that installs a snapshot syncs kvdb before it deletes the old log.
@@ -302,7 +303,7 @@ pub fn kvdb_is_durable_before_the_log_goes() -> Check {
                 ensure!(
                     ORDER,
                     !moved || durable,
-                    "raftdb got the state of the snapshot before kvdb was durable"
+                    "the snapshot's Raft state was written to raftdb before kvdb was synced"
                 );
             }
             DiskOp::Synced(Db::Raft) => {}
@@ -359,7 +360,7 @@ pub fn damaged_file_stops_the_store() -> Check {
 const UNREADABLE: Promise = Promise::new(
     "2c-store.md#install",
     "a store stops if it cannot read its own states, both when a snapshot arrives and when it is installed",
-    "the peer would hang silently, or continue at the snapshot's index with the old data",
+    "the peer would hang silently, or continue from the snapshot's index with the old data",
 );
 
 fn damaged_state_stops_the_store() -> Check {
@@ -492,7 +493,10 @@ pub fn power_cut_anywhere_in_an_installation() -> Check {
             }
             reborn.is_sent(6, (30, 6), &[put_entry(31, 6, "late", "1")], 31);
             reborn.runs()?;
-            let when = format!("power loss after {cut} of {calls} calls, raftdb {raft:?}, kvdb {kv:?}");
+            let when = format!(
+                "power loss after {cut} of {calls} writes and syncs; unsynced writes: raftdb {raft:?}, kvdb \
+                 {kv:?}"
+            );
             holds(&reborn, &ANYWHERE, &expected, &when)?;
         }
     }

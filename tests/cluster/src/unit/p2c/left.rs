@@ -68,8 +68,9 @@ fn extent(image: &Image, region_id: u64) -> (u64, u64, u64) {
 
 const FORGOTTEN: Promise = Promise::new(
     "2c-store.md#install",
-    "`clear_meta` deletes everything that the two databases know about a region, and nothing else: region state, apply state and \
-     the copy of the Raft state; log, Raft state and deleted index",
+    "`clear_meta` deletes all of a region's metadata and nothing else. In kvdb, that is the region state, \
+     the apply state and the copy of the Raft state. In raftdb, it is the log, the Raft state and the index \
+     up to which the log is deleted",
     "leftovers would be mistaken for the state of the region's next peer on this store",
 );
 
@@ -145,8 +146,8 @@ fn deletes(disks: &Disks, ends: &[(u64, u64)]) -> Vec<StoreEvent> {
 
 const STOPPED: Promise = Promise::new(
     "2c-store.md#compact",
-    "the log GC worker handles the tasks of all regions with few syncs of kvdb, and can be stopped between \
-     any two writes: entries recorded as deleted are gone, needed entries remain, and repeating the tasks \
+    "the log GC worker handles the tasks of all regions with few syncs of kvdb. If it is stopped between any \
+     two writes, entries recorded as deleted are gone, needed entries remain, and repeating the tasks \
      finishes the job",
     "leaked entries would fill the disk, or a problem in one region would block log GC in all others",
 );
@@ -174,7 +175,8 @@ fn syncs_are_shared() -> Check {
     ensure!(
         STOPPED,
         (1..4).contains(&syncs),
-        "tasks of 20 regions were done together, with {syncs} syncs of kvdb"
+        "the log GC worker ran the tasks of 20 regions together; it should sync kvdb 1 to 3 times, but \
+         synced it {syncs} times"
     );
     Ok(())
 }
@@ -206,7 +208,7 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
     ensure!(
         STOPPED,
         largest <= 2_000,
-        "the worker had to delete 2500 entries, and put {largest} changes into one batch"
+        "the worker had to delete 2500 entries, and put {largest} changes into one batch, which is too many"
     );
     // A worker that deletes a few entries at a time makes thousands of calls, so sample them.
     let calls = disks.power.calls();
@@ -242,8 +244,8 @@ fn check_entries(disks: &Disks, is_done: bool) -> Check {
         ensure!(
             STOPPED,
             whole && clean,
-            "region {region_id} is truncated at {needed} and recorded as deleted up to {told}{}; the disk \
-             holds {count} entries, from {first} to {end}",
+            "region {region_id} is truncated at index {needed}, and its log is recorded as deleted up to \
+             index {told}{}; the disk holds {count} entries, from index {first} to {end}",
             if is_done { ", and the worker has finished" } else { "" }
         );
     }
@@ -307,7 +309,7 @@ pub fn size_of_the_log_is_known() -> Check {
 
 const BEGINS: Promise = Promise::new(
     "2c-store.md#install",
-    "installing a snapshot sets the deleted index to the snapshot's index",
+    "installing a snapshot records that the log is deleted up to the snapshot's index",
     "the next compaction would try to delete every entry that the region has ever had",
 );
 
@@ -341,7 +343,8 @@ pub fn compaction_goes_on_behind_a_snapshot() -> Check {
     ensure!(
         BEGINS,
         count < 100,
-        "8 entries after a snapshot at 5000 should be deleted, but {count} keys were"
+        "the compaction should delete the 8 entries after a snapshot at index 5000, but it deleted {count} \
+         keys"
     );
     Ok(())
 }

@@ -29,7 +29,7 @@ fn new_region() -> Region {
 fn peer() -> Check<StorageFixture> {
     let mut fixture = StorageFixture::new()?;
     fixture.saves(&ready(Some(hard(6, TWO, 7)), entries(6, &[6, 6, 6, 6])))?;
-    story::note("the log is 6 to 9".to_owned());
+    story::note("the log holds entries 6 to 9".to_owned());
     Ok(fixture)
 }
 
@@ -48,8 +48,8 @@ fn state_of(image: &Image) -> (Option<PeerState>, Option<Region>) {
 
 const STATES: Promise = Promise::new(
     "2c-store.md#install",
-    "one round of writes replaces the old log with the snapshot: the last, applied and truncated index and \
-     the term become the snapshot's, and the region becomes the snapshot's, in state Applying",
+    "saving a Ready with a snapshot replaces the old log: the last, applied and truncated index and the term \
+     become the snapshot's, and the region becomes the snapshot's, in state Applying",
     "a restart would find a log, a region and data that do not belong together",
 );
 
@@ -73,7 +73,8 @@ pub fn snapshot_replaces_the_states() -> Check {
     ensure!(
         STATES,
         places == (30, (30, 7), 30),
-        "after a snapshot at 30@7, the applied index, truncated state and last index on disk are {places:?}"
+        "after a snapshot at index 30, term 7, the applied index, truncated state and last index on disk are \
+         {places:?}"
     );
     ensure!(STATES, hard_state(&raft) == hard(8, 0, 30), "the hard state on disk is {:?}", hard_state(&raft));
     let left = log(&raft);
@@ -124,7 +125,7 @@ fn apply_state_stays_without_a_snapshot() -> Check {
 
 const NO_PEER: Promise = Promise::new(
     "2c-store.md#install",
-    "an uninitialized peer gets its region and log position from its first snapshot",
+    "an uninitialized peer gets its region metadata and log indexes from its first snapshot",
     "a new peer could never join",
 );
 
@@ -149,8 +150,8 @@ pub fn new_peer_gets_its_states() -> Check {
 
 const TASK: Promise = Promise::new(
     "2c-store.md#install",
-    "once the states are persisted, and again after a restart, the region worker is asked to install the \
-     data, and the peer counts as applying until it has",
+    "once a snapshot's states are persisted, and again after a restart, the region worker is asked to \
+     install its data; the peer counts as applying a snapshot until the worker has finished",
     "the peer would continue with partial data, or wait forever",
 );
 
@@ -198,7 +199,7 @@ pub fn entries_follow_the_snapshot() -> Check {
         fixture.saves(&ready(Some(hard(6, TWO, 7)), entries(6, &vec![6; old_log])))?;
         fixture.saves(&news(&[8, 8]))?;
         let expected = entries(31, &[8, 8]);
-        fixture.holds(&BEHIND, &expected, "after a snapshot at 30 and entries 31 and 32")?;
+        fixture.holds(&BEHIND, &expected, "after a snapshot at index 30 and entries 31 and 32")?;
         let on_disk = log(&fixture.disks.raft.image());
         ensure!(
             BEHIND,
@@ -208,7 +209,11 @@ pub fn entries_follow_the_snapshot() -> Check {
         );
         let again = fixture.reopens(Tail::Lost, Tail::Lost)?;
         again.holds(&BEHIND, &expected, "after a power loss")?;
-        ensure!(BEHIND, hard_state(&again.disks.raft.image()) == hard(8, 0, 32), "commit index 32 is lost");
+        ensure!(
+            BEHIND,
+            hard_state(&again.disks.raft.image()) == hard(8, 0, 32),
+            "commit index 32 was not saved with the snapshot"
+        );
     }
     Ok(())
 }
@@ -280,7 +285,8 @@ fn is_whole(fixture: &StorageFixture, step: usize, name: &str) -> Check {
         ensure!(
             CUT,
             right,
-            "{name}: the peer resumes the snapshot, but its first, last and applied index are {places:?}"
+            "{name}: the peer resumes installing the snapshot at index 30, but its first, last and applied \
+             index are {places:?}"
         );
         ensure!(
             CUT,
@@ -291,7 +297,7 @@ fn is_whole(fixture: &StorageFixture, step: usize, name: &str) -> Check {
         ensure!(
             CUT,
             fixture.term(30)? == 7,
-            "{name}: the snapshot was at 30@7; term(30) is {}",
+            "{name}: the snapshot was at index 30, term 7, but term(30) is {}",
             fixture.term(30)?
         );
         let left = log(&fixture.disks.raft.image());

@@ -18,9 +18,9 @@ const NEW: u64 = 8;
 
 const ALREADY: Promise = Promise::new(
     "3b-regions.md#split",
-    "a message may create a peer of the new region before the split is applied; if it has the id that the \
-     split assigns, the split initializes it; if it has a later id, the split creates no peer, and the \
-     existing one waits for a snapshot",
+    "a message may create a peer of the new region before the split is applied. If that peer has the id that \
+     the split assigns, the split initializes it. If it has a higher id, the split creates no peer, and the \
+     existing peer waits for a snapshot",
     "the store would lose half of the keys, or a removed peer would come back and replace the one that was \
      added",
 );
@@ -123,8 +123,8 @@ pub(super) fn snapshot_takes_no_keys_of_others(promise: &Promise) -> Check {
         ensure!(
             promise,
             found == pairs(expected),
-            "region {NEW} holds p; after a snapshot of region {REGION} with the range ..{end:?}, the data \
-             is {found:?}"
+            "region {NEW} holds the key p; after a snapshot of region {REGION} with the range ..{end:?}, the \
+             data is {found:?}"
         );
     }
     Ok(())

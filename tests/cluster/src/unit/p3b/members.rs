@@ -143,7 +143,7 @@ fn a_leader_of_two_hands_over_first() -> Check {
             ANSWERED,
             is_busy && heirs.first() == Some(&TWO),
             "the leader of two voters must transfer leadership instead of removing itself; the client got \
-             {}, and MsgTimeoutNow was sent to {heirs:?}",
+             {}, and MsgTimeoutNow was sent to the peers {heirs:?}",
             describe(&response)
         );
     }
@@ -161,8 +161,8 @@ fn a_leader_of_two_hands_over_first() -> Check {
 
 const KEEPS_UP: Promise = Promise::new(
     "3b-regions.md#members",
-    "a change is rejected temporarily unless a majority of the new members can catch up from the log \
-     without a snapshot; a single peer may always add a second one",
+    "a membership change is rejected temporarily unless a majority of the new members can catch up from the \
+     log without a snapshot; a single peer may always add a second one",
     "the region would commit nothing until a snapshot arrives, and would be stuck forever if its leader \
      failed first",
 );
@@ -178,7 +178,8 @@ fn most_must_keep_up() -> Check {
     ensure!(
         KEEPS_UP,
         is_busy,
-        "removing {TWO} while {THREE} may have no log should return ServerIsBusy; the client got {}",
+        "removing peer {TWO} while peer {THREE} may have no log should return ServerIsBusy; the client got \
+         {}",
         describe(&response)
     );
     store.hears(msg::append_ok(THREE, ME, store.term(), INIT));
@@ -188,7 +189,8 @@ fn most_must_keep_up() -> Check {
     ensure!(
         KEEPS_UP,
         ask.succeeded(),
-        "removing {TWO} should succeed, because {THREE} can catch up from the log; the client got {}",
+        "removing peer {TWO} should succeed, because peer {THREE} can catch up from the log; the client got \
+         {}",
         ask.describe()
     );
     let mut store = Setup::new(1).serving()?;
@@ -197,7 +199,7 @@ fn most_must_keep_up() -> Check {
     ensure!(
         KEEPS_UP,
         ask.succeeded(),
-        "the only peer {ME} should be able to add {TWO}; the client got {}",
+        "the only peer {ME} should be able to add peer {TWO}; the client got {}",
         ask.describe()
     );
     Ok(())
@@ -205,7 +207,8 @@ fn most_must_keep_up() -> Check {
 
 const CATCHES_UP: Promise = Promise::new(
     "3b-regions.md#members",
-    "a learner that lags far behind is not promoted yet; other changes do not wait for it",
+    "a learner that lags far behind is not promoted yet; other membership changes do not wait for that \
+     learner",
     "the quorum would grow by a peer that cannot acknowledge yet, and the next failure would stop the region",
 );
 
@@ -248,7 +251,7 @@ fn learners_catch_up_before_they_vote() -> Check {
 
 const KNOWN: Promise = Promise::new(
     "3b-regions.md#members",
-    "once a change is applied, the new region is in the response, durable on disk, in the store's \
+    "once a membership change is applied, the new region is in the response, durable on disk, in the store's \
      metadata, and in the error for a request with the old conf_ver",
     "a removed peer would be a member again after a power loss, or the store would turn clients away from \
      the right region",
@@ -297,7 +300,7 @@ fn is_with_four(who: &str, told: Option<Region>) -> Check {
 
 const COUNTED: Promise = Promise::new(
     "3b-regions.md#members",
-    "once the change is applied, Raft counts the new members and its messages reach them",
+    "once a membership change is applied, Raft counts the new members and its messages reach them",
     "a majority of the old members would commit entries that a majority of the new members lacks",
 );
 
@@ -396,7 +399,7 @@ pub fn nobody_is_sent_to_a_removed_peer() -> Check {
 
 const TOO_LATE: Promise = Promise::new(
     "3b-regions.md#members",
-    "a change that was proposed with an outdated conf_ver has no effect",
+    "a membership change that was proposed with an outdated conf_ver has no effect",
     "two schedulers, or one that retries, would produce a membership that neither intended",
 );
 
@@ -417,7 +420,8 @@ pub fn change_for_other_members_changes_nothing() -> Check {
     ensure!(
         TOO_LATE,
         is_alone && now.region_epoch == region_with_four().region_epoch,
-        "104 was added, and adding 105 with the old conf_ver should have no effect; the region is {}",
+        "peer 104 was added, and adding peer 105 with the old conf_ver should have no effect; the region is \
+         {}",
         describe_region(&now)
     );
     let put = data(&store.data(), Cf::Default);
@@ -510,7 +514,7 @@ pub fn new_members_are_asked_for_votes() -> Check {
     ensure!(
         COUNTED,
         asked.contains(&FOUR.id),
-        "peer 104 is a member, but votes were requested only from {asked:?}"
+        "peer 104 is a member, but votes were requested only from the peers {asked:?}"
     );
     Ok(())
 }

@@ -113,7 +113,8 @@ pub fn both_halves_serve() -> Check {
             ensure!(
                 SERVE,
                 value == Some(text("1")),
-                "{old} was 1 before the split, and is {value:?}: {}",
+                "the key {old} had the value 1 before the split, but is now read as {value:?}; the client \
+                 got {}",
                 read.describe()
             );
         }
@@ -159,7 +160,7 @@ pub fn refused_splits_are_answered() -> Check {
     let mut store = setup.serving()?;
     for (key, peers) in [("a", 3), ("b", 3), ("y", 3), ("z", 3), ("m", 2)] {
         story::note(format!(
-            "region {REGION} (b..y, 3 peers) is asked to split at {key}, with {peers} new peer ids"
+            "region {REGION} (keys b..y, 3 peers) is asked to split at {key}, with {peers} new peer ids"
         ));
         refused(&mut store, &REFUSED, split(&[(key, NEW)], peers, false))?;
     }
@@ -178,7 +179,7 @@ const EPOCH: Promise = Promise::new(
 );
 
 /// Tests that a command with the old epoch that follows a split in the log is rejected. The test proposes a
-/// split and, in the same round, a write to either half or a snapshot read.
+/// split and, together with it, a write to either half or a snapshot read.
 pub fn commands_behind_a_split_are_refused() -> Check {
     for (what, request) in [
         ("a was put", put("a", "late")),
@@ -271,8 +272,8 @@ pub fn each_region_holds_its_keys() -> Check {
     ensure!(
         FREE,
         regions == [REGION, NEW],
-        "region {REGION} holds ..m and region {NEW} the rest, so no other peer may be created; the store \
-         has peers of {regions:?}"
+        "region {REGION} holds the keys before m and region {NEW} the rest, so no other peer may be created; \
+         the store has peers of {regions:?}"
     );
     let (from, to) = (Peer::voter(NEW * 100 + 2, 2), Peer::voter(NEW * 100 + 1, 1));
     story::note(format!("peer {} is told that it was removed from region {NEW}", to.id));
@@ -301,7 +302,7 @@ const STAYS_GONE: Promise = Promise::new(
     "3b-regions.md#split",
     "a split does not create a peer that was already created and destroyed on this store: its tombstone \
      stays, and the data in its range is deleted",
-    "a peer would come back without its vote, or a later peer would find stale data in its range",
+    "a peer would come back having forgotten its vote, or a later peer would find stale data in its range",
 );
 
 /// Tests that a split does not recreate a peer that has a tombstone. The test applies a split late, after one
@@ -344,8 +345,8 @@ pub fn peer_that_has_gone_is_not_born_again() -> Check {
         ensure!(
             STAYS_GONE,
             holds == pairs(&left),
-            "region {REGION} was split at m and t, and the regions {gone:?} are tombstones here; the data \
-             is {holds:?}"
+            "region {REGION} was split at m and t, and the regions {gone:?} are tombstones on this store; \
+             the data is {holds:?}"
         );
     }
     Ok(())
@@ -374,7 +375,10 @@ pub fn power_cut_anywhere_in_a_split() -> Check {
         store.runs()?;
         let was_answered = ask.succeeded() && !ask.was_late();
         for (raft, kv) in Tail::ALL.into_iter().flat_map(|raft| Tail::ALL.map(|kv| (raft, kv))) {
-            let when = format!("power loss after {cut} of {calls} calls, raftdb {raft:?}, kvdb {kv:?}");
+            let when = format!(
+                "power loss after {cut} of {calls} writes and syncs; unsynced writes: raftdb {raft:?}, kvdb \
+                 {kv:?}"
+            );
             let mut reborn = store.reborn(raft, kv)?;
             reborn.ticks(2)?;
             let stopped = reborn.why_it_stopped();
@@ -467,8 +471,8 @@ pub fn half_that_is_too_large_is_split_again() -> Check {
     ensure!(
         AGAIN,
         questions().starts_with(&[(REGION, 1), (REGION, 1)]),
-        "the region holds 4000 bytes and should request a split repeatedly; the requests (region, version) \
-         were {:?}",
+        "the region holds 4000 bytes and should request a split repeatedly; its split requests, as (region \
+         id, epoch version), were {:?}",
         questions()
     );
     store.is_asked(split(&[("k20", NEW)], 1, true));
@@ -477,8 +481,8 @@ pub fn half_that_is_too_large_is_split_again() -> Check {
     ensure!(
         AGAIN,
         questions().contains(&(REGION, 2)),
-        "the region still holds 3000 bytes after its split and should request another; the requests \
-         (region, version) were {:?}",
+        "the region still holds 3000 bytes after its split and should request another; the split requests, \
+         as (region id, epoch version), were {:?}",
         questions()
     );
     Ok(())
@@ -486,8 +490,8 @@ pub fn half_that_is_too_large_is_split_again() -> Check {
 
 const EMPTY: Promise = Promise::new(
     "3b-regions.md#split",
-    "a new region's initial apply state, for an empty log truncated at 5@5, is written in the same batch \
-     as its region state",
+    "a new region's initial apply state, for an empty log truncated at index 5, term 5, is written in the \
+     same batch as its region state",
     "the new region's peers would disagree about where the log begins, and log GC would find no truncated \
      state",
 );
@@ -501,7 +505,8 @@ pub fn new_region_begins_with_an_empty_log() -> Check {
     ensure!(
         EMPTY,
         begins == Some((5, (5, 5))),
-        "applied index and truncated entry of region {NEW} are {begins:?}"
+        "the new region {NEW} should start with applied index 5 and a log truncated at index 5, term 5, but \
+         has {begins:?}"
     );
     Ok(())
 }

@@ -27,7 +27,8 @@ fn leader_without_three() -> Check<Store> {
 
 const TOLD: Promise = Promise::new(
     "3b-regions.md#strangers",
-    "a removed peer that requests votes gets a tombstone message, and its request does not reach Raft",
+    "a removed peer that requests votes gets a tombstone message, which tells it to destroy itself, and its \
+     request does not reach Raft",
     "the removed peer would keep deposing healthy leaders, and its store would keep stale data",
 );
 
@@ -94,7 +95,7 @@ fn followers_tell_as_well() -> Check {
 
 const ECHO: Promise = Promise::new(
     "3b-regions.md#strangers",
-    "all other messages from a removed peer are dropped without a response",
+    "messages from a removed peer, other than vote requests, are dropped without a response",
     "a late response would make a leader step down, or would count towards a majority",
 );
 
@@ -123,7 +124,7 @@ pub fn late_echoes_are_dropped() -> Check {
 
 const NEWER: Promise = Promise::new(
     "3b-regions.md#strangers",
-    "a tombstone message destroys a peer only if its conf_ver is higher than the peer's own",
+    "a tombstone message destroys a peer only if the message's conf_ver is higher than the peer's own",
     "a message from before the peer was added would destroy a member that the region relies on",
 );
 
@@ -175,8 +176,8 @@ pub fn old_news_ends_nobody() -> Check {
 
 const LATER: Promise = Promise::new(
     "3b-regions.md#strangers",
-    "a message for an earlier peer of the region on this store is dropped; a message for a later peer \
-     destroys the current one",
+    "a message for a lower peer id than that of the region's peer on this store is dropped; a message for a \
+     higher id destroys the current peer",
     "the new peer would never be created, or would inherit the old peer's vote and log",
 );
 
@@ -196,7 +197,7 @@ pub fn later_peer_takes_the_place() -> Check {
         store.runs()?;
     }
     let now = store.status().map(|status| status.peer.id);
-    ensure!(LATER, now == Some(201), "the region's peer here is {now:?}, and should be 201");
+    ensure!(LATER, now == Some(201), "the region's peer on this store is {now:?}, and should be 201");
     store.sends();
     story::note(format!("peer {TWO}, as the leader of term 50, sends a message to the destroyed peer {ME}"));
     store.receives(store.envelope(msg::heartbeat(TWO, ME, 50, 0)));
@@ -216,7 +217,7 @@ pub fn later_peer_takes_the_place() -> Check {
     ensure!(
         LATER,
         now == Some(201),
-        "peer 201 accepted a tombstone message for the old peer: the region's peer here is {now:?}"
+        "peer 201 accepted a tombstone message for the old peer: the region's peer on this store is {now:?}"
     );
     for _ in 0..2 {
         story::note(format!("peer {TWO} sends a message to peer 301 on this store"));
@@ -224,7 +225,11 @@ pub fn later_peer_takes_the_place() -> Check {
         store.runs()?;
     }
     let now = store.status().map(|status| status.peer.id);
-    ensure!(LATER, now == Some(301), "peer 201 has no data yet; the region's peer here is {now:?}, not 301");
+    ensure!(
+        LATER,
+        now == Some(301),
+        "peer 201 has no data yet; the region's peer on this store is {now:?}, not 301"
+    );
     story::note(format!(
         "peer {TWO} sends tombstone messages with the same conf_ver to peer 201 and then to peer 301"
     ));
@@ -236,7 +241,8 @@ pub fn later_peer_takes_the_place() -> Check {
     ensure!(
         LATER,
         store.status().is_none(),
-        "peer 301 was not destroyed: the message for peer 201 must not affect how it treats its own"
+        "peer 301 was not destroyed by its tombstone message; the earlier message for peer 201 must not make \
+         it ignore its own"
     );
     Ok(())
 }
@@ -278,7 +284,7 @@ pub fn members_that_are_behind_are_heard() -> Check {
     ensure!(
         UNKNOWN,
         last == 7,
-        "the leader, a member with an older conf_ver, sent entry 7, but the log ends at {last}"
+        "the leader, a member with an older conf_ver, sent entry 7, but the log ends at index {last}"
     );
     Ok(())
 }
@@ -287,7 +293,7 @@ const REVIVED: Promise = Promise::new(
     "3b-regions.md#strangers",
     "a tombstone records the removed peer and its conf_ver; a message for that peer, or with an older \
      conf_ver, does not recreate it",
-    "the peer would come back without its vote and its acknowledged entries",
+    "the peer would come back having forgotten its vote and the entries that it acknowledged",
 );
 
 /// Tests that a delayed message does not recreate a destroyed peer. The test sends a destroyed peer messages

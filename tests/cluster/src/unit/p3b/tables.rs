@@ -95,12 +95,24 @@ pub fn impossible_changes_by_the_table() -> Check {
         ("a voter is added again", AddNode, A),
         ("a learner is added again", AddLearnerNode, C),
         ("a voter is demoted to a learner", AddLearnerNode, B),
-        ("a second peer on store 3", AddNode, Peer::voter(50, 3)),
-        ("a second peer on store 6", AddLearnerNode, Peer::learner(50, 6)),
-        ("peer 21 is on store 3, not on 5", AddNode, Peer::voter(21, 5)),
+        ("a second peer is added on store 3", AddNode, Peer::voter(50, 3)),
+        ("a second peer is added on store 6", AddLearnerNode, Peer::learner(50, 6)),
+        (
+            "the change names peer 21 on store 5, although that peer is on store 3",
+            AddNode,
+            Peer::voter(21, 5),
+        ),
         ("a non-member is removed", RemoveNode, Peer::voter(50, 2)),
-        ("peer 50 is not the one on store 3", RemoveNode, Peer::voter(50, 3)),
-        ("peer 21 is on store 3, not on 5", RemoveNode, Peer::voter(21, 5)),
+        (
+            "the change names peer 50 on store 3, although that store has another peer",
+            RemoveNode,
+            Peer::voter(50, 3),
+        ),
+        (
+            "the change names peer 21 on store 5, although that peer is on store 3",
+            RemoveNode,
+            Peer::voter(21, 5),
+        ),
     ];
     let last_voter = ("the last voter is removed", RemoveNode, A);
     let cases = table.map(|case| (vec![A, B, C], case)).into_iter().chain([(vec![A, C], last_voter)]);
@@ -158,9 +170,9 @@ fn part(region_id: u64, range: (&str, &str), version: u64) -> Region {
 
 const PARTS: Promise = Promise::new(
     "3b-regions.md#split",
-    "a split returns the parts in key order; one keeps the old region's id and peers; each other part \
-     takes the ids of its cut, with one peer of the same role on each store of the old region; every \
-     part's version increases by the number of new regions",
+    "a split returns the resulting regions in key order. One keeps the old region's id and peers. Each other \
+     one gets the ids that came with its split key, and has a peer of the same role on each store of the old \
+     region. The version of each increases by the number of new regions",
     "stores would disagree about the peers, a key would be in two regions or none, or clients could not \
      detect a stale region cache",
 );
@@ -185,7 +197,10 @@ pub fn parts_by_the_table() -> Check {
     for (cuts, right_derive, expected) in table {
         let keys: Vec<String> =
             cuts.iter().map(|cut| String::from_utf8_lossy(&cut.key).into_owned()).collect();
-        let what = format!("region 9 (b..y) is split at {}, right_derive {right_derive}", keys.join(" and "));
+        let what = format!(
+            "region 9 (keys b..y) is split at {}, with right_derive = {right_derive}",
+            keys.join(" and ")
+        );
         story::note(what.clone());
         let split = split(cuts, right_derive);
         let parts = call(|| split_region(&region(&[A, B, C]), &split))
@@ -193,7 +208,7 @@ pub fn parts_by_the_table() -> Check {
         ensure!(PARTS, parts.len() == expected.len(), "{what}: the result has {} parts", parts.len());
         for (part, expected) in parts.into_iter().map(in_order).zip(expected.into_iter().map(in_order)) {
             let (is, should) = (describe_region(&part), describe_region(&expected));
-            ensure!(PARTS, part == expected, "{what}: a part is {is}, not {should}");
+            ensure!(PARTS, part == expected, "{what}: one resulting region is {is}, but should be {should}");
         }
     }
     Ok(())
@@ -219,7 +234,7 @@ pub fn impossible_splits_by_the_table() -> Check {
         }
     };
     for key in ["a", "b", "y", "z"] {
-        let what = format!("region 9 (b..y) is asked to split at {key}");
+        let what = format!("region 9 (keys b..y) is asked to split at {key}");
         let with_two_others = vec![cut("c", 80, 3), cut(key, 60, 3), cut("m", 70, 3)];
         for cuts in [vec![cut(key, 60, 3)], vec![cut(key, 60, 3), cut("m", 70, 3)], with_two_others] {
             let error = refused(&what, cuts)?;

@@ -14,7 +14,8 @@ use crate::unit::{Check, Promise, ensure};
 const NO_ENTRY: Promise = Promise::new(
     "3b-regions.md#transfer",
     "a leader transfer request is passed to Raft and gets an immediate response, without a log entry",
-    "every peer would repeat the transfer whenever it replays its log after a restart",
+    "if the transfer were a log entry, every peer would repeat the transfer whenever it replays its log \
+     after a restart",
 );
 
 /// Tests that a leader transfer starts and gets a response without a log entry. The test transfers leadership
@@ -25,7 +26,12 @@ pub fn transfer_is_no_entry() -> Check {
     let last = store.last_index();
     let ask = store.is_asked(transfer_leader(region(3).peers[1]));
     store.runs()?;
-    ensure!(NO_ENTRY, store.last_index() == last, "the log grew from {last} to {}", store.last_index());
+    ensure!(
+        NO_ENTRY,
+        store.last_index() == last,
+        "a leader transfer should add no log entry, but the last index went from {last} to {}",
+        store.last_index()
+    );
     let answer = ask.response();
     let term = answer.as_ref().and_then(|answer| answer.header.as_ref()).map(|header| header.current_term);
     ensure!(NO_ENTRY, term == Some(6), "the leader is in term 6, but the response carries term {term:?}");
@@ -38,7 +44,7 @@ pub fn transfer_is_no_entry() -> Check {
     ensure!(
         NO_ENTRY,
         !told.is_empty() && told.iter().all(|id| *id == TWO),
-        "the transfer target {TWO} is up to date, but MsgTimeoutNow was sent to {told:?}"
+        "the transfer target {TWO} is up to date, but MsgTimeoutNow was sent to the peers {told:?}"
     );
     peer_that_lags_may_lead()
 }

@@ -93,7 +93,8 @@ pub fn removed_while_away() -> Check {
 
 const REPLACED: Promise = Promise::new(
     "3b-regions.md#strangers",
-    "a store can host a later peer of a region, even if it never learned that the earlier peer was removed",
+    "a store can host a new peer of a region that it held before, even if it never learned that the earlier \
+     peer was removed",
     "a store whose disk was replaced would never get its regions back",
 );
 

@@ -81,7 +81,7 @@ pub fn data_counts_and_not_regions() -> Check {
 const HELPS: Promise = Promise::new(
     "3c-scheduler.md#balance",
     "a region moves only if the target store is no more loaded than the source store after the move",
-    "the next balancing pass would move it back, and so on forever, copying all its data each time",
+    "the next balancing pass would move the region back, and so on forever, copying all its data each time",
 );
 
 /// Tests that the balancer never moves a region if that would leave the target store more loaded than the
@@ -207,7 +207,8 @@ pub fn the_next_store_is_tried() -> Check {
 
 const PLANNED: Promise = Promise::new(
     "3c-scheduler.md#balance",
-    "moves in progress count as if they were complete, and a region that is being moved is not moved again",
+    "when the balancer computes a store's load, moves in progress count as if they were complete, and a \
+     region that is being moved is not moved again",
     "every region would move at once to the store that is currently empty",
 );
 
@@ -246,10 +247,18 @@ fn check_moves(mut cluster: TestCluster, regions: u64, most: usize, homes: fn(u6
     });
     let mut moves = BTreeMap::<u64, usize>::new();
     planned.into_iter().for_each(|(id, _)| *moves.entry(id).or_default() += 1);
-    let what = format!("{regions} regions are on stores such as {:?}, and other stores hold less", homes(0));
+    let what = format!(
+        "{regions} regions have their peers on pairs of stores such as {:?}, and the other stores hold less \
+         data",
+        homes(0)
+    );
     ensure!(PLANNED, !moves.is_empty(), "{what}, but no region moves");
     let is_fine = moves.values().all(|count| *count <= most);
-    ensure!(PLANNED, is_fine, "{what}; too many moves run at once; the moves per store are {moves:?}");
+    ensure!(
+        PLANNED,
+        is_fine,
+        "{what}; too many moves run at once; the number of moves that each store takes part in is {moves:?}"
+    );
     Ok(())
 }
 
@@ -270,7 +279,7 @@ pub fn the_new_peer_comes_first() -> Check {
     };
     let info = cluster.known(operator.call(|operator| operator.region_id)).unwrap_or_default();
     let first = operator.call_mut(|operator| operator.advance(&info, &|_| true));
-    story::note(format!("the operator is: {}", operator.call(Operator::describe)));
+    story::note(format!("the balancer's operator is: {}", operator.call(Operator::describe)));
     let adds = matches!(
         first,
         Progress::Next(Instruction::ChangePeer(ConfChangeType::AddLearnerNode | ConfChangeType::AddNode, peer))

@@ -24,7 +24,7 @@ fn told(id: u64, range: (&str, &str), epoch: (u64, u64), term: u64) -> RegionInf
 
 const NEW: Promise = Promise::new(
     "3c-scheduler.md#heartbeats",
-    "a heartbeat is accepted unless the scheduler knows something newer about its region or its keys",
+    "a region heartbeat is accepted unless the scheduler knows something newer about its region or its keys",
     "the scheduler would never learn where some keys are",
 );
 
@@ -77,8 +77,8 @@ pub fn old_epochs_are_refused() -> Check {
         ensure!(
             SAME,
             later == is_new,
-            "the known (version, conf_ver) is (5, 5); a heartbeat with {epoch:?} from a later leader was \
-             handled wrongly (accepted: {later})"
+            "the known (version, conf_ver) is (5, 5); a heartbeat with the epoch {epoch:?} from a leader of \
+             a later term was handled wrongly (accepted: {later})"
         );
         let believed = is_believed(&regions, &told(1, ("a", "m"), epoch, 7));
         ensure!(
@@ -105,7 +105,8 @@ pub fn old_epochs_are_refused() -> Check {
 const TERMS: Promise = Promise::new(
     "3c-scheduler.md#heartbeats",
     "a heartbeat from a leader with a lower term than the known leader's is rejected",
-    "a partitioned leader that does not know that it was deposed would attract all clients",
+    "a partitioned leader that does not know that it was deposed would be reported to all clients as the \
+     leader",
 );
 
 /// Tests that the scheduler rejects a region heartbeat whose leader has a lower term than the known leader.
@@ -145,7 +146,7 @@ pub fn keys_that_others_hold_are_not_taken() -> Check {
         told(4, ("t", ""), (2, 1), 7),
     ]);
     for (info, is_new, why) in [
-        (told(9, ("e", "f"), (5, 1), 7), false, "region 2 has version 5, and holds its keys"),
+        (told(9, ("e", "f"), (5, 1), 7), false, "region 2 has version 5, and already holds these keys"),
         (told(9, ("e", "f"), (6, 1), 7), true, "it is newer than region 2"),
         (told(9, ("a", "e"), (4, 1), 7), false, "it is newer than region 1, and older than region 2"),
         (
@@ -155,7 +156,7 @@ pub fn keys_that_others_hold_are_not_taken() -> Check {
         ),
         (told(1, ("", "e"), (4, 1), 7), false, "it overlaps region 2, which is newer"),
         (told(1, ("", "e"), (6, 1), 7), true, "region 1 has grown"),
-        (told(4, ("s", ""), (5, 1), 7), false, "region 3 has version 5, and holds s"),
+        (told(4, ("s", ""), (5, 1), 7), false, "region 3 has version 5, and holds the key s"),
         (told(9, ("", ""), (5, 9), 9), false, "it covers all keys, and is no newer than regions 2 and 3"),
         (told(9, ("", ""), (6, 1), 1), true, "it is newer than all known regions"),
     ] {

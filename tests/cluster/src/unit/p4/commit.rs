@@ -9,7 +9,7 @@ use crate::unit::p1::describe::Describe;
 use crate::unit::{Check, Promise, ensure, story};
 
 fn commit(books: &MvccRows, keys: &[&'static str]) -> (String, kv::txn::Result<CommitResponse>, MvccRows) {
-    let what = format!("transaction 5 commits the keys {} at timestamp 9", keys.join(", "));
+    let what = format!("transaction 5 commits the keys {} with commit timestamp 9", keys.join(", "));
     story::note(what.clone());
     let request = CommitRequest {
         start_version: 5,
@@ -109,7 +109,7 @@ pub fn commit_needs_a_lock() -> Check {
     ensure!(
         NO_LOCK,
         !told.abort.is_empty(),
-        "the transaction was rolled back on b, so the error should set `abort`; it is {}",
+        "the transaction was rolled back on the key b, so the error should set `abort`; it is {}",
         told.describe()
     );
     for other in [
@@ -124,7 +124,7 @@ pub fn commit_needs_a_lock() -> Check {
         ensure!(
             NO_LOCK,
             !told.retryable.is_empty(),
-            "the transaction has no lock on b, so the error should set `retryable`; it is {}",
+            "the transaction has no lock on the key b, so the error should set `retryable`; it is {}",
             told.describe()
         );
     }

@@ -83,7 +83,7 @@ pub fn committed_transactions_stay() -> Check {
         ensure!(
             COMMITTED,
             !told.abort.is_empty(),
-            "the transaction is committed on b, so the error should set `abort`; it is {}",
+            "the transaction is committed on the key b, so the error should set `abort`; it is {}",
             told.describe()
         );
         after.check(&COMMITTED, &what, &rows)?;
@@ -94,7 +94,7 @@ pub fn committed_transactions_stay() -> Check {
 const LATE: Promise = Promise::new(
     "4c-recovery.md#rollback",
     "a prewrite that arrives after its transaction was rolled back is rejected",
-    "the lock of a client that has given up would stay",
+    "the late prewrite would leave a lock that its client, which has given up, never removes",
 );
 
 /// Tests that a prewrite that arrives after the rollback of its transaction is rejected.
@@ -106,7 +106,8 @@ pub fn late_prewrites_are_refused() -> Check {
     ensure!(
         LATE,
         answer.errors.len() == 1,
-        "the transaction was rolled back on a, so the prewrite should return one error; it returns {}",
+        "the transaction was rolled back on the key a, so the prewrite should return one error; it returns \
+         {}",
         answer.describe()
     );
     ensure!(LATE, then.0 == after.0, "the rejected prewrite changed the data to {then}");
@@ -122,8 +123,9 @@ pub fn late_prewrites_are_refused() -> Check {
 
 const RESOLVE: Promise = Promise::new(
     "4c-recovery.md#resolve",
-    "resolving a transaction's locks follows its primary key: all become write records at the commit \
-     timestamp, or all become rollback records; other keys and other transactions' locks are not touched",
+    "resolving a transaction's locks follows the outcome on its primary key: all locks become write records \
+     at the commit timestamp, or all become rollback records. Other keys and other transactions' locks are \
+     not touched",
     "a transaction would be committed at one key and rolled back at another",
 );
 

@@ -12,7 +12,7 @@ use crate::unit::{Check, Promise, ensure};
 const SNAPSHOT: Promise = Promise::new(
     "4b-commit.md#get",
     "a read sees the key as it was at its timestamp",
-    "two reads of one transaction would see two different moments",
+    "two reads of one transaction would see the data as of two different moments",
 );
 
 /// Tests that a read before, at or after a commit timestamp returns the value in the snapshot at its own
@@ -60,7 +60,7 @@ pub fn get_waits_for_earlier_locks() -> Check {
         let books = MvccRows::of(&[before.clone(), lock("k", 20, kind, value)]);
         for ts in [20, 21, u64::MAX] {
             let answer = books.read(|reader| commands::get(reader, b"k", ts));
-            let what = format!("k is locked by transaction 20, and read at {ts}");
+            let what = format!("the key k is locked by transaction 20, and is read at timestamp {ts}");
             let told = refused(&WAITS, &what, answer)?.locked;
             let expected = LockInfo {
                 primary_lock: "a".into(),
@@ -88,7 +88,7 @@ pub fn get_waits_for_earlier_locks() -> Check {
     }
     let answer =
         MvccRows::of(&[lock("a", 20, Kind::Put, "x")]).read(|reader| commands::get(reader, b"a", 30));
-    refused(&WAITS, "a is locked, and is the primary key itself", answer)?;
+    refused(&WAITS, "the key a is locked, and is its transaction's primary key", answer)?;
     let books = MvccRows::of(&[before, lock("k", 20, Kind::Lock, "")]);
     let found = done(
         &WAITS,

@@ -17,7 +17,8 @@ const VALUE: Promise = Promise::new(
     "4a-mvcc.md#reading",
     "a key's value at a timestamp is the one written by the newest transaction that committed at or before \
      that timestamp",
-    "a transaction would see the future, or miss what was committed before it began",
+    "a transaction would see writes that were committed after it began, or miss what was committed before it \
+     began",
 );
 
 /// Returns a history of the key `k` with every kind of record.
@@ -221,17 +222,30 @@ pub fn reads_what_it_needs() -> Check {
     let rows: Vec<Row> = (1..1000).map(|n| write("k", 10 * n + 5, 10 * n, Kind::Put, "x")).collect();
     let all = MvccRows::of(&rows);
     let (_, taken) = all.read_in(ReadFault::None, |reader| reader.get_value(b"k", 5000));
-    ensure!(LAZY, taken <= 1 + SLACK, "{taken} of 999 versions were read to find the one at timestamp 5000");
+    ensure!(
+        LAZY,
+        taken <= 1 + SLACK,
+        "to find the version at timestamp 5000, the lookup read {taken} of 999 versions, which is too many"
+    );
     let (_, taken) = all.read_in(ReadFault::None, |reader| reader.most_recent_write(b"k"));
-    ensure!(LAZY, taken <= 1 + SLACK, "{taken} of 999 versions were read to find the newest");
+    ensure!(
+        LAZY,
+        taken <= 1 + SLACK,
+        "to find the newest of 999 versions, the lookup read {taken} of them, which is too many"
+    );
     let (_, taken) = all.read_in(ReadFault::None, |reader| reader.current_write(b"k", 9980));
-    ensure!(LAZY, taken <= 2 + SLACK, "the record is the second newest of 999, but {taken} were read");
+    ensure!(
+        LAZY,
+        taken <= 2 + SLACK,
+        "to find the second newest of 999 records, the lookup read {taken} of them, which is too many"
+    );
     let (found, taken) = all.read_in(ReadFault::None, |reader| reader.current_write(b"k", 9987));
     let nobody = found == Ok(None);
     ensure!(
         LAZY,
         nobody && taken <= 2 + SLACK,
-        "no transaction started at 9987, and {taken} records were read to find that out"
+        "to find out that no transaction started at timestamp 9987, the lookup read {taken} records, which \
+         is too many"
     );
     Ok(())
 }
@@ -239,7 +253,7 @@ pub fn reads_what_it_needs() -> Check {
 const ANY: Promise = Promise::new(
     "4a-mvcc.md#reading",
     "for any history, a read at a timestamp sees exactly what was committed up to it",
-    "snapshot reads depend on this",
+    "a transaction would not read a consistent snapshot",
 );
 
 /// Tests that reads at every timestamp match a simple model, on random version histories of similar keys.

@@ -182,7 +182,7 @@ fn describe(cf: Cf, key: &[u8], value: &[u8]) -> Option<String> {
     if cf == Cf::Lock {
         let (key, lock) = (decode_key(key)?, Lock::decode(value).ok()?);
         let what = format!("{:?}{}", lock.kind, text(lock.short_value));
-        return Some(format!("lock {}: {what} of {}", show(&key), lock.ts));
+        return Some(format!("lock {}: {what} of transaction {}", show(&key), lock.ts));
     }
     let (key, ts) = split_version(key)?;
     let key = decode_key(key)?;
@@ -191,7 +191,7 @@ fn describe(cf: Cf, key: &[u8], value: &[u8]) -> Option<String> {
     }
     let write = Write::decode(value).ok()?;
     let what = format!("{:?}{}", write.kind, text(write.short_value));
-    Some(format!("write {}@{ts}: {what} of {}", show(&key), write.start_ts))
+    Some(format!("write {}@{ts}: {what} of transaction {}", show(&key), write.start_ts))
 }
 
 /// Returns the result of a command that must succeed.

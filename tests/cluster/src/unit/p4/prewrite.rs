@@ -117,7 +117,7 @@ const OPERATIONS: [Op; 5] = [Op::Put, Op::Del, Op::Lock, Op::Insert, Op::CheckNo
 const FOREIGN: Promise = Promise::new(
     "4b-commit.md#prewrite",
     "a key that another transaction has locked is not touched, whichever of the two began first",
-    "that transaction would lose its lock, and be committed without this key",
+    "the other transaction would lose its lock, and be committed without this key",
 );
 
 /// Checks that a prewrite fails on exactly one key and writes nothing. Returns that key's error.
@@ -148,7 +148,7 @@ pub fn prewrite_respects_foreign_locks() -> Check {
         ensure!(
             FOREIGN,
             named,
-            "{op:?}: a is locked by transaction {theirs}; the error is {}",
+            "{op:?}: the key a is locked by transaction {theirs}; the error is {}",
             told.describe()
         );
     }
@@ -182,8 +182,8 @@ pub fn prewrite_meets_what_was_written_since() -> Check {
         ensure!(
             CONFLICT,
             named,
-            "b was written by the transaction with (start_ts, commit_ts) {theirs:?}, and a is the primary \
-             key; the error is {}",
+            "the key b was written by the transaction with (start_ts, commit_ts) {theirs:?}. The error \
+             should describe that write conflict and name the primary key a, but is {}",
             told.describe()
         );
     }
@@ -193,7 +193,8 @@ pub fn prewrite_meets_what_was_written_since() -> Check {
         ensure!(
             CONFLICT,
             told.conflict.is_some(),
-            "{op:?}: b was removed at 9; the error is {}",
+            "{op:?}: the key b was deleted at timestamp 9, so the error should be a write conflict, but is \
+             {}",
             told.describe()
         );
     }
@@ -202,7 +203,7 @@ pub fn prewrite_meets_what_was_written_since() -> Check {
     ensure!(
         CONFLICT,
         answer.errors.is_empty(),
-        "b was last written before transaction 5 started, but the response is {}",
+        "the key b was last written before transaction 5 started, but the response is {}",
         answer.describe()
     );
     Ok(())
@@ -230,7 +231,8 @@ pub fn prewrite_locks_all_or_none() -> Check {
     ensure!(
         WHOLE,
         right,
-        "b is locked, d was written meanwhile; the errors are {}",
+        "the key b is locked, and d was written after the transaction started, so both should fail; the \
+         errors are {}",
         errors.as_slice().describe()
     );
     let request = request(5, &mutations);
@@ -258,7 +260,7 @@ pub fn insert_needs_an_absent_key() -> Check {
     for op in [Op::Insert, Op::CheckNotExists] {
         let told = check_refused(&INSERT, &rows, 5, &[(op, "a", "x"), (op, "b", "x")])?;
         let named = told.already_exist.as_ref().is_some_and(|found| found.key == "a");
-        ensure!(INSERT, named, "{op:?}: a has a value, but the error is {}", told.describe());
+        ensure!(INSERT, named, "{op:?}: the key a has a value, but the error is {}", told.describe());
     }
     let much = long('d');
     let mutations = [(Op::Insert, "b", "x"), (Op::CheckNotExists, "c", ""), (Op::Insert, "d", &much)];
@@ -266,10 +268,10 @@ pub fn insert_needs_an_absent_key() -> Check {
     ensure!(
         INSERT,
         answer.errors.is_empty(),
-        "b, c and d have no value, but the response is {}",
+        "the keys b, c and d have no value, but the response is {}",
         answer.describe()
     );
     let locks = [lock("b", 5, Kind::Put, "x"), lock("d", 5, Kind::Put, &much), long_value("d", 5, &much)];
     let all: Vec<Row> = rows.into_iter().chain(locks).collect();
-    after.check(&INSERT, "b and d are inserted, and c is only checked", &all)
+    after.check(&INSERT, "the keys b and d are inserted, and c is only checked for not existing", &all)
 }

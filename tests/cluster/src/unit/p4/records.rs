@@ -9,7 +9,7 @@ use crate::unit::{Check, Promise, ensure};
 
 const LOCKS: Promise = Promise::new(
     "4a-mvcc.md#locks",
-    "a key has at most one lock, which is stored in `lock` under the encoded key",
+    "a key has at most one lock, which is stored in the column family `lock` under the encoded key",
     "a second transaction would not see that the key is about to be written",
 );
 
@@ -46,14 +46,15 @@ pub fn a_key_has_one_lock() -> Check {
     let books = MvccRows::of(&[lock("a", 5, Kind::Delete, ""), lock("b", 5, Kind::Put, "x")]);
     let ((), after) = books.after(7, |txn| txn.put_lock(b"a", &a_lock(7)));
     let rows = [lock("a", 7, Kind::Put, "x"), lock("b", 5, Kind::Put, "x")];
-    after.check(&LOCKS, "a was locked again", &rows)?;
+    after.check(&LOCKS, "the key a was locked again", &rows)?;
     let ((), after) = books.after(5, |txn| txn.delete_lock(b"a"));
-    after.check(&LOCKS, "the lock on a was removed", &[lock("b", 5, Kind::Put, "x")])
+    after.check(&LOCKS, "the lock on the key a was removed", &[lock("b", 5, Kind::Put, "x")])
 }
 
 const VALUES: Promise = Promise::new(
     "4a-mvcc.md#values",
-    "a value is stored in `default`, under the encoded key and its transaction's start timestamp",
+    "a value is stored in the column family `default`, under the encoded key and its transaction's start \
+     timestamp",
     "two versions would overwrite each other, or the value could not be found from the write record's \
      start timestamp",
 );
@@ -64,15 +65,20 @@ pub fn values_stand_at_the_start() -> Check {
     let others = [long_value("a", 3, &long('x')), long_value("b", 5, &long('y'))];
     let ((), after) = MvccRows::of(&others).after(5, |txn| txn.put_value(b"a", long('z').into()));
     let [x, y] = others.clone();
-    after.check(&VALUES, "transaction 5 has put a value for a", &[x, y, long_value("a", 5, &long('z'))])?;
+    after.check(
+        &VALUES,
+        "transaction 5 has put a value for the key a",
+        &[x, y, long_value("a", 5, &long('z'))],
+    )?;
     let ((), after) = after.after(5, |txn| txn.delete_value(b"a"));
     after.check(&VALUES, "transaction 5 has deleted its value again", &others)
 }
 
 const WRITES: Promise = Promise::new(
     "4a-mvcc.md#writes",
-    "a write record is stored in `write`, under the encoded key and the given timestamp",
-    "readers look it up by commit timestamp, and would otherwise see the write too early, too late, or never",
+    "a write record is stored in the column family `write`, under the encoded key and the given timestamp",
+    "readers look a write record up by its commit timestamp; under any other timestamp, they would see the \
+     write too early, too late, or never",
 );
 
 /// Checks that a write record is stored at the commit timestamp, not the start timestamp.
@@ -83,7 +89,7 @@ pub fn writes_stand_at_their_timestamp() -> Check {
     let [x] = before;
     after.check(
         &WRITES,
-        "transaction 5 has deleted a, with commit timestamp 9",
+        "transaction 5 has deleted the key a, with commit timestamp 9",
         &[x, write("a", 9, 5, Kind::Delete, "")],
     )
 }
@@ -140,11 +146,17 @@ pub fn errors_are_passed_on() -> Check {
     ensure!(
         ERRORS,
         found.is_err(),
-        "a key among the write records is not a valid MVCC key, but a is read as {}",
+        "a key among the write records is not a valid MVCC key, so reading the key a should fail, but it is \
+         read as {}",
         found.describe()
     );
     let books = MvccRows::of(&[write("a", 4, 3, Kind::Put, &long('x'))]);
     let found = books.read(|reader| reader.get_value(b"a", 5));
-    ensure!(ERRORS, found.is_err(), "the long value of a is missing, but it is read as {}", found.describe());
+    ensure!(
+        ERRORS,
+        found.is_err(),
+        "the long value of the key a is missing, but it is read as {}",
+        found.describe()
+    );
     Ok(())
 }

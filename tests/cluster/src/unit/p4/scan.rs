@@ -29,7 +29,7 @@ fn scan(
     direction: Direction,
     ts: u64,
 ) -> Check<Found> {
-    let what = format!("scan {direction:?} {start:?}..{end:?} at {ts}");
+    let what = format!("scan {direction:?} {start:?}..{end:?} at timestamp {ts}");
     story::note(what.clone());
     let failed = |error: Error| promise.broken(format!("{what} fails: {}", error.describe()));
     let pairs = books.read(|reader| {
@@ -236,7 +236,7 @@ pub fn scan_reads_what_it_needs() -> Check {
     ensure!(
         LAZY,
         told,
-        "the sixth record is corrupt, but the scan returns {} keys",
+        "the sixth record is corrupt, so the scan should report an error, but it returns {} keys",
         found.map_or(0, |found| found.len())
     );
     let first = MvccRows::of(&[no_version("a", 4)])

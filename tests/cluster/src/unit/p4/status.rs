@@ -197,8 +197,12 @@ pub fn dead_transactions_are_rolled_back() -> Check {
     ensure!(
         DEAD,
         action == Action::LockNotExistRollback,
-        "another transaction has locked a; the response is {}",
+        "another transaction has locked the primary key a; the response is {}",
         answer.describe()
     );
-    after.check(&DEAD, "another transaction has locked a", &[others, theirs, rollback("a", start_ts)])
+    after.check(
+        &DEAD,
+        "another transaction has locked the primary key a",
+        &[others, theirs, rollback("a", start_ts)],
+    )
 }

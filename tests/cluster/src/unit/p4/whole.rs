@@ -120,7 +120,7 @@ fn take_step(service: &KvService, open: &mut Open, ts: u64) -> Check<bool> {
                 ..CommitRequest::default()
             };
             let answer = once(|answer| service.kv_commit(request, answer))?;
-            story::note(format!("transaction {start_ts} commits at {ts}: {}", answer.describe()));
+            story::note(format!("transaction {start_ts} commits at timestamp {ts}: {}", answer.describe()));
             let fine = answer.as_ref().is_ok_and(|answer| answer.error.is_none());
             ensure!(
                 ISOLATED,

@@ -51,7 +51,7 @@ pub struct Acts {
     stage: Stage,
     /// Whether the leader crash in the last phase of the run has been triggered.
     fell: bool,
-    /// The earliest time at which the cluster may count as converged.
+    /// The earliest virtual time at which the cluster may count as having converged after the faults.
     settles_at: u64,
     /// The time at which clients were given their latest set of reads and writes after the faults ended, or
     /// `u64::MAX` if there is no such set.
@@ -60,8 +60,8 @@ pub struct Acts {
     /// The reason why the cluster had not converged at the last check, and the number of times that the
     /// reason has changed. Used in runs with several regions.
     not_converged: (String, u64),
-    /// The truncated index of each peer, by peer id. Removed peers stay in the map, so that the sum never
-    /// decreases.
+    /// The truncated index of each peer, by peer id. Removed peers stay in the map, so that the sum of these
+    /// indexes, which measures progress, never decreases.
     log_starts: BTreeMap<u64, u64>,
     /// The injected network partitions that are currently in effect, each with its fault's index and the
     /// links that it cuts.
@@ -308,8 +308,8 @@ impl World<'_> {
     }
 
     /// Returns whether this peer's log may stay uncompacted at the end of a run. This is allowed for
-    /// followers in runs with a scheduler. Their leader may have started from a snapshot, and then has a log
-    /// too short to make it propose a compaction.
+    /// followers in runs with a scheduler. Only a leader proposes compactions, based on its own log, and a
+    /// leader that started from a snapshot may have too short a log to propose one.
     fn may_rest(&self, peer: &PeerStatus) -> bool {
         self.scheduler.is_some() && peer.raft.role != Role::Leader
     }

@@ -56,8 +56,8 @@ impl World<'_> {
         }
         let node = i as u64 + 1;
         let seen = format!(
-            "n{node} ran {ROUNDS} poller and worker rounds since the last tick, message or request without \
-             applying an entry"
+            "n{node} does not become idle: since its last tick, message or request, its pollers and workers \
+             have run {ROUNDS} times without applying an entry"
         );
         Err(Violation { rule: &laws::RESTS, node, seen }.into())
     }

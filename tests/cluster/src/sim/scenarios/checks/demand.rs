@@ -40,8 +40,8 @@ impl World<'_> {
         let held_up = self.status(i).is_none_or(|peer| peer.applying_snapshot);
         let seen = if lacks > lag_entries || held_up {
             format!(
-                "n{node} has been back for {spent} virtual ms under a write load, and still lacks {lacks} \
-                 of {committed} entries; it was sent {sent} snapshots"
+                "n{node} has been back for {spent} virtual ms under a write load, and still lacks {lacks} of \
+                 the {committed} committed entries; it was sent {sent} snapshots"
             )
         } else if sent > snapshots_max {
             format!(

@@ -30,8 +30,8 @@ impl World<'_> {
                 }
                 let node = store.id;
                 let seen = format!(
-                    "n{node} records that it has deleted the log of region {region} up to {deleted}, but \
-                     still holds {left} of those entries"
+                    "n{node} records that it has deleted the log of region {region} up to index {deleted}, \
+                     but still holds {left} of those entries"
                 );
                 return Err(Violation { rule: &laws::CLEAN, node, seen }.into());
             }

@@ -75,7 +75,8 @@ impl World<'_> {
             if held.sum() > most && self.layers.invariants {
                 let node = i as u64 + 1;
                 let seen = format!(
-                    "n{node} holds {} bytes, but the limit is {most}: {}",
+                    "n{node} holds {} bytes in messages, logs and snapshot files, but the limit is {most} \
+                     bytes: {}",
                     held.sum(),
                     held.in_words()
                 );

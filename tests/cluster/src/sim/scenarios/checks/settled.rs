@@ -110,7 +110,8 @@ impl World<'_> {
                 }
                 if left != right {
                     let seen = format!(
-                        "n{} and n{} have both applied {applied} entries of region {}, and differ in {}: {left:?} against {right:?}",
+                        "n{} and n{} have both applied {applied} entries of region {}, but their data \
+                         differs in {}: the first has {left:?}, and the second has {right:?}",
                         one + 1,
                         other + 1,
                         region.id,
@@ -172,11 +173,19 @@ impl NotConverged {
             NotConverged::NoLeader(region) => (&laws::LEADER, 0, format!("region {region} has no leader")),
             NotConverged::Strays(peer, leads) => {
                 let node = peer.peer.store_id;
-                (&laws::LEADER, node, format!("n{node} does not follow n{leads} ({})", describe(peer)))
+                (
+                    &laws::LEADER,
+                    node,
+                    format!("n{node} does not follow the leader n{leads} ({})", describe(peer)),
+                )
             }
             NotConverged::Lags(peer) => {
                 let node = peer.peer.store_id;
-                (&laws::CATCHES_UP, node, format!("n{node} does not catch up ({})", describe(peer)))
+                (
+                    &laws::CATCHES_UP,
+                    node,
+                    format!("n{node} does not catch up with its leader ({})", describe(peer)),
+                )
             }
             NotConverged::Missing(region, node) => (
                 &laws::CATCHES_UP,
