@@ -4,7 +4,7 @@
 //! | when a compaction runs | share of garbage at which a key range is compacted |
 //! |---|---|
 //! | every `compaction_check_ms` | `compaction_garbage_percent` |
-//! | every `compaction_check_ms`, if less than twice `reserve_bytes` is free | a tenth |
+//! | every `compaction_check_ms`, if less than twice the disk reserve is free | a tenth |
 //! | a request | a tenth |
 
 use std::path::PathBuf;
@@ -22,6 +22,7 @@ use tokio::sync::oneshot;
 use tonic::{Request, Response, Status};
 
 use crate::config::Config;
+use crate::merge_space::MergeSpace;
 use crate::metrics::CompactionMetrics;
 
 /// The percentage of deleted or overwritten data at which a key range is compacted, if an administrator
@@ -63,6 +64,7 @@ impl CompactionThread {
         is_raftdb: bool,
         config: &Config,
         metrics: Arc<CompactionMetrics>,
+        merges: Arc<MergeSpace>,
     ) -> Result<CompactionThread> {
         let ((tasks, received), is_stopping) = (mpsc::channel(), Arc::new(AtomicBool::new(false)));
         let worker = Worker {
@@ -70,6 +72,7 @@ impl CompactionThread {
             is_raftdb,
             config: config.clone(),
             metrics,
+            merges,
             is_stopping: is_stopping.clone(),
         };
         let thread =
@@ -95,6 +98,7 @@ struct Worker {
     is_raftdb: bool,
     config: Config,
     metrics: Arc<CompactionMetrics>,
+    merges: Arc<MergeSpace>,
     is_stopping: Arc<AtomicBool>,
 }
 
@@ -160,7 +164,7 @@ impl Worker {
         let mut policy = CompactionPolicy::default();
         policy.is_forced = is_forced;
         policy.garbage_percent = self.config.raftstore.compaction_garbage_percent;
-        if is_forced || free / 2 < reserve {
+        if is_forced || free / 2 < self.merges.reserve(reserve) {
             policy.garbage_percent = policy.garbage_percent.min(URGENT_GARBAGE_PERCENT);
         }
         // A store below its reserve may use most of it, because compacting is its way out.

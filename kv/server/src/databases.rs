@@ -53,6 +53,7 @@ impl Database {
         let opened = tokio::task::spawn_blocking(open).await?;
         let untimed = opened.with_context(|| format!("cannot open {}", path.display()))?;
         let engine: Arc<dyn Engine> = Arc::new(Timed { engine: untimed.clone(), times });
+        board.merges.add(&engine);
         let watch = Watch::start(engine.clone(), path.display().to_string(), board)?;
         Ok(Database { engine, untimed, compaction: None, _watch: watch })
     }
@@ -61,7 +62,13 @@ impl Database {
     pub(crate) fn start_compaction(&mut self, is_raftdb: bool, config: &Config, board: &Board) -> Result<()> {
         let compactor = Compactor::new(self.untimed.clone());
         let metrics = if is_raftdb { &board.raft_compactions } else { &board.kv_compactions };
-        self.compaction = Some(CompactionThread::start(compactor, is_raftdb, config, metrics.clone())?);
+        self.compaction = Some(CompactionThread::start(
+            compactor,
+            is_raftdb,
+            config,
+            metrics.clone(),
+            board.merges.clone(),
+        )?);
         Ok(())
     }
 
@@ -113,6 +120,10 @@ impl Engine for Timed {
 
     fn check_health(&self) -> engine::Result<()> {
         self.engine.check_health()
+    }
+
+    fn merge_bytes(&self) -> u64 {
+        self.engine.merge_bytes()
     }
 }
 

@@ -24,7 +24,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use client::pd::{self, Heartbeats, Pd};
 use kv::config::RaftStoreConfig;
 use kv::raftstore::context::{self, PeerStatus};
-use kv::raftstore::disk::usage_at;
+use kv::raftstore::disk::{reserve_with_merges, usage_with_merges};
 use kv::snap::SnapManager;
 use proto::metapb::{Peer, Region, Store};
 use proto::pdpb::{PeerStats, RegionHeartbeatRequest, StoreStats};
@@ -183,6 +183,7 @@ impl Sources {
         let space = capacity(&self.path).ok();
         // A disk whose free space is unknown must not look full.
         let reserve_bytes = space.map_or(0, |_| config.disk_reserve_bytes);
+        let merge_bytes = self.board.merges.bytes();
         let (all, available) = space.unwrap_or_default();
         let (peers, snap) = (self.board.peers(), self.snap.stats());
         let applying = peers.iter().filter(|peer| peer.applying_snapshot).count();
@@ -198,8 +199,8 @@ impl Sources {
             is_busy: self.stats.take_busy(),
             used_size: all.saturating_sub(available),
             is_stopping: self.stats.is_stopping(),
-            disk_usage: usage_at(available, reserve_bytes).into(),
-            reserve_bytes,
+            disk_usage: usage_with_merges(available, reserve_bytes, merge_bytes).into(),
+            reserve_bytes: reserve_with_merges(reserve_bytes, merge_bytes),
         };
         let wanted = self.pd.store_heartbeat(stats).await?;
         let wanted = wanted.into_iter().filter_map(|region_id| self.board.peer(region_id)).collect();

@@ -35,6 +35,7 @@ pub mod garbage;
 pub mod heartbeat;
 pub mod key_format;
 pub mod limits;
+mod merge_space;
 pub mod metrics;
 pub mod node;
 pub mod recovery;

@@ -55,11 +55,11 @@ impl Guarded {
 pub fn watch(config: &ServerConfig, board: Arc<Board>, stopping: Stopping) -> (Arc<AtomicBool>, String) {
     let (path, reserve) = (config.path.clone(), config.reserve_bytes);
     let reason = format!(
-        "the disk of {} has less than {reserve} bytes left (reserve_bytes): free some space, or stop the \
-         store and move its directory to a larger disk",
+        "the disk of {} has less than {reserve} bytes left (reserve_bytes), or too little for the next \
+         merge of table files: free some space, or stop the store and move its directory to a larger disk",
         path.display()
     );
-    let is_low = Arc::new(AtomicBool::new(is_below(&path, reserve)));
+    let is_low = Arc::new(AtomicBool::new(is_below(&path, board.merges.reserve(reserve))));
     if is_low.load(Ordering::Relaxed) {
         board.tell(reason.clone());
     }
@@ -76,7 +76,7 @@ async fn look(
     reason: String,
 ) {
     while tokio::time::timeout(INTERVAL, stopping.wait()).await.is_err() {
-        let is_below = is_below(&path, reserve);
+        let is_below = is_below(&path, board.merges.reserve(reserve));
         match (is_low.swap(is_below, Ordering::Relaxed), is_below) {
             (false, true) => board.tell(reason.clone()),
             (true, false) => {

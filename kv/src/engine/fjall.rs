@@ -12,6 +12,7 @@
 mod compactor;
 mod files;
 mod garbage;
+mod merges;
 
 pub use compactor::{CompactionPolicy, CompactionReport, Compactor};
 
@@ -259,6 +260,15 @@ impl Engine for FjallEngine {
             return Err(Error::Other(why.clone()));
         }
         self.0.poison_if_failed(self.0.db.persist(PersistMode::Buffer))
+    }
+
+    /// The background thread merges one column family at a time, so the largest merge counts.
+    fn merge_bytes(&self) -> u64 {
+        let keyspaces = self.0.keyspaces.iter().flatten();
+        keyspaces
+            .map(|keyspace| merges::largest_merge_bytes(keyspace, self.0.memtable_bytes))
+            .max()
+            .unwrap_or(0)
     }
 }
 

@@ -99,6 +99,12 @@ pub trait Engine: Read {
     fn check_health(&self) -> Result<()> {
         Ok(())
     }
+
+    /// Estimates the free disk space, in bytes, that the engine needs for the merges of its files that
+    /// further writes may soon start. The engine fails if such a merge fills the disk.
+    fn merge_bytes(&self) -> u64 {
+        0
+    }
 }
 
 /// The two databases of a store.

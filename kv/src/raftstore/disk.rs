@@ -16,6 +16,9 @@
 //! `AlmostFull`, and for deletions. The space below the lower threshold is for applying committed entries,
 //! and for the engines' own files.
 //!
+//! An engine's next merge may need more space than that. The upper threshold is then raised to cover it (see
+//! [`reserve_with_merges`]). The lower threshold stays, so that data can still be deleted.
+//!
 //! A leader accepts writes only while a majority has free space ([`super::peer::Peer`] checks [`MateDisks`]).
 //! So full disks on a minority do not block the region: those peers lag, and catch up when they have space
 //! again. If a majority has full disks, writes are rejected with an error, and everything else keeps working.
@@ -26,6 +29,7 @@ use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 
 use proto::disk_usage::DiskUsage;
 
+use crate::engine::Engines;
 use crate::snap::SnapFiles;
 
 /// The number of times that the free disk space is measured while as many bytes are written as
@@ -34,19 +38,33 @@ const LOOKS_PER_RESERVE: u64 = 32;
 
 /// Returns the usage level of a disk that has `free_bytes` left, for a store that reserves `reserve_bytes`.
 pub fn usage_at(free_bytes: u64, reserve_bytes: u64) -> DiskUsage {
+    usage_with_merges(free_bytes, reserve_bytes, 0)
+}
+
+/// Returns the usage level like [`usage_at`], for a store whose engines need `merge_bytes` of free space for
+/// their next merges.
+pub fn usage_with_merges(free_bytes: u64, reserve_bytes: u64, merge_bytes: u64) -> DiskUsage {
     if free_bytes < reserve_bytes / 2 {
         DiskUsage::AlreadyFull
-    } else if free_bytes < reserve_bytes {
+    } else if free_bytes < reserve_with_merges(reserve_bytes, merge_bytes) {
         DiskUsage::AlmostFull
     } else {
         DiskUsage::Normal
     }
 }
 
+/// Returns the free space below which a store rejects new data, if its engines need `merge_bytes` for their
+/// next merges. The merges may use half of `reserve_bytes`. A reserve of 0 disables the check, and stays 0.
+pub fn reserve_with_merges(reserve_bytes: u64, merge_bytes: u64) -> u64 {
+    if reserve_bytes == 0 { 0 } else { reserve_bytes.max(merge_bytes.saturating_add(reserve_bytes / 2)) }
+}
+
 /// The monitor of the free space on the disk that holds a store's databases and snapshot files.
 pub struct Disk {
     /// The snapshot directory, through which the free space is queried. `None` means unlimited space.
     files: Option<Arc<dyn SnapFiles>>,
+    /// The engines for whose merges space is kept free.
+    engines: Option<Engines>,
     reserve_bytes: u64,
     usage: AtomicI32,
     /// Bytes written since the free space was last measured.
@@ -58,6 +76,7 @@ impl Default for Disk {
     fn default() -> Disk {
         Disk {
             files: None,
+            engines: None,
             reserve_bytes: 0,
             usage: AtomicI32::new(DiskUsage::Normal.into()),
             unseen: AtomicU64::new(0),
@@ -70,6 +89,14 @@ impl Disk {
     /// `reserve_bytes` are free. A reserve of 0 disables the monitor.
     pub fn new(files: Arc<dyn SnapFiles>, reserve_bytes: u64) -> Disk {
         let disk = Disk { files: Some(files), reserve_bytes, ..Disk::default() };
+        disk.look();
+        disk
+    }
+
+    /// Makes the monitor also keep enough space free for the merges of `engines`.
+    #[must_use]
+    pub fn with_engines(self, engines: Engines) -> Disk {
+        let disk = Disk { engines: Some(engines), ..self };
         disk.look();
         disk
     }
@@ -107,13 +134,14 @@ impl Disk {
     pub fn look(&self) {
         let Some(files) = self.files.as_ref().filter(|_| self.reserve_bytes > 0) else { return };
         self.unseen.store(0, Ordering::Relaxed);
-        let usage = files.free_bytes().map_or(DiskUsage::Normal, |free| usage_at(free, self.reserve_bytes));
+        let merge_bytes =
+            self.engines.as_ref().map_or(0, |engines| engines.raft.merge_bytes() + engines.kv.merge_bytes());
+        let usage_of = |free| usage_with_merges(free, self.reserve_bytes, merge_bytes);
+        let usage = files.free_bytes().map_or(DiskUsage::Normal, usage_of);
         let before = self.usage.swap(usage.into(), Ordering::Relaxed);
         if before != i32::from(usage) {
-            log::warn!(
-                "disk usage changed to {usage:?}; the store tries to keep {} bytes free",
-                self.reserve_bytes
-            );
+            let reserve = reserve_with_merges(self.reserve_bytes, merge_bytes);
+            log::warn!("disk usage changed to {usage:?}; the store tries to keep {reserve} bytes free");
         }
     }
 }
@@ -191,6 +219,21 @@ mod tests {
         files.set_free_bytes(Some(1));
         never.look();
         assert!(never.has_room(), "no reserve");
+    }
+
+    #[test]
+    fn a_large_merge_raises_only_the_upper_threshold() {
+        let cases = [
+            (1000, 500, DiskUsage::Normal),
+            (1299, 800, DiskUsage::AlmostFull),
+            (1300, 800, DiskUsage::Normal),
+            (500, 800, DiskUsage::AlmostFull),
+            (499, 800, DiskUsage::AlreadyFull),
+        ];
+        for (free, merge, usage) in cases {
+            assert_eq!(usage_with_merges(free, 1000, merge), usage, "{free} free, a merge of {merge}");
+        }
+        assert_eq!(usage_with_merges(1, 0, 800), DiskUsage::Normal, "no reserve");
     }
 
     #[test]

@@ -277,7 +277,10 @@ impl StoreBuilder {
             fatal: parts.shared.fatal.clone(),
             store_meta: parts.shared.reader.store_meta.clone(),
             snap_manager: parts.shared.snap_manager.clone(),
-            disk: Arc::new(Disk::new(self.snap_files.clone(), self.config.disk_reserve_bytes)),
+            disk: Arc::new(
+                Disk::new(self.snap_files.clone(), self.config.disk_reserve_bytes)
+                    .with_engines(self.engines.clone()),
+            ),
             entry_cache: CacheBudget::new(self.config.entry_cache_bytes_max),
             schedulers,
         })

@@ -8,6 +8,7 @@ use kv::raftstore::context::{Observer, PeerStatus, StoreEvent};
 use proto::metapb::Store;
 use tokio::sync::{Notify, watch};
 
+use crate::merge_space::MergeSpace;
 use crate::metrics::{CompactionMetrics, Counter};
 
 /// The number of recent events that are kept.
@@ -54,6 +55,8 @@ pub struct Board {
     /// The metrics of raftdb's and kvdb's compactions.
     pub(crate) raft_compactions: Arc<CompactionMetrics>,
     pub(crate) kv_compactions: Arc<CompactionMetrics>,
+    /// The disk space that the databases need for their merges.
+    pub(crate) merges: Arc<MergeSpace>,
     fatal: watch::Sender<Option<String>>,
 }
 
@@ -72,6 +75,7 @@ impl Default for Board {
             leader_changes: Counter::default(),
             raft_compactions: Arc::default(),
             kv_compactions: Arc::default(),
+            merges: Arc::default(),
             fatal: watch::Sender::new(None),
         }
     }

@@ -15,7 +15,7 @@ pub fn render(status: &Status) -> String {
         scrape.gauge("tinykv_heartbeat_age_seconds", help, &[], age.as_secs_f64());
     }
     add_regions(&mut scrape, &status.board);
-    add_disk(&mut scrape, &status.disk);
+    add_disk(&mut scrape, &status.disk, &status.board);
     status.board.raft_compactions.add_to(&mut scrape, "raft");
     status.board.kv_compactions.add_to(&mut scrape, "kv");
     scrape.process(status.started.elapsed());
@@ -43,13 +43,13 @@ fn add_regions(scrape: &mut Scrape, board: &Board) {
     }
 }
 
-fn add_disk(scrape: &mut Scrape, disk: &Disk) {
+fn add_disk(scrape: &mut Scrape, disk: &Disk, board: &Board) {
     if let Ok((all, free)) = capacity(&disk.path) {
         scrape.gauge("tinykv_disk_bytes", "Size of the store's file system.", &[], all as f64);
         scrape.gauge("tinykv_disk_free_bytes", "Free space on the store's file system.", &[], free as f64);
     }
-    let help = "The option reserve_bytes: the store is full below this free space.";
-    scrape.gauge("tinykv_disk_reserve_bytes", help, &[], disk.reserve_bytes as f64);
+    let help = "The store is full below this free space: reserve_bytes, or more if its merges need more.";
+    scrape.gauge("tinykv_disk_reserve_bytes", help, &[], board.merges.reserve(disk.reserve_bytes) as f64);
     for part in [KV_DIR, RAFT_DIR, SNAP_DIR] {
         let help = "Disk space used by a subdirectory of the store.";
         scrape.gauge("tinykv_used_bytes", help, &[("part", part)], used(&disk.path.join(part)) as f64);

@@ -23,10 +23,11 @@ pub fn find(status: &Status) -> Vec<(Tone, String)> {
         ));
     }
     let free = capacity(&status.disk.path).map_or(u64::MAX, |(_, free)| free);
-    if free < status.disk.reserve_bytes {
-        let (free, reserve) = (size(free.max(1)), size(status.disk.reserve_bytes));
+    let reserve = board.merges.reserve(status.disk.reserve_bytes);
+    if free < reserve {
+        let (free, reserve) = (size(free.max(1)), size(reserve));
         problems
-            .push((Tone::Bad, format!("The disk is full: {free} are free, and reserve_bytes is {reserve}.")));
+            .push((Tone::Bad, format!("The disk is full: {free} are free, and the store needs {reserve}.")));
     }
     let incomplete = peers.iter().filter(|peer| !peer.down.is_empty()).count();
     if incomplete > 0 {

@@ -1,0 +1,109 @@
+//! Estimates the disk space that fjall's next merge of tables may need.
+//!
+//! A merge writes its output before it deletes its input, and fjall starts it without checking the free
+//! space. If the disk fills up, the engine fails. A store therefore keeps this much space free.
+//!
+//! The estimate follows fjall's leveled strategy with its default settings. Flushed tables collect in level
+//! 0, and are then merged into the first level below it, all at once. A level that exceeds its target size
+//! merges one of its tables into the next level.
+
+use fjall::{AbstractTree as _, Keyspace};
+use lsm_tree::{KeyRange, Table};
+
+/// The number of tables in level 0 at which fjall merges them.
+const LEVEL_0_TABLES: u64 = 4;
+/// The target size of the first level below level 0, in bytes.
+const FIRST_LEVEL_BYTES: u64 = 256 << 20;
+/// The factor between the target sizes of two adjacent levels.
+const LEVEL_RATIO: u64 = 10;
+
+/// The key range and the size in bytes of each table in one level.
+type Level = Vec<(KeyRange, u64)>;
+
+/// Returns the size of the largest merge that further writes to `keyspace` may soon start, in bytes.
+pub(super) fn largest_merge_bytes(keyspace: &Keyspace, memtable_bytes: u64) -> u64 {
+    let describe = |table: &Table| (table.metadata.key_range.clone(), table.metadata.file_size);
+    let version = keyspace.tree.current_version();
+    let levels: Vec<Level> = version
+        .iter_levels()
+        .map(|level| level.iter().flat_map(|run| run.iter()).map(describe).collect())
+        .collect();
+    estimate(&levels, memtable_bytes)
+}
+
+fn estimate(levels: &[Level], memtable_bytes: u64) -> u64 {
+    let Some((level_0, lower)) = levels.split_first() else { return 0 };
+    let arriving = bytes_of(level_0).max(LEVEL_0_TABLES * memtable_bytes) + memtable_bytes;
+    let lower = &lower[lower.iter().position(|level| !level.is_empty()).unwrap_or(lower.len())..];
+    // The first level counts with its target size, so that the estimate does not rise and fall with each
+    // merge. If it is also the last level and exceeds that size, fjall starts a new level above it.
+    let first = if lower.len() > 1 { bytes_of(&lower[0]) } else { 0 };
+    let all: u64 = levels.iter().map(bytes_of).sum();
+    let mut largest = (arriving + first.max(FIRST_LEVEL_BYTES)).min(all + memtable_bytes);
+    let mut target = FIRST_LEVEL_BYTES;
+    for (level, next) in lower.iter().zip(lower.iter().skip(1)) {
+        if bytes_of(level) + arriving > target {
+            largest = largest.max(smallest_merge(level, next));
+        }
+        target = target.saturating_mul(LEVEL_RATIO);
+    }
+    largest
+}
+
+fn bytes_of(level: &Level) -> u64 {
+    level.iter().map(|(_, bytes)| bytes).sum()
+}
+
+/// Returns the size of the merge that fjall chooses to shrink `level`: one table and the tables in `next`
+/// that it overlaps, such that their total size is smallest.
+fn smallest_merge(level: &Level, next: &Level) -> u64 {
+    let overlapped = |range: &KeyRange| -> u64 {
+        next.iter().filter(|(other, _)| other.overlaps_with_key_range(range)).map(|(_, bytes)| bytes).sum()
+    };
+    // A table that overlaps nothing is moved without being rewritten, but the one after it may not be.
+    let merges =
+        level.iter().map(|(range, bytes)| (overlapped(range), bytes)).filter(|(below, _)| *below > 0);
+    merges.map(|(below, bytes)| below + bytes).min().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use fjall::compaction::Leveled;
+    use lsm_tree::compaction::CompactionStrategy as _;
+
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// Returns `count` tables of 64 MiB that divide the keys 0 to 239 evenly.
+    fn level(count: u8) -> Level {
+        let width = 240 / count;
+        let range = |first: u8| KeyRange::new(([first].into(), [first + width - 1].into()));
+        (0..count).map(|index| (range(index * width), 64 * MIB)).collect()
+    }
+
+    #[test]
+    fn the_estimate_covers_the_next_merge_of_each_level() {
+        let cases = [
+            ("an empty tree", vec![vec![], vec![], vec![]], 16),
+            ("less data than a full first level", vec![vec![], vec![], level(2)], 128 + 16),
+            ("a large last level", vec![vec![], vec![], level(40)], 80 + 256),
+            ("a first level far from its target", vec![vec![], level(1), level(40)], 80 + 256),
+            ("a first level near its target", vec![vec![], level(3), level(30)], 64 + 640),
+            ("a backlog in level 0", vec![level(4), level(6), level(6)], 256 + 16 + 384),
+        ];
+        for (name, levels, mib) in cases {
+            assert_eq!(estimate(&levels, 16 * MIB), mib * MIB, "{name}");
+        }
+    }
+
+    #[test]
+    fn the_constants_are_the_settings_of_new_keyspaces() {
+        let strategy = Leveled::default()
+            .with_l0_threshold(LEVEL_0_TABLES as u8)
+            .with_table_target_size(FIRST_LEVEL_BYTES / LEVEL_0_TABLES)
+            .with_level_ratio_policy(vec![LEVEL_RATIO as f32]);
+        let used = fjall::KeyspaceCreateOptions::default().compaction_strategy;
+        assert_eq!(used.get_config(), strategy.get_config());
+    }
+}
