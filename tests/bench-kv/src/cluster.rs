@@ -29,7 +29,7 @@ pub trait Cluster: Sync {
 
 /// A client that runs one request or one transaction at a time.
 pub trait Client: Clone + Send + 'static {
-    /// Sets `key`; durable on a majority when it returns.
+    /// Sets `key` to `value`. The write is durable on a majority of the servers when this returns.
     fn put(&mut self, key: Bytes, value: Bytes) -> impl Future<Output = Result<()>> + Send;
 
     /// Reads `key` linearizably, and returns the length of its value.

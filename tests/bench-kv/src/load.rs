@@ -19,7 +19,7 @@ use crate::disk;
 const KEYS: u64 = 10_000;
 /// The number of bank accounts between which `Transfer` transactions move money.
 const ACCOUNTS: u64 = 100_000;
-/// The number of accounts that are created per batch.
+/// The number of bank accounts that one transaction creates while the benchmark's data is loaded.
 const ACCOUNTS_AT_ONCE: usize = 4096;
 /// The initial balance of each account.
 const BALANCE: &str = "1000";
@@ -53,7 +53,8 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// Returns whether the operation uses the bank accounts, which must then be created first.
+    /// Returns whether the operation uses the bank accounts of the transaction benchmark, which must then be
+    /// created first.
     pub fn is_of_the_bank(self) -> bool {
         !matches!(self, Operation::Put | Operation::Get)
     }
@@ -212,7 +213,7 @@ async fn work(
     }
 }
 
-/// Does one operation. Returns whether it was committed.
+/// Runs one benchmark operation. Returns `false` if a conflict aborted its transaction.
 async fn operate(client: &mut impl Client, operation: Operation, draws: &mut Draws) -> Result<bool> {
     match operation {
         Operation::Put => {

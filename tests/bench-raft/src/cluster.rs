@@ -108,7 +108,7 @@ impl<N: Node> Cluster<N> {
     /// Ticks the leader, so that it sends heartbeats, until every node has applied `commands` commands.
     ///
     /// # Panics
-    /// If that does not happen in reasonable time.
+    /// If a node is still behind after a fixed number of ticks.
     pub fn catch_up(&mut self, commands: u64) {
         for _ in 0..1_000_000 {
             if self.applied.iter().all(|&applied| applied == commands) {
@@ -117,7 +117,7 @@ impl<N: Node> Cluster<N> {
             self.nodes[0].tick();
             self.pump();
         }
-        panic!("applied {:?} of {commands}", self.applied);
+        panic!("the nodes have applied {:?} commands, but each should have applied {commands}", self.applied);
     }
 
     /// Checks that every node has applied exactly `commands` commands.

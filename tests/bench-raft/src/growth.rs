@@ -35,15 +35,13 @@ pub struct Panel {
 /// Measures the cost by log length, by cluster size and by follower lag.
 pub fn measure() -> Vec<Panel> {
     vec![
-        panel("An entry, as the log grows", "entries in the log", &LENGTHS, |who, length| {
+        panel("Cost per entry, by log length", "entries in the log", &LENGTHS, |who, length| {
             with(who, Longer { length })
         }),
-        panel("An entry, by cluster size", "nodes", &SIZES, |who, size| {
+        panel("Cost per entry, by cluster size", "nodes", &SIZES, |who, size| {
             1e9 / sample(who, size, BATCH, 20_000).entries_per_second()
         }),
-        panel("Catching up, for each missed entry", "entries missed", &LAGS, |who, lag| {
-            with(who, Lag { lag })
-        }),
+        panel("Catch-up cost per missed entry", "entries missed", &LAGS, |who, lag| with(who, Lag { lag })),
     ]
 }
 
@@ -75,7 +73,7 @@ fn name(value: u64) -> String {
 /// Prints the numbers behind the chart's `panels` as text.
 pub fn print(panels: &[Panel]) {
     for panel in panels {
-        println!("{}, ns (batches of {BATCH})", panel.title);
+        println!("{}, in nanoseconds (batches of {BATCH} entries)", panel.title);
         print!("  {:<22}", panel.axis);
         panel.names.iter().for_each(|name| print!("{name:>9}"));
         println!();

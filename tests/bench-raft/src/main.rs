@@ -60,7 +60,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let options = parse()?;
     if let Some((contender, batch)) = options.profile {
         let sample = measure::sample(contender, 3, batch, options.entries);
-        println!("{} batch {batch}: {:.0} entries/s", contender.name(), sample.entries_per_second());
+        println!(
+            "{} with batches of {batch} entries: {:.0} entries/s",
+            contender.name(),
+            sample.entries_per_second()
+        );
         return Ok(());
     }
     let results = BATCHES.map(|batch| measure::rounds(batch, options.entries, options.rounds));
@@ -95,8 +99,8 @@ fn parse() -> Result<Options, String> {
                 let contender = Contender::ALL.into_iter().find(|c| c.flag() == name);
                 let batch = args.next().and_then(|n| n.parse().ok());
                 options.profile = Some((
-                    contender.ok_or("--profile needs a name")?,
-                    batch.ok_or("--profile needs a batch size after the name")?,
+                    contender.ok_or("--profile needs the library to run: ours, peer or peer-batched")?,
+                    batch.ok_or("--profile needs a batch size after the library's name")?,
                 ));
             }
             _ => {
@@ -145,6 +149,10 @@ fn print_table(results: &[[Vec<Sample>; 3]; 3], options: &Options) {
                 median(samples, Sample::messages_per_entry),
             );
         }
-        println!("{:>5}  ours / better peer: {:.2}\n", "", ratio(samples));
+        println!(
+            "{:>5}  TinyKV's throughput divided by that of the faster raft-rs variant: {:.2}\n",
+            "",
+            ratio(samples)
+        );
     }
 }

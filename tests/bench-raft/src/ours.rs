@@ -16,7 +16,9 @@ impl Node for Ours {
 
     fn new(id: u64, voters: &[u64], (): ()) -> Ours {
         let config = Config { max_message_bytes: 1 << 20, max_inflight_messages: 256, ..Config::new(id) };
-        Ours { node: RawNode::new(&config, MemStorage::new(voters)).expect("a fresh node starts") }
+        Ours {
+            node: RawNode::new(&config, MemStorage::new(voters)).expect("a new node starts without an error"),
+        }
     }
 
     fn campaign(&mut self) {
@@ -32,7 +34,7 @@ impl Node for Ours {
     }
 
     fn step(&mut self, message: Message) {
-        self.node.step(message).expect("messages of peers never fail");
+        self.node.step(message).expect("a node accepts every message from the other nodes");
     }
 
     fn receiver(message: &Message) -> u64 {

@@ -14,7 +14,8 @@ pub struct Peer {
 /// The raft-rs options that the benchmark varies.
 #[derive(Clone, Copy)]
 pub struct Tuning {
-    /// Extends an unsent append instead of sending another one. Off by default.
+    /// Whether raft-rs adds new entries to an append that is not sent yet, instead of creating another
+    /// message. Off by default.
     pub batch_append: bool,
 }
 
@@ -34,7 +35,7 @@ impl Node for Peer {
         };
         let storage = MemStorage::new_with_conf_state((voters.to_vec(), Vec::new()));
         let logger = slog::Logger::root(slog::Discard, slog::o!());
-        Peer { node: RawNode::new(&config, storage, &logger).expect("a fresh node starts") }
+        Peer { node: RawNode::new(&config, storage, &logger).expect("a new node starts without an error") }
     }
 
     fn campaign(&mut self) {
@@ -50,7 +51,7 @@ impl Node for Peer {
     }
 
     fn step(&mut self, message: Message) {
-        self.node.step(message).expect("messages of members never fail");
+        self.node.step(message).expect("a node accepts every message from the other nodes");
     }
 
     fn receiver(message: &Message) -> u64 {
@@ -68,7 +69,7 @@ impl Node for Peer {
         apply_all(ready.take_committed_entries());
         {
             let mut storage = self.node.store().wl();
-            storage.append(ready.entries()).expect("entries follow the log");
+            storage.append(ready.entries()).expect("new entries continue the stored log without a gap");
             if let Some(hard_state) = ready.hs() {
                 storage.set_hardstate(hard_state.clone());
             }

@@ -24,8 +24,8 @@ pub fn explain(simulation: &dyn Simulation, plan: &Plan, layers: Layers, first: 
         before = again;
     }
     let seen = lines.first().cloned().unwrap_or_else(|| {
-        "two runs of the same plan ended in different states, but the difference did not recur when the \
-         runs were recorded"
+        "two runs with the same seed, faults and requests ended in different states, but the difference did \
+         not recur when the runs were recorded"
             .to_owned()
     });
     let finding = Finding {
@@ -69,7 +69,7 @@ fn parting(one: &Played, two: &Played) -> Option<Vec<String>> {
     let longest = end(one).max(end(two)).max(before + 1);
     let differs = (before..longest + 1).find(|at| one.line(*at) != two.line(*at)).unwrap_or(longest - 1);
     let mut lines = vec![format!(
-        "event {differs}: one run has \"{}\", the other \"{}\"",
+        "the two runs first differ at event {differs}: one run has \"{}\", the other \"{}\"",
         one.line(differs).trim(),
         two.line(differs).trim()
     )];

@@ -21,14 +21,14 @@ pub fn print<'a>(
     seeds: u64,
 ) {
     let mut digest = 0;
-    println!("virtual seconds per second on one core          3 {members:<8}5 {members}");
+    println!("simulated seconds per CPU second, in groups of  3 {members:<8}5 {members}");
     for sized in simulations {
         let name = sized[0].name();
         for (layers, with) in [(Layers::ALL, "all checks"), (NO_CHECKS, "no checks")] {
             let speeds = sized.each_ref().map(|simulation| speed(&**simulation, layers, seeds, &mut digest));
             println!("{name:<22} {with:<22} {:>9.0} {:>9.0}", speeds[0].0, speeds[1].0);
             if layers == Layers::ALL {
-                let unit = "1000 events a second";
+                let unit = "thousand events/CPU s";
                 println!("{:<22} {unit:<22} {:>9.0} {:>9.0}", "", speeds[0].1, speeds[1].1);
             }
         }

@@ -3,16 +3,16 @@
 
 use std::collections::BTreeMap;
 
-/// Maximum number of messages per virtual second and peer. A message storm sustains itself, so it exceeds any
-/// limit.
+/// Maximum number of messages per virtual second and peer in a simulation. The exact value matters little,
+/// because peers that endlessly respond to each other exceed any limit.
 const MESSAGES_PER_SECOND: u64 = 100_000;
 /// Maximum number of events in one run.
 const EVENTS: u64 = 3_000_000;
 /// Number of most frequent message types that the failure text lists when a run sends too many messages.
 const KINDS_TOLD: usize = 4;
 
-/// Returns a failure text if a run has handled more events than its limit. The limit is doubled if `liveness`
-/// checks are disabled, because even such a run must end.
+/// Returns a failure text if a simulation run has handled more events than its limit. If `liveness` checks
+/// are disabled, the limit is doubled rather than removed, so that the run still ends.
 pub fn over_events(events: u64, now_us: u64, liveness: bool) -> Option<String> {
     let most = if liveness { EVENTS } else { 2 * EVENTS };
     (events > most).then(|| {

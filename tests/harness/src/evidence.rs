@@ -27,11 +27,11 @@ thread_local! {
     static MODE: Cell<Mode> = const { Cell::new(Mode::Used) };
     /// The return values recorded so far, or those to replay.
     static ANSWERS: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-    /// Number of bytes of `ANSWERS` that have been replayed.
+    /// Number of bytes of the recorded return values in `ANSWERS` that have been replayed.
     static AT: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Tag before each recorded call, which says whether the call returned or panicked.
+/// The byte that precedes a call's result in the recording if the call returned, rather than panicked.
 const ANSWERED: u8 = 1;
 const PANICKED: u8 = 0;
 
@@ -97,13 +97,19 @@ pub fn answer<T>(
         }
         Mode::Read => ANSWERS.with_borrow(|answers| {
             let mut left = answers.get(AT.get()..).unwrap_or_default();
-            let (how, rest) =
-                left.split_first().expect("the recording has no more outputs of the code under test");
+            let (how, rest) = left.split_first().expect(
+                "cannot replay this call: the recording of the tested code's return values has ended",
+            );
             left = rest;
             AT.set(answers.len() - left.len());
-            assert_eq!(*how, ANSWERED, "the code under test panicked at this point of the recording");
-            let answer =
-                read(&mut left).expect("the recorded output has a different type than this call returns");
+            assert_eq!(
+                *how, ANSWERED,
+                "the code under test panicked in this call when its return values were recorded"
+            );
+            let answer = read(&mut left).expect(
+                "cannot replay this call: the next recorded return value of the code under test has a \
+                 different type",
+            );
             AT.set(answers.len() - left.len());
             answer
         }),

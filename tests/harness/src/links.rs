@@ -6,7 +6,7 @@ use crate::rng::{Noise, Stream};
 
 /// Maximum number of peers in a run, including those that are added later.
 pub const MOST_PEERS: usize = 16;
-/// Maximum delay of a slow message, in microseconds.
+/// Maximum delay, in microseconds, of a message that the simulated network picks to be unusually slow.
 const SLOW_MOST_US: u64 = 400_000;
 
 /// The network's current delays and fault rates.
@@ -14,9 +14,9 @@ const SLOW_MOST_US: u64 = 400_000;
 pub struct LinkConditions {
     /// Minimum delay of a message, in microseconds.
     pub delay_min_us: u64,
-    /// Maximum delay of a message that is not slow, in microseconds.
+    /// Maximum delay of a message in microseconds, unless the network picks it to be unusually slow.
     pub delay_max_us: u64,
-    /// Probability, per million, that a message is slow. See [`Knobs`].
+    /// Probability, per million, that a message gets an unusually long delay. See [`Knobs`].
     pub slow_ppm: u32,
     /// Probability, per million, that a message is lost. See [`Knobs`].
     pub loss_ppm: u32,
@@ -78,7 +78,8 @@ pub struct Links {
     noise: Noise,
     /// The current network conditions.
     pub conditions: LinkConditions,
-    /// Number of messages sent on each link. A link's next random delay or loss is derived from its count.
+    /// Number of messages sent on each link. The random delay or loss of a link's next message is derived
+    /// from this number.
     sent: Vec<u64>,
     /// Number of active faults that cut each link.
     cuts: Vec<u32>,
@@ -113,8 +114,8 @@ impl Links {
         self.cuts[link(from, to)] > 0
     }
 
-    /// Counts one more fault that cuts the link from `from` to `to` if `cut` is true, and otherwise one
-    /// fewer.
+    /// Records that a fault starts (`cut` is true) or stops cutting the link from `from` to `to`. The link is
+    /// cut while any such fault is active.
     pub fn cut(&mut self, from: u64, to: u64, cut: bool) {
         let cuts = &mut self.cuts[link(from, to)];
         *cuts = if cut { *cuts + 1 } else { cuts.saturating_sub(1) };

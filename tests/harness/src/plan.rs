@@ -21,7 +21,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Returns the clock of member `id`. Ids start at 1.
+    /// Returns the tick length and the time of the first tick for the group member `id`. Ids start at 1.
     pub fn of(id: u64, knobs: &Knobs, noise: Noise) -> Clock {
         let percent = knobs.tick_percent.get(id as usize - 1).copied().unwrap_or(100);
         let tick_us = TICK_US * percent.clamp(10, 1_000) / 100;
@@ -60,8 +60,8 @@ pub fn calm_knobs(nodes: u64) -> Knobs {
     }
 }
 
-/// Functions that each reset some run parameters to their fault-free values. They are tried in any simulation
-/// to make a failing run simpler.
+/// Functions that each reset some parameters of a run, such as the message loss rate, to their fault-free
+/// values. The shrinker tries them to simplify a failing run of any simulation.
 pub const CALMER: &[Calmer] = &[
     |knobs, calm| knobs.loss_ppm = calm.loss_ppm,
     |knobs, calm| knobs.duplicate_ppm = calm.duplicate_ppm,

@@ -11,9 +11,11 @@
 //! `ELECTIONS` election timeouts. A fixed deadline for convergence would sooner or later fail a correct
 //! implementation that has several split votes in a row.
 
-/// Number of election timeouts without progress after which a fault-free run fails. With five peers that tick
-/// in lockstep, the shortest random timeout ties with a probability below 1/4, and a tie costs at most two
-/// timeouts. A correct implementation therefore fails with a probability of at most 4⁻²⁵.
+/// Number of election timeouts without progress after which a run fails once its faults have ended.
+///
+/// A correct group can be delayed by split votes. With five peers that tick in lockstep, two of them draw the
+/// same shortest timeout with a probability below 1/4, and such a tie costs at most two timeouts. A correct
+/// implementation therefore fails with a probability of at most 4⁻²⁵.
 const ELECTIONS: u64 = 50;
 /// Minimum time after the faults end before a group counts as converged, in microseconds. Until then, some
 /// peers may not have heard from the apparent leader for a while, and its messages may still be in flight.
@@ -28,7 +30,7 @@ pub const DOWN_MS: u64 = 250;
 pub trait Progress: Copy {
     /// Returns whether any counter is higher than in `before`.
     fn grew_since(&self, before: &Self) -> bool;
-    /// Returns the highest values seen so far, given the previous highest values `before`.
+    /// Merges these progress counters with `before`, the best values so far, and returns the new best values.
     fn best(&self, before: &Self) -> Self;
 }
 

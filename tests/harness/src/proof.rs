@@ -17,22 +17,30 @@ pub fn of_the_list(suites: &Suites) {
     assert_eq!(names.len(), suites.all().count(), "two tests have the same name");
     for test in suites.all() {
         let name = test.full_name();
-        assert_eq!(suites.find(&name).expect("a registered name is found").full_name(), name);
+        assert_eq!(
+            suites.find(&name).expect("every registered test can be found by its full name").full_name(),
+            name
+        );
         let plain = test.name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
-        assert!(plain, "{name} is not a valid test name");
+        assert!(plain, "{name} is not a valid test name: use only lowercase letters, digits and underscores");
         let parts = suites.parts.iter().filter(|(part, _)| *part == test.part).count();
         assert_eq!(
             parts,
             usize::from(test.part != SOAK),
-            "{name} belongs to {parts} parts, but must belong to exactly one"
+            "test {name} belongs to {parts} parts of the course, but must belong to exactly one"
         );
-        assert_eq!(test.points > 0, test.part != SOAK, "{name} has {} points", test.points);
+        assert_eq!(
+            test.points > 0,
+            test.part != SOAK,
+            "test {name} has {} points, but a graded test needs at least one and a soak test must have none",
+            test.points
+        );
         assert!(
             !test.about.is_empty() && !test.about.ends_with('.'),
             "{name} needs a description of what it checks"
         );
         let (page, section) =
-            test.handout.split_once('#').expect("a test's handout has the form page#section");
+            test.handout.split_once('#').expect("a test's link to the course book has the form page#section");
         assert!(
             page.ends_with(".md") && !section.is_empty(),
             "{name} must name the section of the book that explains it"
@@ -41,7 +49,7 @@ pub fn of_the_list(suites: &Suites) {
             Body::Exact(_) | Body::Real(_) => {}
             Body::Simulation(simulation, seeds) => {
                 assert_eq!(simulation.name(), name);
-                assert!(seeds > 0, "{name} runs no seed");
+                assert!(seeds > 0, "the simulation {name} must run at least one seed");
             }
             Body::Search(search) => assert_eq!(search.name(), name),
         }
@@ -80,7 +88,7 @@ pub fn of_exact_tests(suites: &Suites) {
             panic!("{}\n  promised: {}\n  seen: {}\n  {story}", finding.rule, finding.promised, finding.seen);
         }
         let written = evidence::written();
-        println!("{name}: {} bytes of recorded return values", written.len());
+        println!("{name}: the recorded return values of the code under test take {} bytes", written.len());
         let judged = |answers: &[u8]| {
             evidence::read(answers.to_vec());
             panics::catch(|| exact::run(&name, test.about, body))
@@ -88,14 +96,17 @@ pub fn of_exact_tests(suites: &Suites) {
         let whole = judged(&written);
         assert!(
             matches!(whole, Ok(Ok(_))),
-            "{name} fails when it is verified from its recorded outputs: {whole:#?}"
+            "{name} fails when the recorded return values of the code under test are replayed: {whole:#?}"
         );
         assert_eq!(
             evidence::length(),
             written.len(),
-            "{name}: verification did not consume exactly the recorded outputs"
+            "{name}: the replay did not consume exactly the recorded return values of the code under test"
         );
-        assert!(!matches!(judged(&[]), Ok(Ok(_))), "{name} passes verification with an empty recording");
+        assert!(
+            !matches!(judged(&[]), Ok(Ok(_))),
+            "{name} passes when an empty recording of return values is replayed, but must fail"
+        );
     }
 }
 
@@ -114,9 +125,12 @@ fn of_a_run(simulation: &dyn Simulation, seed: u64) {
     let outcome = judge::run(simulation, &plan, Layers::ALL, true, true);
     let name = simulation.name();
     assert!(matches!(outcome.verdict, Verdict::Passed), "{name} seed {seed}: {:#?}", outcome.verdict);
-    let trace = outcome.trace.expect("a trace was asked for");
+    let trace = outcome.trace.expect("a run that was asked for a trace returns one");
     let other = simulation.play(&Plan { noise: plan.noise + 1, ..plan }, Layers::ALL, false);
-    assert_ne!(other.hash, outcome.hash, "{name} seed {seed}: a different noise seed gives the same run");
+    assert_ne!(
+        other.hash, outcome.hash,
+        "{name} seed {seed}: changing the seed of the random delays and losses did not change the run"
+    );
     assert!(trace.events.len() > 50, "{name} seed {seed}: the trace has only {} events", trace.events.len());
 }
 
@@ -130,7 +144,7 @@ pub fn of_evidence(suites: &Suites, seed: u64) {
         evidence::write();
         let played = simulation.play(&plan, Layers::ALL, false);
         let written = evidence::written();
-        println!("{name}: {} bytes of recorded return values", written.len());
+        println!("{name}: the recorded return values of the code under test take {} bytes", written.len());
         let judged = |plan: &Plan, answers: &[u8]| {
             evidence::read(answers.to_vec());
             let judged = panics::catch(|| simulation.play(plan, Layers::ALL, false)).ok()?;
@@ -140,13 +154,13 @@ pub fn of_evidence(suites: &Suites, seed: u64) {
         assert_eq!(
             judged(&plan, &written[..written.len() / 2]),
             None,
-            "{name}: verification accepts half of the recording"
+            "{name}: the replay passes with only half of the recorded return values, but must fail"
         );
         let other = Plan { noise: plan.noise + 1, ..plan };
         assert_eq!(
             judged(&other, &written),
             None,
-            "{name}: verification accepts the recording of another run"
+            "{name}: the replay passes with the recorded return values of another run, but must fail"
         );
     }
 }

@@ -17,7 +17,8 @@ pub struct Recorder {
     /// The direct causes of each event: the previous event at the same peer and, for a received message, its
     /// sending.
     causes: Vec<[Option<usize>; 2]>,
-    /// For each event, whether it changed something and therefore belongs in the event log.
+    /// For each recorded event, whether it changed any state. Only such events appear in the event log of a
+    /// failure report.
     weighty: Vec<bool>,
     last_at: BTreeMap<u64, usize>,
     sent: BTreeMap<u64, usize>,
@@ -74,7 +75,8 @@ impl Recorder {
         self.events.push(event);
     }
 
-    /// Marks the last recorded event as belonging in the event log.
+    /// Marks the last recorded event as one that changed state, so that a failure report's event log can show
+    /// it.
     pub fn last_matters(&mut self) {
         if let Some(weighty) = self.weighty.last_mut() {
             *weighty = true;
@@ -104,8 +106,8 @@ impl Recorder {
         past
     }
 
-    /// Returns the steps in the causal past of the last event at `node`. With `bare`, a tick that started a
-    /// campaign becomes a `Campaign` step, and other ticks are omitted.
+    /// Returns the recorded steps that causally precede the last event at peer `node`. If `bare` is set, a
+    /// tick that started a campaign becomes a `Campaign` step, and other ticks are omitted.
     pub fn steps_that_matter(&self, node: u64, bare: bool) -> Vec<Step> {
         let mut matters = vec![false; self.steps.len() + 1];
         let mut weighs = vec![false; self.steps.len() + 1];
@@ -128,8 +130,9 @@ impl Recorder {
         self.past(node).len() as u64
     }
 
-    /// Returns the event log: the last significant events that led to `node`'s last event, oldest first. If
-    /// the run is `stuck`, also includes its final events, which had no effect.
+    /// Returns the event log for a failure report: at most `most` of the latest events that changed state and
+    /// led to the last event at peer `node`, oldest first. If the run made no progress (`stuck`), the log
+    /// also shows the run's final events, which had no effect.
     pub fn story(&self, node: u64, most: usize, stuck: bool) -> Vec<String> {
         let past = self.past(node);
         let tail = if stuck { self.tail(past.last().copied()) } else { Vec::new() };

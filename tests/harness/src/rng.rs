@@ -24,7 +24,7 @@ pub enum Stream {
     Disk = 6,
     /// Whether applying is slow, and how long it takes.
     Apply = 7,
-    /// How many unsynced writes survive a crash.
+    /// How many unsynced writes survive a simulated crash.
     Keep = 8,
     /// The `Config::seed` that a peer gets each time it starts, which determines its election timeouts.
     Timeout = 10,
@@ -34,12 +34,12 @@ pub enum Stream {
     Client = 12,
     /// Whether and when the sender is notified of a lost message.
     Report = 13,
-    /// Whether the storage has no snapshot ready.
+    /// Whether a peer's storage reports that its snapshot is not ready yet.
     Busy = 14,
     /// Details of a crash or of a removed peer's destruction, such as the I/O call at which the leader
     /// crashes in the last phase.
     Fuse = 16,
-    /// The old message that is redelivered, and its delay.
+    /// Which old message the simulated network delivers again, and with what delay.
     Stray = 17,
     /// Whether a store's poller pauses after it has collected a batch of writes and before it writes them to
     /// disk, and for how long.
@@ -100,7 +100,8 @@ pub fn fold_bytes(digest: u64, bytes: &[u8]) -> u64 {
     fold(digest, u64::from_le_bytes(tail))
 }
 
-/// Hashes a name into a number that can be passed as `entity`, so that each name gets its own random values.
+/// Hashes a name, such as a test's, into a number. Passing that number as the `entity` of a random draw gives
+/// each name its own random values.
 pub fn name(text: &str) -> u64 {
     mix(fold_bytes(0x51, text.as_bytes()))
 }

@@ -12,7 +12,8 @@ pub struct Rule {
     pub id: &'static str,
     /// A short summary of the rule.
     pub title: &'static str,
-    /// The rule's severity.
+    /// How strictly the rule is required, which decides whether a violation fails the run or is only reported
+    /// as advice.
     pub strength: Strength,
     /// The kind of check that enforces the rule: `relation` (one transition), `invariant` (the whole group,
     /// over time), `history` (what clients observed), `liveness` or `budget` (the simulation itself).

@@ -21,11 +21,12 @@ use crate::simulation::{Played, Simulation, Wrong};
 /// Number of different seeds for random delays and losses with which each simplified version of a failing run
 /// is tried.
 const NOISES: u64 = 3;
-/// The divisor of the shrinker's budget of simulated events. `1 / PLAN_SHARE` of it is spent on removing
-/// peers, faults and operations, before the run is converted into a list of single steps and shrunk further.
+/// Limits the first stage of shrinking a failing run, which removes peers, faults and operations, to
+/// `1 / PLAN_SHARE` of the events that the shrinker may simulate. The second stage converts the run into a
+/// list of single steps and removes steps.
 const PLAN_SHARE: u64 = 4;
-/// The cost of setting up and tearing down one simulation run, as a number of events that is charged to the
-/// shrinker's budget.
+/// The cost of setting up and tearing down one simulation run, expressed as a number of events. It counts
+/// towards the limit on the events that the shrinker may simulate.
 const SET_UP_EVENTS: u64 = 100;
 /// Shortest span of time that the shrinker tries to remove, in microseconds.
 const SPAN_LEAST_US: u64 = 20_000;
@@ -149,7 +150,8 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Tries to remove whole spans of time with their faults and operations, moving later events forward.
+    /// Tries to cut whole spans of time, with their faults and operations, out of the failing run. Later
+    /// events then happen earlier.
     fn less_time(&mut self) {
         for parts in [2, 4, 8, 16] {
             let mut nth = 0;
@@ -259,9 +261,9 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Converts the failing run into an explicit schedule, which lists every tick and delivery, if that still
-    /// violates the rule. Violations that depend on clocks or on the fault-free phases cannot be reproduced
-    /// by a schedule.
+    /// Converts the failing run into an explicit list of its ticks, deliveries and other steps, and keeps
+    /// that version if it still violates the rule. Such a list cannot reproduce violations that depend on
+    /// clocks or on the fault-free phases.
     fn make_schedule(&mut self) {
         let played = self.simulation.play(&self.best, self.layers, true);
         let (Err(wrong), Some(recorder)) = (&played.result, &played.recorder) else { return };
@@ -323,7 +325,8 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Tries to replace ticks with a campaign or with fewer ticks, and several commands with one.
+    /// Tries to simplify single steps of the failing run: replaces a series of ticks with a campaign or with
+    /// fewer ticks, and a proposal of several commands with a proposal of one.
     fn simpler_steps(&mut self) {
         for at in 0..self.best.schedule.len() {
             let simpler: Vec<Step> = match self.best.schedule[at] {
@@ -350,7 +353,8 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Tries to make crashes lose no writes, which is easier to follow.
+    /// Tries to change the crashes in the failing run so that they lose no writes, which makes the run easier
+    /// to follow.
     fn drop_crash_details(&mut self) {
         for at in 0..self.best.schedule.len() {
             if let Step::Crash { node, keep } = self.best.schedule[at]

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 /// Maximum number of lines kept. The oldest lines are dropped first.
 const LONGEST: usize = 400;
-/// Number of final lines that are shown even if their events changed nothing, since that may be the bug.
+/// Number of final lines of a unit test's event log that are shown even if their events changed nothing,
+/// because the lack of a reaction may be the bug.
 const TAIL: usize = 3;
 
 /// One line of the event log.
@@ -41,8 +42,8 @@ pub fn note_at(peer: u64, from: u64, text: String) {
     });
 }
 
-/// Adds a line for the first start of `peer`. If the log already mentions that peer, a new scenario has
-/// begun, and the log is cleared first.
+/// Adds a line for the first start of `peer` to the unit test's event log. If the log already mentions that
+/// peer, the test has begun a new scenario, so the log is cleared first.
 pub fn note_start(peer: u64, text: String) {
     LINES.with_borrow_mut(|lines| {
         if lines.iter().any(|line| line.peer == peer) {

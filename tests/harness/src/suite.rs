@@ -13,8 +13,8 @@ use crate::simulation::Simulation;
 /// Wall-clock timeout of a unit test. Unit tests normally take milliseconds.
 const EXACT_LIMIT_MS: u64 = 3_000;
 
-/// The name that takes the place of a course part, such as `2aa`, for ungraded soak tests of features beyond
-/// the course.
+/// The value of `Test::part` for ungraded soak tests of features beyond the course. Graded tests have their
+/// part of the course there, such as `2aa`.
 pub const SOAK: &str = "soak";
 
 /// The graded tests of one package.

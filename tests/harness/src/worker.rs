@@ -32,7 +32,8 @@ use crate::suite::{Body, Search, Suites, Test};
 const BENCH_SEEDS: u64 = 100;
 /// Stack size of the thread that runs the code under test.
 const STACK_BYTES: usize = 16 << 20;
-/// One in this many passing seeds is run twice to check determinism.
+/// The interval at which the worker checks determinism: one in this many passing seeds is run a second time,
+/// and the two runs are compared.
 const AUDIT_ONE_IN: u64 = 16;
 /// Number of seeds that the worker runs between two progress messages to the grading process.
 const PROGRESS_EVERY: u64 = 8;

@@ -35,8 +35,7 @@ pub struct Bench {
     pub data: PathBuf,
     /// The factor by which data sizes and durations are scaled. The full size is 1.
     pub scale: f64,
-    /// The number of regions into which a cluster is split for the scenarios that write to only one region.
-    /// The additional regions stay idle.
+    /// The total number of regions in scenarios that write to only one region. The other regions stay idle.
     pub regions: u64,
     /// The display that shows the user which step of a scenario is running.
     pub progress: Progress,
@@ -100,8 +99,9 @@ impl Cluster {
         Ok(Cluster { processes, progress, _logs: logs, _directory: None })
     }
 
-    /// Splits a new cluster's region into `count`, and waits until their leaders are spread evenly. The
-    /// additional regions come after all printable keys.
+    /// Splits a new cluster's only region into `count` regions, and waits until their leaders are spread
+    /// evenly over the stores. The split keys sort after all printable keys, so the first region still holds
+    /// the scenario's data.
     pub async fn split_into(&self, count: u64) -> Result<()> {
         let keys: Vec<Bytes> = (1..count).map(|n| format!("\x7f{n:04}").into()).collect();
         let mut regions = Regions::new(Pd::connect(&self.scheduler()).await?, TIMEOUT);
@@ -229,7 +229,10 @@ impl Cluster {
         let is_behind = |place: usize| self.store(place).applied().map_or(true, |applied| applied < goal);
         while (0..STORES).any(is_behind) {
             if began.elapsed() > TIMEOUT {
-                bail!("a store has not applied entry {goal} within {TIMEOUT:?}");
+                bail!(
+                    "a store has not applied log entry {goal}, the leader's applied index, within \
+                     {TIMEOUT:?}"
+                );
             }
             tokio::time::sleep(LOOK_AGAIN).await;
         }

@@ -150,7 +150,8 @@ async fn run(flags: Flags) -> Result<bool> {
     kept.iter().for_each(|place| println!("{place}"));
     if flags.scale < 1.0 {
         println!(
-            "\nThis run was scaled to {} of the full data and durations, so it does not verify the limits.",
+            "\nThis run scaled data sizes and durations by {}, so it does not show that the limits hold at \
+             full size.",
             flags.scale
         );
     }

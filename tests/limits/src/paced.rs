@@ -39,7 +39,7 @@ pub const PROBE_PREFIX: &str = "probe/";
 /// The number of keys used by [`PROBES`], the background clients that measure latency during a scenario.
 pub const PROBE_KEYS: u64 = 1000;
 
-/// How long clients that were told to stop may keep sending the requests that they are behind on.
+/// How long the fixed-rate clients may keep sending overdue requests after they are told to stop.
 const FINISH: Duration = Duration::from_secs(30);
 
 const fn probe(is_put: bool) -> Pace {
@@ -56,7 +56,8 @@ const fn probe(is_put: bool) -> Pace {
 /// The measurement of one request.
 #[derive(Clone, Copy, Debug)]
 pub struct Sample {
-    /// When the request was due, relative to the start of the clients.
+    /// The time at which the client's fixed rate required the request to be sent, relative to the start of
+    /// the clients.
     pub due: Duration,
     /// The time from `due` until the response.
     pub took: Duration,

@@ -21,8 +21,11 @@ fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let [name, first, count] = args.as_slice() else { panic!("usage: runs <test> <first seed> <count>") };
     let number = |text: &str| text.parse::<u64>().expect("a number");
-    let test = SUITES.find(name).expect("a test of the suites");
-    let Body::Simulation(simulation, _) = test.body else { panic!("{name} is no simulation") };
+    let test =
+        SUITES.find(name).expect("the first argument must be the full name of a test, such as soak::leases");
+    let Body::Simulation(simulation, _) = test.body else {
+        panic!("the test {name} is not a simulation, so it has no seeds to run")
+    };
     let mut failures = 0;
     for seed in number(first)..number(first) + number(count) {
         let outcome = judge::run(simulation, &simulation.draw_plan(seed), Layers::ALL, false, false);

@@ -34,7 +34,7 @@ fn main() {
                     let seconds = start.elapsed().as_secs_f64();
                     let speed = cost.events as f64 / seconds;
                     println!(
-                        "{:8} {mode:8} {:>10} steps in {seconds:>6.2} s: {speed:>9.0} a second",
+                        "{:8} {mode:8} {:>10} steps in {seconds:>6.2} s: {speed:>9.0} steps per second",
                         test.name, cost.events
                     );
                 }

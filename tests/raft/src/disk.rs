@@ -30,7 +30,8 @@ pub struct Image {
     pub conf_state: Arc<ConfState>,
 }
 
-/// Returns the digest of a log up to `entry`, given the digest `before` it. Equal digests mean equal logs.
+/// Returns the digest of a log that ends with `entry`, where `before` is the digest of all earlier entries.
+/// Equal digests mean equal logs.
 pub fn chain(before: u64, entry: &Entry) -> u64 {
     let mut digest = before ^ 0x9e37_79b9_7f4a_7c15;
     for part in [entry.index, entry.term, entry.entry_type as u64, entry.data.len() as u64] {

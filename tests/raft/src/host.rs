@@ -64,7 +64,9 @@ impl Host {
         let core = &mut self.core;
         let mut result = Ok(());
         match input {
-            Input::Start | Input::Ready | Input::Advance => unreachable!("{input:?} has a method of its own"),
+            Input::Start | Input::Ready | Input::Advance => unreachable!(
+                "{input:?} cannot be passed to `Host::call`: use `boot`, `take_ready` or `advance`"
+            ),
             Input::Tick => core.tick(),
             Input::Step(message) => result = core.step(message.clone()),
             Input::Campaign => result = core.campaign(),
@@ -146,7 +148,8 @@ impl Host {
         }
         if applied.index > before.index {
             self.core.storage_mut().set_applied(applied, digest, None);
-            self.call(Input::AdvanceApply(applied.index), checker)?.expect("reports are never rejected");
+            self.call(Input::AdvanceApply(applied.index), checker)?
+                .expect("the core never rejects a report of the applied index");
         }
         Ok(())
     }
@@ -160,7 +163,8 @@ impl Host {
         self.core.advance(ready);
         checker.after_call(self.id, Input::Advance, &Ok(()), &self.core)?;
         if let Some(index) = installed {
-            self.call(Input::AdvanceApply(index), checker)?.expect("reports are never rejected");
+            self.call(Input::AdvanceApply(index), checker)?
+                .expect("the core never rejects a report of the applied index");
         }
         Ok(())
     }

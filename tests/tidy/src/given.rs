@@ -11,13 +11,18 @@ fn no_hole_is_called_given() {
     let tree = Tree::read();
     let manifests = tree.files.iter().filter(|file| file.path.starts_with("labs/parts/"));
     let holes: Vec<String> = manifests.flat_map(|file| holes(&file.text)).collect();
-    assert!(holes.len() > 80, "found {} holes only", holes.len());
+    assert!(
+        holes.len() > 80,
+        "labs/parts should list more than 80 functions that students write, but only {} were found",
+        holes.len()
+    );
     let read = tree.files.iter().filter(|file| READ.iter().any(|dir| file.path.starts_with(dir)));
     complain(read.flat_map(|file| {
         let wrong = sentences(&prose(file)).into_iter().filter_map(|sentence| {
             let name = spans(&sentence).find(|span| holes.iter().any(|hole| means(span, hole)))?;
             Some(format!(
-                "{}: `{name}` is or contains a hole, but this sentence calls it given code: {sentence}",
+                "{}: students write `{name}` or a part of it, but this sentence says that the course \
+                 provides it: {sentence}",
                 file.path
             ))
         });
@@ -27,7 +32,7 @@ fn no_hole_is_called_given() {
 
 /// Returns the paths of the functions that students write, from the TOML manifest of one part of the course.
 fn holes(manifest: &str) -> Vec<String> {
-    let manifest: toml::Table = manifest.parse().expect("a manifest is TOML");
+    let manifest: toml::Table = manifest.parse().expect("every file in labs/parts is valid TOML");
     let holes = manifest.get("hole").and_then(toml::Value::as_array).into_iter().flatten();
     holes.filter_map(|hole| hole.get("path")?.as_str().map(str::to_owned)).collect()
 }

@@ -1,4 +1,5 @@
-//! Each package uses only the packages that it is meant to. [`crate::cycles`] checks the modules within one.
+//! Checks that each package of the workspace depends only on the packages that it is allowed to use.
+//! [`crate::cycles`] checks the dependencies between the modules within a package.
 
 use crate::tree::{Tree, complain};
 

@@ -1,5 +1,5 @@
-//! The manifests meet the requirements of `cargo package`, which only `make dist` and `make install-check`
-//! run.
+//! Checks that the `Cargo.toml` files meet the requirements of `cargo package`. Without this check, a
+//! violation would show only in `make dist` or `make install-check`.
 
 use toml::{Table, Value};
 
@@ -37,7 +37,7 @@ fn every_member_can_be_packaged() {
             .into_iter()
             .filter(|key| package["package"].get(key).is_none())
         {
-            complaints.push(format!("{member}: the manifest has no `{key}`"));
+            complaints.push(format!("{member}: Cargo.toml has no `{key}`"));
         }
         let needed = entries(package.get("dependencies")).chain(entries(package.get("build-dependencies")));
         for (name, _) in needed.filter(|(_, dependency)| dependency.get("path").is_some()) {

@@ -39,7 +39,11 @@ fn every_test_rests_on_a_sentence() {
     }
     // Tests that belong to no part run only in soak tests, and are not graded.
     parts.retain(|part, _| tree.text(&format!("labs/parts/{part}.toml")).is_some());
-    assert!(parts.len() >= 8, "found the tests of {} parts only", parts.len());
+    assert!(
+        parts.len() >= 8,
+        "found the test lists of only {} parts of the course, which is too few",
+        parts.len()
+    );
     complain(parts.iter().flat_map(|(part, tests)| complaints(&tree, part, tests)));
 }
 

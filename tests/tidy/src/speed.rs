@@ -12,7 +12,9 @@ fn no_library_of_a_worker_is_left_unoptimised() {
     let tree = Tree::read();
     let manifest: toml::Table =
         tree.text("Cargo.toml").and_then(|text| text.parse().ok()).expect("it is TOML");
-    let libraries = manifest["profile"]["dev"]["package"].as_table().expect("libraries have a level each");
+    let libraries = manifest["profile"]["dev"]["package"]
+        .as_table()
+        .expect("[profile.dev.package] in Cargo.toml is a table");
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(&tree.root).args(["tree", "--locked", "--edges=normal,no-proc-macro"]);
     cargo.args(["--prefix=none", "--no-dedupe", "--format={p}"]);
@@ -33,7 +35,8 @@ fn no_library_of_a_worker_is_left_unoptimised() {
     slow.dedup();
     complain(slow.into_iter().map(|name| {
         format!(
-            "Cargo.toml: [profile.dev.package] needs {name} = {{ opt-level = 1 }}: workers are built with it"
+            "Cargo.toml: add {name} = {{ opt-level = 1 }} to [profile.dev.package], because the programs \
+             that run graded tests use that crate"
         )
     }));
 }

@@ -30,7 +30,7 @@ impl Tree {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("../..")
             .canonicalize()
-            .expect("this package lies in the repository");
+            .expect("this package is inside the repository");
         let mut files = Vec::new();
         collect(&root, &root, &mut files);
         files.sort_by(|a, b| a.path.cmp(&b.path));
@@ -76,7 +76,8 @@ fn collect(root: &Path, dir: &Path, files: &mut Vec<File>) {
         let is_text = name == "Makefile"
             || path.extension().is_some_and(|extension| EXTENSIONS.iter().any(|known| extension == *known));
         if let (true, Ok(text)) = (is_text, fs::read_to_string(&path)) {
-            let path = path.strip_prefix(root).expect("the walk started at the root");
+            let path =
+                path.strip_prefix(root).expect("every file that was found is below the repository's root");
             let path: Vec<_> = path.components().map(|part| part.as_os_str().to_string_lossy()).collect();
             files.push(File { path: path.join("/"), text });
         }

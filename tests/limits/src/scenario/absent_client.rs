@@ -26,7 +26,7 @@ use crate::load;
 use crate::paced::{PROBES, Paced};
 use crate::table::Rows;
 
-/// The number of clients of each kind: idle ones, and ones with an unread response.
+/// The number of vanishing clients of each of two kinds: idle ones, and ones that leave a response unread.
 const CLIENTS: usize = 40;
 /// The number of snapshot transfers that are started and then abandoned. It equals a store's default limit on
 /// incoming snapshots.
@@ -38,14 +38,14 @@ const PREFIX: &str = "unread/";
 
 /// The time within which the store must release the resources of the vanished clients, in seconds.
 const LET_GO_SECONDS: f64 = 60.0;
-/// The number of extra file descriptors that the store may hold after closing the dead connections, since its
-/// storage engine opens and closes files.
+/// The number of file descriptors that the store may hold above its initial count once it has closed the dead
+/// connections. The margin is needed because its storage engine opens and closes files.
 const SLACK: usize = 20;
 /// The maximum time to wait for the store to release the resources of the vanished clients.
 const GIVE_UP: Duration = Duration::from_secs(90);
 /// The interval between checks whether the store has released the resources of the vanished clients.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
-/// A snapshot that is not rejected within this time counts as accepted.
+/// How long a new snapshot transfer waits for the store to reject it. After that, it counts as accepted.
 const LET_IN: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -69,7 +69,11 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let absent = Absent::start(target.clone())?;
     let with = descriptors(cluster.pid(leader)?)?;
     let held = with.saturating_sub(before);
-    rows.check("the clients are connected", format!("{held} more file descriptors"), held >= CLIENTS);
+    rows.check(
+        "the clients are connected",
+        format!("the store holds {held} more file descriptors"),
+        held >= CLIENTS,
+    );
 
     let (freed, let_in) = wait(&cluster, leader, &target, before).await?;
     let in_words = |time: Option<Duration>| match time {
@@ -79,15 +83,18 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let holds = |time: Option<Duration>| time.is_some_and(|time| time.as_secs_f64() <= LET_GO_SECONDS);
     let now = descriptors(cluster.pid(leader)?)?;
     rows.check(
-        format!("their file descriptors are released within {LET_GO_SECONDS} s"),
-        format!("{}: {before}, then {with}, now {now}", in_words(freed)),
+        format!("the vanished clients' file descriptors are released within {LET_GO_SECONDS} s"),
+        format!("{}; open descriptors: {before} before, {with} with the clients, {now} now", in_words(freed)),
         holds(freed),
     );
-    let must = format!("a new snapshot is accepted within {LET_GO_SECONDS} s");
+    let must = format!("the store accepts a new snapshot within {LET_GO_SECONDS} s");
     if absent.snapshots < SNAPSHOTS {
         rows.check(
             must,
-            format!("only {} of the {SNAPSHOTS} stalled snapshots were accepted", absent.snapshots),
+            format!(
+                "the store accepted only {} of the {SNAPSHOTS} snapshot transfers that were meant to stall",
+                absent.snapshots
+            ),
             false,
         );
     } else {
@@ -96,7 +103,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let samples = probes.stop().await;
     rows.check(
         "other clients are served meanwhile",
-        format!("{} of {} failed", samples.failed(), samples.len()),
+        format!("{} of {} requests failed", samples.failed(), samples.len()),
         samples.failed() == 0,
     );
     rows.nothing("no store has stopped", &cluster.ended()?);
@@ -118,7 +125,9 @@ async fn wait(
     while (freed.is_none() || let_in.is_none()) && began.elapsed() < GIVE_UP {
         tokio::time::sleep(LOOK_AGAIN).await;
         let open = descriptors(cluster.pid(leader)?)?;
-        cluster.progress.detail(format!("{open} descriptors open, {before} before"));
+        cluster.progress.detail(format!(
+            "{open} file descriptors are open; {before} were open before the clients connected"
+        ));
         if freed.is_none() && open <= before + SLACK {
             freed = Some(began.elapsed());
         }

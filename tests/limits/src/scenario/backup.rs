@@ -83,7 +83,11 @@ async fn measure(
     rows.check(format!("{command} of {size} succeeds"), format!("{:.1} s", time.as_secs_f64()), true);
     rows.at_most(&format!("{command}: peak memory of tinykv-ctl"), MEMORY_MB_MAX, megabytes(memory), "MB");
     let summary: serde_json::Value = serde_json::from_slice(&output.stdout)?;
-    let count = |field: &str| summary[field].as_u64().with_context(|| format!("{summary} has no {field}"));
+    let count = |field: &str| {
+        summary[field]
+            .as_u64()
+            .with_context(|| format!("the JSON output of tinykv-ctl has no count `{field}`: {summary}"))
+    };
     Ok(count("txn_keys")? + count("raw_keys")?)
 }
 
@@ -141,9 +145,12 @@ async fn load(mut client: Client, numbers: Range<u64>) -> Result<Client> {
 async fn compare(mut client: Client, numbers: Range<u64>) -> Result<Client> {
     let expected = pairs(RAW, numbers.clone());
     let found = client.scan("default", &expected[0].0, &end(RAW), expected.len() as u32).await?;
-    ensure!(found == expected, "the raw keys {numbers:?} differ");
+    ensure!(found == expected, "the raw keys with the numbers {numbers:?} do not have the expected values");
     let (keys, values): (Vec<_>, Vec<_>) = pairs(TXN, numbers.clone()).into_iter().unzip();
     let found = Transaction::begin(&mut client).await?.get_all(&keys).await?;
-    ensure!(found.into_iter().eq(values.into_iter().map(Some)), "the transactional keys {numbers:?} differ");
+    ensure!(
+        found.into_iter().eq(values.into_iter().map(Some)),
+        "the transactional keys with the numbers {numbers:?} do not have the expected values"
+    );
     Ok(client)
 }

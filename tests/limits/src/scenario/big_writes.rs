@@ -19,7 +19,8 @@ const VALUE_BYTES: usize = 7_000_000;
 const TIME: Duration = Duration::from_secs(20);
 /// The minimum duration of the writes, however much `--scale` shortens the scenario.
 const TIME_MIN: Duration = Duration::from_secs(5);
-/// The run is divided into this many periods, and each must have a successful write.
+/// The number of equal periods into which the scenario's duration is divided. At least one write must succeed
+/// in each.
 const PARTS: u32 = 4;
 /// The pause before and after the writes, in which the cluster settles before its Raft term is read.
 const SETTLE: Duration = Duration::from_secs(3);
@@ -45,7 +46,11 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let after = cluster.term().await?;
     rows.check(
         "no new leader is elected",
-        if after == before { format!("term {before}") } else { format!("terms {before} to {after}") },
+        if after == before {
+            format!("term {before}")
+        } else {
+            format!("the Raft term rose from {before} to {after}")
+        },
         after == before,
     );
     let part = end / PARTS;
@@ -55,7 +60,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let others = account.unknown.len() + account.refused.len() + account.failed.len();
     rows.check(
         "writes succeed in each quarter of the run",
-        format!("{done:?} writes, {others} others failed"),
+        format!("successful writes per quarter: {done:?}; {others} writes failed"),
         done.iter().all(|count| *count > 0),
     );
     let ended = cluster.ended()?;

@@ -25,8 +25,8 @@ const PREFIX: &str = "region/";
 /// The total rate of the steady writes, in MB per second.
 const WRITTEN_MB_PER_SECOND: f64 = 5.0;
 const WRITERS: u64 = 4;
-/// The duration of the follower's outage. It is not scaled, because the 150 MB that are written meanwhile
-/// must exceed the 64 MiB of log that the leader keeps.
+/// The duration of the follower's outage. `--scale` does not shorten it, because the follower must need a
+/// snapshot: the 150 MB that are written meanwhile exceed the 64 MiB of log that the leader keeps.
 const AWAY: Duration = Duration::from_secs(30);
 
 /// The time within which the follower must catch up, in seconds.
@@ -35,7 +35,7 @@ const CAUGHT_UP_SECONDS: f64 = 120.0;
 const MEMORY_MB: f64 = 600.0;
 /// The limit on the size of the follower's directory, as a multiple of the size of the data.
 const DIRECTORY_TIMES_DATA: f64 = 3.0;
-/// The share of the planned writes that must succeed, although some may be late.
+/// The fraction of the target write rate that must be achieved while the follower is down or catching up.
 const WRITTEN_SHARE: f64 = 0.9;
 
 /// The maximum time to wait for the follower to catch up.
@@ -71,7 +71,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         let written = megabytes(writers.stop().await.between(Duration::ZERO, time).written());
         came_back?;
         rows.at_least(
-            &format!("{}: data written meanwhile", absence.name()),
+            &format!("{}: write rate during outage and catch-up", absence.name()),
             WRITTEN_MB_PER_SECOND * WRITTEN_SHARE,
             written / time.as_secs_f64(),
             "MB/s",
@@ -105,14 +105,14 @@ async fn come_back(cluster: &mut Cluster, absence: Absence, data: u64, rows: &mu
     let times = directory as f64 / data as f64;
     rows.at_most(&format!("{name}: time to catch up"), CAUGHT_UP_SECONDS, took.as_secs_f64(), "s");
     let own = megabytes(peak(cluster.pid(follower)?)?);
-    rows.at_most(&format!("{name}: memory of the follower"), MEMORY_MB, own, "MB");
+    rows.at_most(&format!("{name}: peak memory of the follower"), MEMORY_MB, own, "MB");
     let mut others = 0.0_f64;
     for place in (0..STORES).filter(|place| *place != follower) {
         others = others.max(megabytes(peak(cluster.pid(place)?)?));
     }
-    rows.at_most(&format!("{name}: memory of the others"), MEMORY_MB, others, "MB");
+    rows.at_most(&format!("{name}: peak memory of the other stores"), MEMORY_MB, others, "MB");
     rows.at_most(
-        &format!("{name}: directory of the follower"),
+        &format!("{name}: size of the follower's directory"),
         DIRECTORY_TIMES_DATA,
         times,
         "times the data",
@@ -138,7 +138,7 @@ async fn catch_up(cluster: &mut Cluster, follower: usize, began: Instant) -> Res
         goal = cluster.store(cluster.leader().await?).applied()?;
         let occupied = megabytes(largest);
         cluster.progress.detail(format!(
-            "{} entries behind, its directory at most {occupied:.0} MB",
+            "the follower is {} entries behind; its directory peaked at {occupied:.0} MB",
             goal.saturating_sub(has)
         ));
         tokio::time::sleep(LOOK_AGAIN).await;

@@ -17,8 +17,8 @@ use crate::table::Rows;
 /// The number of keys in the scenario's first range deletion, during which other clients measure their
 /// latency.
 const KEYS: u64 = 2_000_000;
-/// The divisor for the size of the second range deletion, during which the leader is killed: it deletes
-/// `KEYS / AGAIN` keys.
+/// The factor by which the scenario's second range deletion is smaller than its first. The second deletes
+/// `KEYS / AGAIN` keys, and the leader is killed meanwhile.
 const AGAIN: u64 = 4;
 const VALUE_BYTES: usize = 1000;
 const FIRST: &str = "range/";
@@ -27,7 +27,8 @@ const SECOND: &str = "second/";
 const KEPT: &str = "kept/";
 const KEPT_KEYS: u64 = 10_000;
 
-/// The leader is killed once `1 / BEFORE_KILL` of the keys in the second range deletion are gone.
+/// The point at which the leader is killed during the scenario's second range deletion: once
+/// `1 / BEFORE_KILL` of the range's keys are deleted.
 const BEFORE_KILL: u64 = 8;
 
 /// The limit on the 99th percentile of other requests' latency during the deletion, in milliseconds.
@@ -74,14 +75,14 @@ async fn under_probes(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
     let (before, during) = (samples.between(Duration::ZERO, from), samples.between(from, to));
     rows.check("the range is empty afterwards", format!("after {:.1} s", (to - from).as_secs_f64()), true);
     rows.at_most(
-        &format!("p99 of other requests ({:.0} ms without)", before.p99_ms()),
+        &format!("p99 latency of other requests ({:.0} ms before the deletion)", before.p99_ms()),
         P99_MS,
         during.p99_ms(),
         "ms",
     );
     rows.check(
         "no other request fails",
-        format!("{} of {} failed", during.failed(), during.len()),
+        format!("{} of {} requests failed", during.failed(), during.len()),
         during.failed() == 0,
     );
     rows.at_most("memory growth of each store", MEMORY_MB, grown?, "MB");
@@ -113,7 +114,7 @@ async fn under_kill(cluster: &mut Cluster, early: Bytes, rows: &mut Rows) -> Res
     let must = "after kill -9: the range ends up empty";
     match answer {
         Ok(()) => rows.skip(must, "the request finished before the kill"),
-        Err(why) => rows.check(must, format!("{later} (the request: {why})"), true),
+        Err(why) => rows.check(must, format!("{later} (the interrupted request failed with: {why})"), true),
     }
     cluster.level().await?;
     let mut direct = cluster.direct_to_leader().await?;

@@ -107,7 +107,11 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         let (peak, last) = (megabytes(trial.peak.0.load(Ordering::Relaxed)), megabytes(bytes));
         let when = took.map_or("never".to_owned(), |took| format!("after {:.0} s", took.as_secs_f64()));
         rows.check(
-            format!("{}: below a quarter within {} s", trial.way.name(), SHRINKS_WITHIN.as_secs()),
+            format!(
+                "{}: the directory shrinks below a quarter of its peak within {} s",
+                trial.way.name(),
+                SHRINKS_WITHIN.as_secs()
+            ),
             format!("{when}; peak {peak:.0} MB, finally {last:.0} MB"),
             took.is_some() && trial.cluster.end_of_store(0)?.is_none(),
         );
@@ -118,7 +122,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
 
 /// Fills a small disk, deletes every second key, and waits until a quarter of the data can be written again.
 async fn leave_full_disk(bench: &Bench, rows: &mut Rows) -> Result<()> {
-    let must = "full disk, every second key deleted: a quarter fits again";
+    let must = "full disk, every second key deleted: new writes of a quarter of the data succeed";
     let directory = bench.directory()?;
     let _logs = bench.logs.of(directory.path());
     let _disk = match SmallDisk::mount(&directory.path().join("store1"), SMALL_DISK_MIB) {
@@ -152,7 +156,12 @@ async fn leave_full_disk(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let size = |keys: u64| megabytes(keys * VALUE_BYTES as u64);
     rows.check(
         must,
-        format!("{:.0} MB, then {:.0} MB in {:.0} s", size(keys), size(more), began.elapsed().as_secs_f64()),
+        format!(
+            "{:.0} MB filled the disk; after the deletion, {:.0} MB were written in {:.0} s",
+            size(keys),
+            size(more),
+            began.elapsed().as_secs_f64()
+        ),
         more == keys / 4 && cluster.end_of_store(0)?.is_none(),
     );
     let mut wrong = 0;
@@ -160,7 +169,11 @@ async fn leave_full_disk(bench: &Bench, rows: &mut Rows) -> Result<()> {
         let expected = (number % 2 == 1).then_some(&value);
         wrong += u64::from(client.get("", &load::key(PREFIX, number)).await?.as_ref() != expected);
     }
-    rows.check("full disk: exactly the other keys remain", format!("{wrong} of {keys} differ"), wrong == 0);
+    rows.check(
+        "full disk: exactly the keys that were not deleted remain",
+        format!("{wrong} of {keys} keys are not as expected"),
+        wrong == 0,
+    );
     Ok(())
 }
 
@@ -275,7 +288,7 @@ impl Trial {
         Ok(())
     }
 
-    /// Moves all regions to a second store, with the scheduler's own moves turned off.
+    /// Moves all regions to a second store, while the scheduler's automatic rebalancing is turned off.
     async fn move_regions(&mut self) -> Result<()> {
         let pd = self.client.pd();
         pd.set_option("manual", Some(1)).await?;

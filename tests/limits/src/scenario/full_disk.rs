@@ -25,7 +25,8 @@ const DISK_MIB: u64 = 420;
 const LARGER_DISK_MIB: u64 = 1500;
 const WRITERS: usize = 8;
 const VALUE_BYTES: usize = 64_000;
-/// Writing stops when no write has been acknowledged for this long.
+/// How long no write must be acknowledged before the scenario treats the followers' disks as full and stops
+/// writing.
 const REFUSED_FOR: Duration = Duration::from_secs(8);
 /// The maximum time spent writing to fill the followers' disks.
 const GIVE_UP: Duration = Duration::from_secs(120);
@@ -94,8 +95,8 @@ async fn fill_up(cluster: &mut Cluster, disks: &[SmallDisk], rows: &mut Rows) ->
     Ok(())
 }
 
-/// Kills leaders until the store with the large disk leads. Elections are random, and graceful stops would
-/// not change the leader for long.
+/// Repeatedly kills the leader until the store with the large disk is elected, which happens by chance. A
+/// graceful stop would not change the leader for long.
 async fn make_first_lead(cluster: &mut Cluster) -> Result<()> {
     for _ in 0..KILLS_MAX {
         let leader = cluster.leader().await?;
@@ -125,9 +126,9 @@ async fn write_until_refused(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
         }
         let occupied = megabytes(disk::used(cluster.path(1)));
         let written = megabytes((done * VALUE_BYTES) as u64);
-        cluster
-            .progress
-            .detail(format!("{written:.0} MB written, {occupied:.0} MB occupied, {others} rejected"));
+        cluster.progress.detail(format!(
+            "{written:.0} MB written, {occupied:.0} MB used on a follower's disk, {others} writes rejected"
+        ));
     }
     let is_refused = since.elapsed() >= REFUSED_FOR;
     let account = writers.stop().await;
@@ -170,13 +171,18 @@ async fn refusals_and_reads(cluster: &mut Cluster, rows: &mut Rows) -> Result<()
         format!("{refused} of {REFUSALS}{why}"),
         refused == REFUSALS,
     );
-    rows.at_most("response time of a write", REFUSED_MS, milliseconds(slowest), "ms");
+    rows.at_most(
+        "longest response time of a write while the disks are full",
+        REFUSED_MS,
+        milliseconds(slowest),
+        "ms",
+    );
     let reads = Paced::start(cluster, &PROBES[1..]).await?;
     pause(&cluster.progress, "reads", READ_FOR).await;
     let samples = reads.stop().await;
     rows.check(
         "reads keep succeeding",
-        format!("{} of {} failed", samples.failed(), samples.len()),
+        format!("{} of {} reads failed", samples.failed(), samples.len()),
         samples.failed() == 0,
     );
     rows.at_most("p99 of reads", READ_P99_MS, samples.p99_ms(), "ms");

@@ -78,12 +78,15 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         let count = served.iter().flatten().count();
         rows.check(
             format!("{name}: new clients are served within {SERVED_MS} ms"),
-            format!("{count} of {NEW_CLIENTS}, {:.0} ms at most, {open} descriptors", milliseconds(slowest)),
+            format!(
+                "{count} of {NEW_CLIENTS} served, the slowest in {:.0} ms; {open} file descriptors open",
+                milliseconds(slowest)
+            ),
             count == NEW_CLIENTS && milliseconds(slowest) <= SERVED_MS,
         );
         rows.check(
             format!("{name}: existing clients are still served"),
-            format!("{} of {} failed", old.failed(), old.len()),
+            format!("{} of {} requests failed", old.failed(), old.len()),
             old.failed() == 0,
         );
         let ended = cluster.ended()?;

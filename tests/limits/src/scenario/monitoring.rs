@@ -70,7 +70,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         return Ok(());
     }
     let Scheduler::Program(scheduler) = &bench.programs.scheduler else {
-        bail!("the scheduler's program is unknown")
+        bail!("the path of the scheduler's executable is unknown")
     };
     let programs = Programs { scheduler: Scheduler::Elected(scheduler.clone()), ..bench.programs.clone() };
     let directory = bench.directory()?;
@@ -134,7 +134,10 @@ async fn watch_healthy(bench: &Bench, cluster: &Cluster, watcher: &Watcher, rows
     let targets = watcher.query("up==1")?.len();
     rows.check("Prometheus scrapes 3 schedulers and 3 stores", format!("{targets} targets"), targets == 6);
     rows.nothing("a healthy cluster raises no alert", &Vec::from_iter(alerts).join(", "));
-    rows.nothing("status calls a healthy cluster healthy", &Vec::from_iter(complaints).join(", "));
+    rows.nothing(
+        "`tinykv-ctl status` reports a healthy cluster as healthy",
+        &Vec::from_iter(complaints).join(", "),
+    );
     Ok(())
 }
 

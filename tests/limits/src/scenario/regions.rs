@@ -77,7 +77,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
         idle(&cluster, count, rows).await?;
         if count > known {
             let each = resident(cluster.pid(0)?)?.saturating_sub(before) / (count - known);
-            rows.check("memory of one more idle region", format!("{each} bytes"), true);
+            rows.check("memory per additional idle region", format!("{each} bytes"), true);
             known = count;
         }
         Costs::measure(&cluster, UNSPLIT).await?.compare(
@@ -108,11 +108,12 @@ async fn under_split(cluster: &Cluster, rows: &mut Rows) -> Result<()> {
     let to = probes.now();
     let samples = probes.stop().await;
     let (before, during) = (samples.between(Duration::ZERO, from), samples.between(from, to));
-    let what = format!("p99 of requests while regions split ({:.0} ms without)", before.p99_ms());
+    let what =
+        format!("p99 latency of requests while regions split ({:.0} ms before the splits)", before.p99_ms());
     rows.at_most(&what, SPLIT_P99_MS, during.p99_ms(), "ms");
     rows.check(
         "no request fails during the splits",
-        format!("{} of {} failed", during.failed(), during.len()),
+        format!("{} of {} requests failed", during.failed(), during.len()),
         during.failed() == 0,
     );
     Ok(())
@@ -174,7 +175,8 @@ impl Costs {
     fn compare(self, how: &str, in_one: Costs, rows: &mut Rows) {
         for (requests, one, many) in [("puts", in_one.put, self.put), ("gets", in_one.get, self.get)] {
             let what = format!(
-                "{requests} {how} ({:.0} → {:.0} µs, {:.1} → {:.1} messages)",
+                "CPU cost of {requests} {how}, relative to a single region ({:.0} → {:.0} µs, {:.1} → {:.1} \
+                 Raft messages)",
                 one.micros, many.micros, one.messages, many.messages
             );
             rows.at_most(&what, COST_MAX, many.micros / one.micros, "times");
@@ -202,7 +204,9 @@ async fn cost(cluster: &Cluster, prefix: &'static str, is_put: bool) -> Result<C
     }
     let each = |all: f64| all / count.max(1) as f64;
     let (micros, messages) = (each(after.micros - before.micros), each(after.messages - before.messages));
-    cluster.progress.step(format!("{} per second, {micros:.0} µs each", count / WORK.as_secs()));
+    cluster
+        .progress
+        .step(format!("{} requests per second, {micros:.0} µs of CPU time each", count / WORK.as_secs()));
     Ok(Cost { micros, messages })
 }
 

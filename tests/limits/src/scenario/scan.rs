@@ -52,22 +52,22 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let mut direct = cluster.direct_to_leader().await?;
     cluster.progress.step("a scan");
     let answer = in_words(&direct.scan(forward(keys), TIMEOUT).await);
-    grown(&format!("a scan ({answer}), memory"), MEMORY_MB, &growth, rows)?;
+    grown(&format!("memory growth for a scan ({answer})"), MEMORY_MB, &growth, rows)?;
 
     let mut direct = cluster.direct_to_leader().await?;
     cluster.progress.step("a reverse scan");
     let answer = in_words(&direct.scan(backward(keys), TIMEOUT).await);
-    grown(&format!("a reverse scan ({answer}), memory"), MEMORY_MB, &growth, rows)?;
+    grown(&format!("memory growth for a reverse scan ({answer})"), MEMORY_MB, &growth, rows)?;
 
     let mut direct = cluster.direct_to_leader().await?;
-    cluster.progress.step("a list of keys");
+    cluster.progress.step("a batch get of all keys");
     let named = (0..keys).map(|number| load::key(PREFIX, number)).collect();
     let answer = in_words(&direct.batch_get(named, TIMEOUT).await);
-    grown(&format!("a list of keys ({answer}), memory"), MEMORY_MB, &growth, rows)?;
+    grown(&format!("memory growth for a batch get ({answer})"), MEMORY_MB, &growth, rows)?;
 
     cluster.progress.step(format!("{SCANS} scans at once"));
     let answered = at_once(&cluster, keys).await?;
-    let what = format!("{SCANS} scans at once ({answered} succeeded), memory");
+    let what = format!("memory growth for {SCANS} concurrent scans ({answered} succeeded)");
     grown(&what, MEMORY_MB * SCANS as f64, &growth, rows)?;
 
     cluster.progress.step("a client that scans page by page");

@@ -38,8 +38,8 @@ const WATCH: Duration = Duration::from_secs(30);
 /// The time for which the scenario waits for replicas to move.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The limit on a region's outage in seconds, if its leader has disappeared. An election takes up to two
-/// seconds, and as long again after a split vote.
+/// The limit, in seconds, on how long a region may be unavailable after its leader has disappeared. An
+/// election takes up to two seconds, and a split vote adds up to two more.
 const ELECTION_S: f64 = 4.5;
 /// The limit on a region's outage in seconds, if its leadership is transferred.
 const TRANSFER_S: f64 = 1.0;
@@ -65,14 +65,14 @@ struct Record {
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     use Fault::{Frozen, Full, Killed, Stopped};
-    for (name, fault) in [("killed", Killed), ("stopped", Stopped), ("frozen", Frozen), ("full", Full)] {
+    for (name, fault) in [("killed", Killed), ("stopped", Stopped), ("frozen", Frozen), ("disk full", Full)] {
         let directory = bench.directory()?;
         let path = directory.path().join(format!("store{}", SICK + 1));
         let disk = match (fault == Full).then(|| SmallDisk::mount(&path, DISK_MIB[0])).transpose() {
             Ok(disk) => disk,
             Err(error) if launcher::is_ci() => return Err(error),
             Err(error) => {
-                rows.skip("full: regions stay writable", format!("{error:#}"));
+                rows.skip("disk full: regions stay writable", format!("{error:#}"));
                 continue;
             }
         };
@@ -115,7 +115,8 @@ async fn write_through(
         Fault::Frozen => launcher::signal(cluster.pid(SICK)?, Signal::STOP)?,
         Fault::Full => disk.map_or(Ok(()), |disk| disk.resize(DISK_MIB[1]))?,
     }
-    pause(&cluster.progress, "writing with a sick store", bench.time(WATCH, Duration::from_secs(8))).await;
+    pause(&cluster.progress, "writing while one store is faulty", bench.time(WATCH, Duration::from_secs(8)))
+        .await;
     is_over.store(true, Ordering::Relaxed);
     let watched = began.elapsed();
     Ok((writers.join_all().await, watched))
@@ -171,7 +172,7 @@ fn report(rows: &mut Rows, name: &str, fault: Fault, records: &[Record], watched
     let written: usize = kept.iter().map(|record| record.acknowledged.len()).sum();
     rows.check(
         format!("{name}: regions that keep their leader reject no write"),
-        format!("{failed} of {} in {} regions", failed + written, kept.len()),
+        format!("{failed} of {} writes failed, in {} regions", failed + written, kept.len()),
         failed == 0 && !kept.is_empty(),
     );
     let limit = if matches!(fault, Fault::Killed | Fault::Frozen) { ELECTION_S } else { TRANSFER_S };
@@ -180,7 +181,7 @@ fn report(rows: &mut Rows, name: &str, fault: Fault, records: &[Record], watched
     {
         if let Some(longest) = records.iter().copied().map(outage).reduce(f64::max) {
             rows.at_most(
-                &format!("{name}: the {} regions {what} serve again within", records.len()),
+                &format!("{name}: longest outage of the {} regions {what}", records.len()),
                 limit,
                 longest,
                 "s",
@@ -200,8 +201,8 @@ async fn evacuate(cluster: &mut Cluster, rows: &mut Rows) -> Result<()> {
     while pd.all_regions().await?.iter().any(is_on_sick) && began.elapsed() < TIMEOUT {
         tokio::time::sleep(EVERY).await;
     }
-    let what = "full: all replicas move to a new store within";
+    let what = "disk full: time to move all of the store's replicas to a new store";
     rows.at_most(what, TIMEOUT.as_secs_f64() / 2.0, began.elapsed().as_secs_f64(), "s");
-    rows.nothing("full: no store has stopped", &cluster.ended()?);
+    rows.nothing("disk full: no store has stopped", &cluster.ended()?);
     Ok(())
 }

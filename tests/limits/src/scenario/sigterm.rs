@@ -55,7 +55,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     rows.check(
         "no write has an unknown outcome",
         format!(
-            "{} of {} in {times} stops{}",
+            "{} unknown outcomes and {} acknowledged writes in {times} shutdowns{}",
             account.unknown.len(),
             account.acknowledged.len(),
             why.map(|(why, _)| format!(": {why}")).unwrap_or_default()

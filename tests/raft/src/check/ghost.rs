@@ -13,9 +13,9 @@ pub struct Committed {
     pub term: Term,
     /// Digest of the log up to and including the entry.
     pub chain: u64,
-    /// The term from which the checker treats the entry as committed. It is no later than the term in which
-    /// the entry was committed, and at least the term of the first peer that was seen to apply the entry or
-    /// to announce it as committed.
+    /// An estimate of the term in which the entry was committed. It is no later than the true term. It is no
+    /// earlier than the term of the first peer that was seen to apply the entry or to announce it as
+    /// committed.
     pub commit_term: Term,
 }
 

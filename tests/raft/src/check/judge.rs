@@ -3,7 +3,7 @@
 use harness::rule::{Rule, Violation};
 use verdict::{Layers, Strength};
 
-/// The result of a check. The violation is not boxed, because a run creates at most one.
+/// The result of checking a Raft rule. The violation is not boxed, because a run creates at most one.
 pub(crate) type Verdict = Result<(), Violation>;
 
 /// The settings that decide which rules can fail a run.

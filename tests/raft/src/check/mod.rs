@@ -86,7 +86,10 @@ impl Checker {
     /// If an id is not below [`PEERS_MAX`].
     pub fn new(setup: Setup, layers: Layers) -> Checker {
         let highest = setup.voters.iter().copied().max().unwrap_or(0);
-        assert!((highest as usize) < PEERS_MAX, "the peer id {highest} exceeds the checker's limit");
+        assert!(
+            (highest as usize) < PEERS_MAX,
+            "the peer id {highest} is too high: the checker supports only ids below PEERS_MAX"
+        );
         let Setup { election_ticks, heartbeat_ticks, check_quorum, .. } = setup;
         Checker {
             judge: Judge { layers, election_ticks, heartbeat_ticks, check_quorum },
@@ -131,7 +134,10 @@ impl Checker {
     }
 
     fn view(&mut self, id: u64) -> &mut View {
-        assert!((id as usize) < PEERS_MAX, "the peer id {id} exceeds the checker's limit");
+        assert!(
+            (id as usize) < PEERS_MAX,
+            "the peer id {id} is too high: the checker supports only ids below PEERS_MAX"
+        );
         if self.nodes.len() <= id as usize {
             self.nodes.resize_with(id as usize + 1, View::default);
         }

@@ -52,7 +52,8 @@ pub fn boot(view: &mut View, ghost: &mut Ghost, id: u64, disk: &Image, config: &
     view.now = Status { id, ..Status::default() };
 }
 
-/// Records the votes and acknowledgements in a peer's input, so that they count in later checks.
+/// Records the votes and acknowledgements that a peer receives, so that later checks can tell whether it had
+/// a majority when it became leader or committed an entry.
 pub fn heard(view: &mut View, ghost: &Ghost, input: Input<'_>) {
     let now = &view.now;
     if !matches!(input, Input::Ready | Input::Advance | Input::AdvanceApply(_)) {
@@ -244,8 +245,8 @@ pub fn handed_out(view: &mut View, ready: &Ready) {
     view.handed.first = false;
 }
 
-/// Returns whether a core produces messages of type `kind` only in reaction to an input. Such a message must
-/// not be repeated without new input.
+/// Returns whether a Raft peer produces messages of type `kind` only in reaction to an input. If such a
+/// message appears in a second `Ready` without new input, the peer has returned it twice.
 pub fn is_repeatable(kind: MessageType) -> bool {
     use MessageType::*;
     matches!(
@@ -259,7 +260,8 @@ pub fn is_repeatable(kind: MessageType) -> bool {
     )
 }
 
-/// Returns a hash that distinguishes messages without entries.
+/// Returns a hash of a message without entries, with which the checker detects that two `Ready`s contain the
+/// same message.
 pub fn fingerprint(message: &Message) -> u64 {
     let Message { msg_type, to, term, index, log_term, commit, .. } = *message;
     let parts: [Term; 6] = [msg_type as u64, to, term, index, log_term, commit];

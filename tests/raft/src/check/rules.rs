@@ -68,18 +68,20 @@ rules! {
         why "a candidate that lacks a committed entry could win, and would make all other peers delete that \
              entry"
     FOLLOWER_COMMIT "R16" Safety "relation" "figure 2, 2a-replication.md#commit" "a follower commits only what it knows to match"
-        promised "a follower raises its commit index only on a message from its leader, and at most to \
-                  min(leader's commit, last entry that this message proves to match)"
+        promised "a follower raises its commit index only on a message from its leader, and at most to the \
+                  lower of the leader's commit index and the last index up to which the message proves that \
+                  the logs match"
         why "entries after those in the message may be left over from an earlier leader; committing them \
              applies commands that were never agreed on"
     ACK_PROVED "R17" Safety "relation" "§5.3, 2a-replication.md#append" "an acknowledgement covers only entries known to match"
-        promised "a successful append response names an index up to which the log is known to match the leader's: at most the \
-                  last index of an append (or snapshot) of that term, or the commit index"
+        promised "a successful append response names an index up to which the log is known to match the \
+                  leader's. That index is at most the follower's commit index, or the last index of an \
+                  append or snapshot of that term"
         why "the leader counts a leftover tail of an earlier leader as a copy of its own entries, and commits entries that a \
              majority does not have"
     CONFLICT_ONLY "R18" Safety "relation" "§5.3, 2a-replication.md#conflicts" "only a conflict truncates the log"
         promised "a follower deletes entries only if a received entry has the same index and a different \
-                  term, and then deletes everything from that index on; a delayed message must not truncate \
+                  term, and then deletes everything from that index on. A delayed message must not truncate \
                   matching entries"
         why "appends can be delayed and duplicated: an old append would delete entries that were \
              acknowledged in the meantime"
@@ -94,7 +96,7 @@ rules! {
              current term"
     SNAPSHOT_SOUND "R21" Safety "relation" "§7, 2c-snapshots.md#restore" "a snapshot never loses entries"
         promised "a snapshot is installed only if it is ahead of the commit index and the log does not hold \
-                  its last entry; it covers exactly the committed entries up to its index, and is returned \
+                  its last entry. It covers exactly the committed entries up to its index, and is returned \
                   in a Ready for the caller to install"
         why "a stale snapshot would roll the state machine back, and a snapshot that covers a prefix of the \
              log would delete the acknowledged entries after it"
@@ -107,9 +109,9 @@ rules! {
         why "two concurrent changes allow two disjoint majorities, and therefore two leaders with diverging \
              logs"
     TRANSFER "R24" Contract "relation" "thesis §3.10, 3a-membership.md#transfer" "leadership is transferred to a voter that is up to date"
-        promised "a leader transfers leadership to the most recently requested voter; meanwhile it rejects \
-                  proposals, and sends TimeoutNow only to that voter and only when the voter has the whole \
-                  log; within the term, the transfer ends only after an election timeout, on the voter's \
+        promised "a leader transfers leadership to the most recently requested voter, and rejects proposals \
+                  meanwhile. It sends TimeoutNow only to that voter, and only when the voter has the whole \
+                  log. Within the term, the transfer ends only after an election timeout, on the voter's \
                   removal, or on a request to transfer to the leader itself"
         why "the transfer target would lose the election, or the group would reject writes forever"
     READY "R25" Contract "relation" "2a-rawnode.md#ready" "Ready returns everything once, in order, without gaps"
@@ -118,8 +120,8 @@ rules! {
         why "an item that is returned twice is written, sent or applied twice; an item that is omitted is \
              lost or never applied"
     ELECTION_TIMER "R26" Contract "relation" "§5.2, 2a-election.md#timers" "the election timer fires within its range"
-        promised "a follower campaigns after a random number of ticks, from election_ticks to 2 * \
-                  election_ticks, without a message from its leader and without granting a vote"
+        promised "a follower campaigns once it has neither received a message from its leader nor granted a \
+                  vote for a random number of ticks, between election_ticks and 2 * election_ticks"
         why "followers that campaign too early depose a healthy leader; followers that never campaign leave \
              the group without a leader; equal timeouts cause repeated split votes"
     MAJORITY "R27" Safety "relation" "§5.2, 2a-election.md#campaign" "a leader has a majority of votes"
@@ -144,9 +146,9 @@ rules! {
         promised "Status::leader_id is the peer that leads the current term, or NONE while that is not known"
         why "clients and proposals are sent to a peer that does not lead"
     LOG_OWNED "R32" Safety "relation" "§5.3, 2a-replication.md#append" "a follower's log changes only as its leader directs"
-        promised "a follower's log changes only through a snapshot from the current leader, or an append \
-                  from it whose preceding entry the follower holds, and then to exactly what the leader \
-                  sent; a leader's new entries have its own term"
+        promised "a follower's log changes only through a snapshot or an append from the current leader, \
+                  and then to exactly what the leader sent. An append may change it only if the follower \
+                  holds the append's preceding entry. A leader's new entries have its own term"
         why "logs that match at one entry could differ before it, and no peer could detect that"
     COMMIT_QUORUM "R33" Safety "relation" "§5.3, 2a-replication.md#commit" "a leader commits what a majority has acknowledged"
         promised "a leader raises its commit index only to an index that a majority of the voters, itself \
@@ -172,8 +174,8 @@ rules! {
         why "the commit index is computed from the match indexes: a guess, or a value from an earlier term, \
              commits entries that are not replicated"
     PROPOSAL "R39" Contract "relation" "2a-replication.md#append" "a proposal is appended or rejected"
-        promised "propose returns Ok only if the entry was appended to the leader's log; an error changes \
-                  nothing, and a leader returns one only during a leader transfer or while another \
+        promised "propose returns Ok only if the entry was appended to the leader's log, and an error \
+                  changes nothing. A leader returns an error only during a leader transfer or while another \
                   membership change is pending"
         why "clients wait for a response that never comes, or retry a command that was accepted"
     MUST_SYNC "R40" Safety "relation" "figure 2, 2a-rawnode.md#ready" "must_sync is set when an fsync is needed"
@@ -210,8 +212,8 @@ rules! {
              index"
     COMMITS "R48" Contract "relation" "§5.3, 2a-replication.md#commit" "a leader commits as soon as it can"
         promised "once a leader has no pending Ready, it has committed every entry of its term that it \
-                  knows to be stored by a majority of the voters, whether a response or a membership change \
-                  completed that majority"
+                  knows to be stored by a majority of the voters. This also holds if a membership change, \
+                  rather than a response, completed that majority"
         why "clients wait for a commit that only the next write would trigger"
 
     GIVE_FREE_VOTE "W1" Should "relation" "§5.2, 2a-election.md#votes" "an unused vote is granted"
@@ -227,7 +229,8 @@ rules! {
         promised "a follower that holds the entry preceding an append accepts the append's entries"
         why "the follower never catches up"
     FOLLOW_COMMIT "W5" Should "relation" "§5.3, 2a-replication.md#commit" "a follower adopts the leader's commit index"
-        promised "a follower raises its commit index to min(leader's commit, last entry proved to match)"
+        promised "a follower raises its commit index to the lower of the leader's commit index and the last \
+                  index up to which the logs are known to match"
         why "the follower applies late, or never"
     NEXT_BEHIND "W6" Should "relation" "§5.3, 2a-replication.md#responses" "the next index exceeds the match index"
         promised "a leader's `next` for a peer stays above `matched`"

@@ -16,7 +16,7 @@ pub struct Mirror {
     base: Index,
     /// The entries' terms. `terms[i]` is the term at index `base + i`.
     terms: Vec<Term>,
-    /// `chains[i]` is the digest of the log up to `base + i`.
+    /// Digests of the log's prefixes. `chains[i]` is the digest of all entries up to index `base + i`.
     chains: Vec<u64>,
 }
 
@@ -54,7 +54,8 @@ impl Mirror {
         self.chains.truncate(keep);
     }
 
-    /// Adds an entry whose contents are not known yet.
+    /// Appends an entry of `term` to the checker's copy of the log. Its contents are unknown until a `Ready`
+    /// returns it.
     pub fn push(&mut self, term: Term) {
         self.terms.push(term);
     }
@@ -134,7 +135,8 @@ pub struct Lead {
     pub caught_up: Peers,
     /// The highest match index that the leader has reported for each peer.
     pub matched: PerPeer,
-    /// For each peer, the leader's ticks since it last sent that peer a leader-only message.
+    /// For each peer, the number of ticks since the leader last sent it a message that only leaders send,
+    /// such as a heartbeat or an append.
     pub silent: PerPeer,
 }
 
@@ -156,10 +158,10 @@ pub struct Handed {
     pub hard_state: HardState,
     /// The role and leader id that a `Ready` last reported, or `None` before the first `Ready`.
     pub soft_state: Option<SoftState>,
-    /// The lowest and highest index at which the entries of the next `Ready` may start, or [`CLEAN`] if no
-    /// entries are pending.
+    /// The range in which the first index of the next `Ready`'s entries must lie, as (lowest, highest). Both
+    /// are [`CLEAN`] if no entries are waiting to be persisted.
     pub dirty: (Index, Index),
-    /// The first and last index of the entries in the outstanding `Ready`.
+    /// The first and last index of the entries in the `Ready` that has been taken but not advanced yet.
     pub out: Option<(Index, Index)>,
     /// Whether a `Ready` has been taken but not advanced yet.
     pub is_out: bool,
@@ -231,8 +233,8 @@ impl View {
         &mut self.notes[at]
     }
 
-    /// Records that the log changed from index `from` on, and that the entries of the next `Ready` may start
-    /// at an index as low as `lowest`.
+    /// Records that the peer's log changed from index `from` on, so the next `Ready` must return those
+    /// entries for persisting. That `Ready` may also repeat earlier entries, back to index `lowest`.
     pub fn mark_dirty(&mut self, lowest: Index, from: Index) {
         let handed = &mut self.handed;
         let mut low = lowest.min(from);

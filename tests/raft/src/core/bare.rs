@@ -120,8 +120,8 @@ impl Bare {
         self.raft.log.storage_mut()
     }
 
-    /// Returns the entries that are not on disk. Does not query an empty log, because the log is not
-    /// implemented before part 2ab.
+    /// Returns the entries that are not on disk yet. It does not query an empty log, because students
+    /// implement the log only in part 2ab of the course.
     ///
     /// A follower may accept entries that it already has, which leaves the log unchanged. Whether a `Ready`
     /// would then write them again is tested only in part 2ac.

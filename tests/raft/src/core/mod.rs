@@ -81,7 +81,7 @@ macro_rules! ask {
         answer(|| match $core {
             Core::Bare($inner) => $call,
             Core::Raw($inner) => $call,
-            Core::Told(_) => unreachable!("only the recorded outputs of this peer are read"),
+            Core::Told(_) => unreachable!("a peer whose return values are replayed has no Raft core to call"),
         })
     };
 }
@@ -169,7 +169,9 @@ impl Core {
             let entries = match self {
                 Core::Bare(core) => core.unwritten(),
                 Core::Raw(core) => core.clone().ready().entries,
-                Core::Told(_) => unreachable!("only the recorded outputs of this peer are read"),
+                Core::Told(_) => {
+                    unreachable!("a peer whose return values are replayed has no Raft core to call")
+                }
             };
             entries.iter().map(|entry| LogId { term: entry.term, index: entry.index }).collect()
         })

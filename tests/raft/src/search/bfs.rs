@@ -40,8 +40,8 @@ pub enum Found {
 
 /// A predicate that decides whether a search may take an action in a given state of the Raft group.
 pub type Allow = fn(&World, Act) -> bool;
-/// The size, in bytes, of the recorded return values of the code under test at which an exhaustive search
-/// stops early.
+/// The limit, in bytes, on the recording of the tested code's return values, which the grader replays to
+/// verify a result. An exhaustive search stops early when the recording reaches it.
 const EVIDENCE_BYTES_MAX: usize = 4 << 20;
 
 /// A predicate that decides whether a state of the Raft group is the one that a search is looking for.

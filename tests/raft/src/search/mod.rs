@@ -102,8 +102,8 @@ impl SearchTest {
     }
 }
 
-/// The size, in bytes, of the recorded return values of the code under test after which no further random
-/// walk starts.
+/// The limit, in bytes, on the recording of the tested code's return values, which the grader replays to
+/// verify a result. No further random walk starts once the recording reaches it.
 const EVIDENCE_BYTES_MAX: usize = 8 << 20;
 
 impl Search for SearchTest {
@@ -303,7 +303,7 @@ fn idle(test: &SearchTest, cost: &Cost) -> Option<Verdict> {
         return None;
     }
     let seen = format!(
-        "{} leaders elected and {} entries committed in {} runs",
+        "only {} leaders were elected and {} entries committed in {} runs",
         cost.ticks, cost.committed, cost.runs
     );
     let finding = Violation { rule: &laws::WORKS, node: 0, seen }.to_finding();

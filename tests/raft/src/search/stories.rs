@@ -140,7 +140,8 @@ pub const LOST_VOTE: Story = Story {
     budget: Budget { campaigns: 2, requests: 0, crashes: 1, extras: 0, transitions: 40_000 },
 };
 
-/// The scenario with three campaigns, a duplicated message and no crashes.
+/// The search scenario in which candidates compete: up to three campaigns and one duplicated message, without
+/// crashes.
 pub const RIVALS: Story = Story {
     name: "rival candidates",
     start: Start::Fresh,
@@ -160,7 +161,8 @@ pub const OLD_LEADER: Story = Story {
     budget: FREE,
 };
 
-/// The scenario of figure 8 of the Raft paper, in which a majority has an entry of an old term.
+/// The search scenario of figure 8 of the Raft paper, in which an entry of an old term is on a majority and
+/// can still be overwritten.
 pub const FIGURE_EIGHT: Story = Story {
     name: "figure 8",
     start: FIGURE_8,

@@ -43,7 +43,8 @@ impl Rng {
 pub struct Walker {
     rng: Rng,
     scope: Scope,
-    /// The priority of each link, by sender and receiver. If it is `None`, messages are chosen uniformly.
+    /// The priority of each link, by sender and receiver. The walk delivers a message from the link with the
+    /// highest priority that has one. If this is `None`, it chooses uniformly among all in-flight messages.
     ranks: Option<[[u64; 8]; 8]>,
     /// The frequency of each kind of step.
     odds: Odds,

@@ -20,7 +20,8 @@ use crate::core::{CoreApi, Input};
 use crate::disk::Disk;
 use crate::host::Host;
 
-/// Limit on the `Ready`s after one step. No correct peer reaches it.
+/// Maximum number of `Ready`s that a peer may produce after one step of a search before it counts as looping
+/// forever. No correct peer reaches it.
 const ROUNDS_MAX: usize = 64;
 /// Maximum number of in-flight messages. Beyond it, the network drops the oldest.
 const FLIGHTS_MAX: usize = 48;
@@ -426,8 +427,8 @@ impl World {
     }
 }
 
-/// The election timeout in ticks. Followers never tick in a search, and a leader transfer times out after
-/// this many heartbeats.
+/// The election timeout in ticks. In a search, it only determines when a leader transfer times out, because
+/// followers never tick.
 pub const ELECTION_TICKS: u32 = 10;
 /// The heartbeat interval in ticks. Each tick of a leader produces heartbeats.
 const HEARTBEAT_TICKS: u32 = 1;

@@ -17,11 +17,12 @@ use super::story::What;
 use crate::core::{CoreApi, Input};
 use crate::host::Host;
 
-/// Maximum number of times that a client retries after a rejection. `RETRY_US` bounds the delay before a
-/// retry.
+/// Maximum number of times that a simulated client retries a rejected request.
 const RETRIES: u32 = 8;
+/// Maximum delay before a simulated client retries, in microseconds.
 const RETRY_US: u64 = 60_000;
-/// Time after which a removed peer is destroyed even if it has not learned of its removal, in microseconds.
+/// Maximum delay, in microseconds, until a removed peer is destroyed even if it has not learned of its
+/// removal.
 const DESTROY_US: u64 = 1_000_000;
 
 impl World<'_> {
@@ -362,8 +363,8 @@ impl World<'_> {
         }
     }
 
-    /// Proposes to add or remove `peer`. Never shrinks a group of two: if its leader were removed, the other
-    /// peer might never learn that it is alone.
+    /// Asks peer `i` to propose adding or removing `peer`. It never removes a member from a group of two,
+    /// because if the leader were removed, the other peer might never learn that it is now the only member.
     pub fn change(&mut self, i: usize, peer: u64, kind: ConfChangeType) -> Result<(), Stop> {
         let (add, learner) = (kind != ConfChangeType::RemoveNode, kind == ConfChangeType::AddLearnerNode);
         let Some(ConfState { voters, learners }) = self.nodes[i].host.as_ref().map(Host::conf_state) else {
@@ -397,8 +398,8 @@ impl World<'_> {
         self.nodes.get(peer as usize - 1).is_some_and(|node| !node.gone && !node.leaving)
     }
 
-    /// Schedules the destruction of removed peers after peer `i` has applied a membership change, either soon
-    /// or after a fallback delay.
+    /// Schedules the destruction of removed peers after peer `i` has applied a membership change. The delay
+    /// is random and at most `DESTROY_US`, or a quarter of that if peer `i` applied its own removal.
     pub fn on_membership(&mut self, i: usize) {
         let conf_state = self.nodes[i].host.as_ref().map_or(ConfState::default(), Host::conf_state);
         let members = [conf_state.voters, conf_state.learners].concat();

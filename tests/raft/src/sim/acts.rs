@@ -18,7 +18,8 @@ use super::stop::Stop;
 use super::story::What;
 use crate::check::role_name;
 
-/// Number of election timeouts for which an established leader must stay unchallenged.
+/// Number of election timeouts for which a leader that all peers follow must stay leader once the faults have
+/// ended.
 const WATCHED: u64 = 10;
 
 /// The current stage of a run.
@@ -30,9 +31,10 @@ enum Stage {
     Settle,
     /// The group has converged, and must keep its leader until the time `until`.
     Watched { until: u64, term: u64, leader: u64, sent: u64 },
-    /// A client proposes a command. `command` is its number once a leader has accepted it.
+    /// The group must serve a new client command. `command` is that command's number once a leader has
+    /// accepted it.
     Serve { command: Option<u64> },
-    /// The group has converged, and undergoes further fault-free checks.
+    /// The group has converged, and must pass the checks of reads, idle traffic and leader transfer.
     Calm(Calm),
     /// Third phase: the leader is about to crash, and will restart.
     Fall { leader: usize, life: u64 },
@@ -67,8 +69,8 @@ struct Progress {
     committed: u64,
     term: u64,
     matched: u64,
-    /// The sum of the leader's next indexes for its followers. A decrease counts as progress, because backing
-    /// up to find a matching entry may take long.
+    /// The sum of the leader's next indexes for its followers. A decrease counts as progress, because the
+    /// leader may need many rejected appends to find where a follower's log matches its own.
     next: u64,
 }
 
@@ -294,8 +296,9 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Crashes the leader now if the crash that was set to happen at one of its I/O calls has not happened
-    /// yet. Moves to the next stage once the group has converged again.
+    /// Crashes the leader in the run's last phase. The crash was scheduled for one of the leader's I/O calls,
+    /// and is forced here if that call has not come. Moves to the next stage once the group has converged
+    /// again.
     fn fall(&mut self, leader: usize, life: u64) -> Result<(), Stop> {
         if self.nodes[leader].life == life && self.nodes[leader].is_up() {
             self.crash(leader, DOWN_MS)?;
@@ -315,7 +318,8 @@ impl World<'_> {
         here.filter_map(|node| node.status())
     }
 
-    /// Returns whether all members follow one leader and, in tests with a log, have applied all of it.
+    /// Returns whether all members follow one leader and, in tests with proposals, have applied its whole
+    /// log.
     fn agrees(&self) -> bool {
         let Some(leader) = self.leader() else { return false };
         let Some(leader) = self.nodes[leader].status() else { return false };

@@ -99,8 +99,8 @@ impl World<'_> {
         }
         let node = status.id;
         let seen = format!(
-            "the log of n{node} ends at index {}, which is too long for {asked} accepted proposals and \
-             {terms} terms",
+            "the log of n{node} ends at index {}, but only {asked} accepted proposals and the empty entries \
+             of {terms} terms should be in it",
             status.last.index
         );
         Err(Violation { rule: &laws::L5_LOG, node, seen }.into())

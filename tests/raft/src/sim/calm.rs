@@ -15,7 +15,7 @@ use crate::core::{CoreApi, Input};
 
 /// Number of election timeouts within which a read must be confirmed.
 const READ_ELECTIONS: u64 = 5;
-/// Length of the idle period, in heartbeat intervals.
+/// The number of heartbeat intervals for which a group is left idle while its messages are counted.
 const QUIET_INTERVALS: u64 = 8;
 /// Maximum number of messages per follower and heartbeat interval in an idle group. A heartbeat and its
 /// response count as two.

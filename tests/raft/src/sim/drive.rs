@@ -60,7 +60,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Crashes peer `i` in the middle of an event, because its scheduled crash was triggered.
+    /// Crashes peer `i` in the middle of an event, because it has reached the I/O call at which it was set to
+    /// crash.
     pub fn die(&mut self, i: usize) -> Result<(), Stop> {
         let Some(fuse) = self.nodes[i].fuse else { return Ok(()) };
         let keep = fuse.keep.unwrap_or_else(|| self.draw_keep(i));
@@ -108,7 +109,7 @@ impl World<'_> {
         };
         self.doing(i, name, message);
         let node = &mut self.nodes[i];
-        let host = node.host.as_mut().expect("input goes to running peers");
+        let host = node.host.as_mut().expect("only a running peer is given input");
         let result = host.call(input, &mut self.checker)?;
         self.fold_event(i, kind, 0);
         Ok(result)
@@ -299,8 +300,8 @@ impl World<'_> {
         }
     }
 
-    /// Schedules an event that tells the sender of `flying` the message's outcome, `what`. Does nothing if
-    /// peers are driven without `RawNode`, because only that has methods to receive the outcome.
+    /// Schedules an event that tells the sender of the message `flying` its outcome, `what`. Does nothing in
+    /// tests that drive `Raft` directly, because only `RawNode` has methods to receive such a report.
     pub fn report(&mut self, flying: &Flying, what: Report) {
         if self.test.face == CoreApi::Bare {
             return;

@@ -137,7 +137,7 @@ impl<'a> World<'a> {
         match played {
             Ok(()) => Ok(()),
             Err(Stop::Broken(violation)) => Err(*violation),
-            Err(Stop::Died) => unreachable!("a crash is handled where it happens"),
+            Err(Stop::Died) => unreachable!("a simulated crash is handled by the event that triggers it"),
         }
     }
 

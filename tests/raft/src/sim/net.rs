@@ -28,9 +28,9 @@ pub struct Flying {
 /// The key under which sent messages are stored while a run is replayed step by step: sender, receiver and
 /// message type.
 type PoolKey = (u64, u64, i32);
-/// The threshold for the distance between a sent message and the one that a replayed delivery step describes.
-/// Below it, they differ only in details such as the commit index. At or above it, they are different
-/// messages.
+/// The threshold for matching messages when a run is replayed step by step. Each delivery step describes a
+/// message, and each sent message gets a score for how much it differs from that description. Below this
+/// score, they differ only in details such as the commit index. At or above it, they are different messages.
 const ANOTHER: u64 = 256;
 
 /// The simulated network, which holds the messages in flight between the peers.

@@ -52,7 +52,8 @@ pub struct Draws {
     pub disk: u64,
     /// Number of random decisions so far on whether an apply is slow.
     pub apply: u64,
-    /// Number of the peer's ticks so far, from which it is derived whether its snapshot is unavailable.
+    /// Number of the peer's ticks so far. It is the counter for the random draw that decides whether the
+    /// peer's storage reports its snapshot as temporarily unavailable.
     pub ticks: u64,
 }
 

@@ -32,11 +32,11 @@ pub struct Profile {
     pub membership: bool,
     /// Whether some runs enable pre-vote, check-quorum and lazy commit, as a real store does.
     pub modes: bool,
-    /// Whether most runs enable pre-vote and check-quorum, and clients request reads continually. Never set
-    /// in a student's run.
+    /// Whether most runs enable pre-vote and check-quorum, and clients request reads continually. No graded
+    /// test sets it.
     pub extensions: bool,
-    /// Whether reads are served from leases while the network delays messages for a long time. Requires
-    /// `extensions`.
+    /// Whether leaders serve reads from their leases, while the network delays some messages for a long time.
+    /// Requires the field `extensions` to be set.
     pub leases: bool,
 }
 
@@ -57,9 +57,11 @@ impl Profile {
     /// The Raft features that are simulated for part 2ab, log replication. Part 2ac uses the same, but drives
     /// the peers through `RawNode`.
     pub const REPLICATION: Profile = Profile { proposals: true, modes: true, ..Profile::ELECTION };
-    /// Part 2c, the raft half: logs are compacted and snapshots sent.
+    /// The Raft features that are simulated for part 2c of the course: replication, log compaction and
+    /// snapshots.
     pub const SNAPSHOT: Profile = Profile { snapshots: true, ..Profile::REPLICATION };
-    /// Part 3a: leader transfer and membership change.
+    /// The Raft features that are simulated for part 3a of the course, which adds leader transfer and
+    /// membership change.
     pub const MEMBERSHIP: Profile =
         Profile { nodes: &[3, 3, 4, 5], transfers: true, membership: true, ..Profile::SNAPSHOT };
     /// All features of the course, and those that only the reference solution has: pre-vote, check-quorum and

@@ -119,9 +119,9 @@ impl World<'_> {
     }
 }
 
-/// Decrements `after`, the number of syncs or applies that complete before one stalls. If it is already 0,
-/// clears it and returns a delay. The delay's length is irrelevant, because only a later step of the replay
-/// ends the stall.
+/// Counts one sync or apply in a step-by-step replay, and returns a delay if it must stall. `after` is the
+/// number that still complete before one stalls: it is decremented, or cleared if it is already 0. The
+/// delay's length is irrelevant, because only a later step of the replay ends the stall.
 fn count_down(after: &mut Option<u32>) -> Option<u64> {
     match after.as_mut() {
         Some(0) => {
@@ -162,8 +162,8 @@ pub fn deliver(from: u64, message: &Message) -> Step {
     }
 }
 
-/// Returns the field that distinguishes otherwise equal messages: the commit index, rejection hint or
-/// snapshot index, depending on the type.
+/// Returns the field that tells apart messages with the same type, term and log position: the commit index,
+/// rejection hint or snapshot index, depending on the type.
 fn detail(message: &Message) -> u64 {
     let meta = message.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.as_ref());
     message.commit.max(message.reject_hint).max(meta.map_or(0, |meta| meta.index))

@@ -13,7 +13,7 @@ use super::profile::{Profile, SimTest};
 
 /// Number of fault kinds, each of which is enabled or disabled for a whole run.
 const FAULT_KINDS: usize = 8;
-/// The number of the fault kind that pauses a process and its clock.
+/// The index, among the `FAULT_KINDS` kinds of faults, of the one that pauses a process and its clock.
 const PAUSE: u64 = 3;
 
 /// Generates the parameters, faults and client operations of the run of `test` for `seed`.

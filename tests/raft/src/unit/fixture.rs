@@ -103,7 +103,7 @@ impl Setup {
         Setup::new(CoreApi::Raw, id, voters)
     }
 
-    /// Replaces the default voters, `1..=n`.
+    /// Sets the group's voters, in place of the default ids from 1 to the group's size.
     pub fn voters(mut self, voters: &[PeerId]) -> Setup {
         self.members.voters = voters.to_vec();
         self
@@ -358,7 +358,13 @@ impl Peer {
             }
         }
         let won = self.role() == Role::Leader && self.term() == term;
-        ensure!(WINS, won, "peers {others:?} granted their votes for term {term}; {}", self.describe());
+        ensure!(
+            WINS,
+            won,
+            "peers {others:?} granted their votes for term {term}, but the candidate did not become its \
+             leader; state now: {}",
+            self.describe()
+        );
         Ok(())
     }
 

@@ -9,8 +9,8 @@ use super::{Check, Promise, ensure};
 
 const CONTIGUOUS: Promise = Promise::new(
     "§5.3",
-    "the entries of an append have consecutive indexes that follow its previous entry, and terms that never \
-     decrease and never exceed the leader's",
+    "the entries of an append have consecutive indexes that follow its previous entry. Their terms never \
+     decrease and never exceed the leader's term",
     "a follower could not tell where the entries belong, and logs would diverge",
 );
 const SOUND_COMMIT: Promise = Promise::new(
@@ -23,10 +23,11 @@ const SOUND_COMMIT: Promise = Promise::new(
 /// logs may match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hints {
-    /// Hints at the follower's last entry if its log is too short, and otherwise at the entry before the
-    /// rejected one.
+    /// The rejection names the follower's last entry if its log is too short, and otherwise the entry before
+    /// the rejected one.
     Good,
-    /// Always hints at the entry before the rejected one.
+    /// The rejection always names the entry before the rejected one, so the leader backs up one entry at a
+    /// time.
     Poor,
 }
 
@@ -154,7 +155,7 @@ impl ModelFollower {
             ensure!(
                 SOUND_COMMIT,
                 safe,
-                "peer {} with commit index {} received {}",
+                "peer {} with commit index {} received an append that conflicts with a committed entry: {}",
                 self.id,
                 self.commit,
                 msg::describe(message)

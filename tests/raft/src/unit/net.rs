@@ -156,7 +156,12 @@ impl Net {
 
     fn ensure_leads(&mut self, id: PeerId) -> Check {
         let status = self.peer(id).status();
-        ensure!(LEADS, status.role == Role::Leader, "after its campaign, {}", self.peer(id).describe());
+        ensure!(
+            LEADS,
+            status.role == Role::Leader,
+            "the candidate did not win its campaign; state now: {}",
+            self.peer(id).describe()
+        );
         Ok(())
     }
 

@@ -13,8 +13,8 @@ use crate::support::{FIRST, fixture, program, read, releases, root};
 
 const FAILED_TEST: &str = "2aa::elections_of_three";
 
-/// Panics unless the JSON value `new` has everything that `old` has. A field that serde ignores, or renames,
-/// would be missing.
+/// Panics unless the JSON value `new` contains every field and value of `old`. This detects fields that serde
+/// ignores or renames when it reads `old` and writes it back.
 fn expect_within(old: &Value, new: &Value, at: &str) {
     match old {
         Value::Object(old) => {

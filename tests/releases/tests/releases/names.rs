@@ -9,8 +9,8 @@ use serde_json::Value;
 use crate::site::{Site, until};
 use crate::support::{fixture, http, program, read, releases, root};
 
-/// Panics with the list of all names of the given `kind`, in the `names.txt` of earlier releases, for which
-/// `exists` is false.
+/// Checks the names of the given `kind` in the `names.txt` files of earlier releases. Panics with a list of
+/// those for which `exists` returns false.
 fn expect_all(kind: &str, mut exists: impl FnMut(&str) -> bool) {
     let all: String = releases().map(|release| read(&fixture(release, "names.txt"))).collect();
     let names: BTreeSet<&str> =

@@ -41,7 +41,10 @@ struct Edge {
 fn no_crate_has_an_import_cycle() {
     let tree = Tree::read();
     let roots = crate_roots(&tree);
-    assert!(roots.len() > 20, "found only these crates: {roots:?}");
+    assert!(
+        roots.len() > 20,
+        "the repository should have more than 20 crates, but only these were found: {roots:?}"
+    );
     complain(roots.iter().flat_map(|root| cycles(root, &|path| tree.text(path))));
 }
 
@@ -50,7 +53,7 @@ fn crate_roots(tree: &Tree) -> BTreeSet<String> {
     let mut roots = BTreeSet::new();
     for manifest in &tree.files {
         let Some(package) = manifest.path.strip_suffix("/Cargo.toml") else { continue };
-        let manifest: toml::Table = manifest.text.parse().expect("a manifest is TOML");
+        let manifest: toml::Table = manifest.text.parse().expect("every Cargo.toml is valid TOML");
         let listed = ["bin", "test", "example", "bench"].map(|kind| manifest.get(kind)?.as_array());
         let targets = listed.into_iter().flatten().flatten().chain(manifest.get("lib"));
         let paths: Vec<&str> = targets.filter_map(|target| target.get("path")?.as_str()).collect();

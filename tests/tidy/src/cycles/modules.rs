@@ -48,8 +48,8 @@ enum Target {
     Item(usize, String),
 }
 
-/// The name lookups that are in progress, each as a module and a name. They are tracked because glob imports
-/// can lead back to one of them.
+/// The name lookups that are in progress, each as a module and a name. Glob imports can be cyclic, so a
+/// lookup that is already in this list is not started again.
 type Lookups = Vec<(usize, String)>;
 
 impl Crate {
@@ -92,7 +92,8 @@ impl Crate {
         files
     }
 
-    /// Resolves `path` as the module `id` sees it. Returns `None` for a local name or another crate's.
+    /// Resolves `path` as the module `id` sees it. Returns `None` if it names a local variable or an item of
+    /// another crate.
     fn resolve(&self, id: usize, path: &[String], is_prefix: bool, lookups: &mut Lookups) -> Option<Target> {
         let mut at = id;
         for (n, name) in path.iter().enumerate() {

@@ -1,5 +1,5 @@
-//! R5, State Machine Safety: the entry committed at an index is the same on all peers, forever (paper
-//! §5.4.3). R12: it is durable on a majority.
+//! Checks two rules. R5, State Machine Safety: the entry committed at an index is the same on all peers,
+//! forever (paper §5.4.3). R12: a committed entry is durable on a majority.
 //!
 //! An entry counts as committed for the group once a peer *relies* on it, by applying it or by announcing it
 //! as committed. Until then, a group of one may still lose it in a crash without any observable effect.
@@ -94,7 +94,8 @@ fn rely(
     let holders = holders.fold(Peers::default(), Peers::with);
     judge.ensure(voters.is_empty() || voters.has_majority(holders), &COMMITTED_DURABLE, id, || {
         format!(
-            "Peer {id} treats index {index} (term {}) as committed; of the voters {voters} only {holders} have it on disk",
+            "Peer {id} treats index {index} (term {}) as committed, but of the voters {voters} only \
+             {holders} have it on disk",
             at.term
         )
     })

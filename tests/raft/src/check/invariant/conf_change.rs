@@ -22,7 +22,7 @@ pub fn on_ready(judge: &Judge, view: &View, id: u64, ready: &Ready) -> Verdict {
         judge.ensure(pending.is_none(), &ONE_CONF_CHANGE, id, || {
             format!(
                 "Peer {id} appends a membership change at index {}, but the change at index {} is not \
-                 applied yet (applied: {})",
+                 applied yet (the applied index is {})",
                 entry.index,
                 pending.copied().unwrap_or_default(),
                 view.now.applied

@@ -47,8 +47,8 @@ pub fn on_send(judge: &Judge, view: &View, id: u64, message: &Message) -> Verdic
     };
     judge.ensure(view.durable.holds(LogId { term, index: message.index }), &ENTRIES_DURABLE, id, || {
         format!(
-            "Peer {id} sends {}, but its disk does not hold that entry of term {term}: the log there ends \
-             at {}",
+            "Peer {id} sends {}, but its disk does not hold that entry of term {term}: the log on disk ends \
+             at index {}",
             describe_message(message),
             view.durable.last_index()
         )

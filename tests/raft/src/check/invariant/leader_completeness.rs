@@ -14,8 +14,8 @@ pub fn judge(judge: &Judge, ghost: &Ghost, view: &View, id: u64) -> Verdict {
     judge.ensure(below || term == Some(committed.term), &LEADER_COMPLETENESS, id, || {
         let holds = term.map_or("nothing".to_owned(), |term| format!("an entry of term {term}"));
         format!(
-            "Peer {id} has become leader of term {} and holds {holds} at index {index}, where an entry of term {} was \
-             committed in term {} or earlier",
+            "Peer {id} has become leader of term {} and holds {holds} at index {index}. An entry of term {} \
+             was committed at that index, in term {} or earlier",
             view.now.term, committed.term, committed.commit_term
         )
     })

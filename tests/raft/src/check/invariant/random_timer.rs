@@ -5,8 +5,8 @@ use raft::Role;
 use crate::check::relation::Case;
 use crate::core::Input;
 
-/// Number of election timeouts after which a timer counts as not random if all were equal. Even with only
-/// eight possible values, that happens by chance in fewer than one run in 10¹⁴.
+/// Number of election timeouts that must all have the same length before the checker reports them as not
+/// random. Even with only eight possible lengths, that happens by chance in fewer than one run in 10¹⁴.
 const ENOUGH: u32 = 16;
 
 /// The election timeouts seen in one run.
@@ -42,7 +42,8 @@ impl Timeouts {
         (
             !fixed,
             format!(
-                "All {} campaigns of the run began exactly {} ticks after the timer started",
+                "All {} campaigns of the run began exactly {} ticks after the election timer started, so \
+                 the timeout is not random",
                 self.seen, self.first
             ),
         )

@@ -18,15 +18,30 @@ pub fn judge(judge: &Judge, view: &View, ghost: &Ghost, post: &Status, core: &Co
         judge.ensure(holds, &RESTART, id, || format!("{seen}. After the start: {}", describe_status(post)))
     };
     ensure(post.id == core.status().id, "The peer's id changed".to_owned())?;
-    ensure(post.term == disk.term, format!("The term on disk is {}", disk.term))?;
-    ensure(post.vote == disk.vote, format!("The vote on disk is for {}", disk.vote))?;
+    ensure(
+        post.term == disk.term,
+        format!("The peer did not recover the term on its disk, which is {}", disk.term),
+    )?;
+    ensure(
+        post.vote == disk.vote,
+        format!(
+            "The peer did not recover the vote on its disk, which is for candidate {} (0: none)",
+            disk.vote
+        ),
+    )?;
     ensure(post.role == Role::Follower, "A peer must start as a follower".to_owned())?;
     ensure(
         post.last == last,
-        format!("The log on disk ends with {}@{} (index@term)", last.index, last.term),
+        format!(
+            "The peer did not recover the log on its disk, which ends with {}@{} (index@term)",
+            last.index, last.term
+        ),
     )?;
     let commit = disk.commit.max(view.log.base());
-    ensure(post.commit == commit, format!("The commit index on disk is {commit}"))?;
+    ensure(
+        post.commit == commit,
+        format!("The peer did not recover the commit index on its disk, which is {commit}"),
+    )?;
     let applied = view.handed.committed;
     ensure(
         post.applied == applied,
@@ -34,7 +49,10 @@ pub fn judge(judge: &Judge, view: &View, ghost: &Ghost, post: &Status, core: &Co
     )?;
     ensure(
         Group::of(&core.conf_state()) == view.group,
-        format!("The voters on disk are {}", view.group.voters),
+        format!(
+            "The peer did not recover the membership on its disk, whose voters are {}",
+            view.group.voters
+        ),
     )?;
     let spoken = ghost.spoken.get(id);
     judge.ensure(post.term >= spoken, &TERM_MONOTONIC, id, || {

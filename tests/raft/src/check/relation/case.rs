@@ -44,7 +44,8 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// Returns the received message if it has type `kind` and the term that the peer is in after the call.
+    /// Returns the message that the call delivered, if it has type `kind` and its term equals the peer's term
+    /// after the call.
     pub fn current(&self, kind: MessageType) -> Option<&'a Message> {
         self.message().filter(|message| message.msg_type() == kind && message.term == self.post.term)
     }
@@ -92,8 +93,8 @@ impl<'a> Case<'a> {
     }
 }
 
-/// Returns the index up to which the call's message proves that the peer's log, after the call, matches the
-/// leader's. Returns `None` if it proves nothing.
+/// Returns the index up to which the peer's log is known to match the leader's because of the message that
+/// this call delivered. Returns `None` if the call proves no match.
 pub fn proved(case: &Case<'_>) -> Option<Index> {
     if case.leads() {
         return None;
@@ -107,8 +108,8 @@ pub fn proved(case: &Case<'_>) -> Option<Index> {
     (restored || holds(case, id)).then_some(id.index)
 }
 
-/// Returns whether the log contained entry `id` before the call. Compacted and committed entries count as
-/// contained.
+/// Returns whether the peer's log contained the entry `id` before the call. An index that was already
+/// compacted or committed counts as contained.
 pub fn holds(case: &Case<'_>, id: LogId) -> bool {
     id.index <= case.pre.commit || case.view.log.term(id.index) == Some(id.term)
 }

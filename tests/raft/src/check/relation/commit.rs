@@ -56,8 +56,8 @@ fn follower(judge: &Judge, case: &Case<'_>) -> Verdict {
     judge.ensure(commit <= bound, &rules::FOLLOWER_COMMIT, case.id, || {
         match case.current(MessageType::MsgAppend) {
             Some(append) => case.tell(&format!(
-                "The leader has committed {} and the append proves that the logs match up to {}, but the \
-                 peer committed {commit}",
+                "The leader's commit index is {} and the append proves that the logs match up to index {}, \
+                 but the peer committed index {commit}",
                 append.commit,
                 matched.unwrap_or(0)
             )),
@@ -68,8 +68,9 @@ fn follower(judge: &Judge, case: &Case<'_>) -> Verdict {
     })
 }
 
-/// Returns the commit index in a vote request or response, if the peer had that exact entry. A peer may adopt
-/// that index from any sender, because committed entries stay committed.
+/// Returns the commit index in a received vote request or response, if the receiver had the entry with that
+/// index and term. A peer may adopt such a commit index even though the sender is not a leader, because
+/// committed entries stay committed.
 fn told_by_vote(case: &Case<'_>) -> Option<u64> {
     use MessageType::{MsgRequestPreVote, MsgRequestPreVoteResponse, MsgRequestVote, MsgRequestVoteResponse};
     let votes = [MsgRequestVote, MsgRequestVoteResponse, MsgRequestPreVote, MsgRequestPreVoteResponse];
@@ -101,8 +102,8 @@ fn matched(judge: &Judge, case: &Case<'_>, peer: u64) -> Verdict {
     let holds = (before..=acked).contains(&progress.matched);
     judge.ensure(holds, &rules::PROGRESS, case.id, || {
         case.tell(&format!(
-            "The match index of peer {peer} is {} and was {before}, but the peer has acknowledged index \
-             {acked} in this term",
+            "The leader's match index for peer {peer} is {} and was {before}. It must not decrease, or \
+             exceed index {acked}, which that peer has acknowledged in this term",
             progress.matched
         ))
     })

@@ -48,7 +48,7 @@ fn follower(judge: &Judge, case: &Case<'_>, append: &Message, from: Index) -> Ve
         let dropped = from == prev.index && last + 1 == from && from > case.pre.commit;
         return judge.ensure(dropped, &rules::LOG_OWNED, case.id, || {
             case.tell(&format!(
-                "The log changed, although it lacks the append's previous entry {}@{}",
+                "The log changed, although it lacks the append's previous entry {}@{} (index@term)",
                 prev.index, prev.term
             ))
         });
@@ -65,7 +65,8 @@ fn follower(judge: &Judge, case: &Case<'_>, append: &Message, from: Index) -> Ve
     })?;
     judge.ensure(from >= first, &rules::CONFLICT_ONLY, case.id, || {
         case.tell(&format!(
-            "The first conflict is at index {first}, but the log changed from index {from} on"
+            "The append first conflicts with the log at index {first}, but the log changed from index \
+             {from} on"
         ))
     })?;
     let end = append.index + append.entries.len() as u64;

@@ -123,19 +123,29 @@ impl Says<'_> {
         let Says { view, message, .. } = *self;
         let rule = &rules::APPEND_HONEST;
         let own = message.commit <= view.now.commit;
-        self.ensure(own, rule, || "The commit index is beyond the sender's own".to_owned())?;
+        self.ensure(own, rule, || "The message's commit index is beyond the sender's own".to_owned())?;
         let in_order = |(entry, index): (&proto::eraftpb::Entry, Index)| {
             entry.index == index && entry.term <= message.term
         };
         let contiguous = message.entries.iter().zip(message.index + 1..).all(in_order);
-        self.ensure(contiguous, rule, || "The entries do not follow `index` without a gap".to_owned())?;
+        self.ensure(contiguous, rule, || {
+            "The append's entries must have consecutive indexes that follow its `index` field, and no term \
+             above the message's"
+                .to_owned()
+        })?;
         let prev = LogId { term: message.log_term, index: message.index };
         if self.is_current() {
             let known = view.log.term(prev.index);
             let below = prev.index < view.log.base();
             self.ensure(below || known == Some(prev.term), rule, || match known {
-                Some(term) => format!("The sender's entry {} has term {term}", prev.index),
-                None => format!("The sender has no entry {}", prev.index),
+                Some(term) => format!(
+                    "The append's `log_term` is wrong: the sender's entry at index {} has term {term}",
+                    prev.index
+                ),
+                None => format!(
+                    "The append's previous index is {}, but the sender has no entry there",
+                    prev.index
+                ),
             })?;
         }
         let Some(mut digest) = ghost.prefix(prev.index, prev.term) else { return Ok(()) };
@@ -143,7 +153,10 @@ impl Says<'_> {
             digest = chain(digest, entry);
             let known = ghost.note_prefix(entry.index, entry.term, digest);
             self.ensure(known, rule, || {
-                format!("Entry {} of the message is not that of the sender's log", entry.index)
+                format!(
+                    "The message's entry at index {} differs from the entry in the sender's log",
+                    entry.index
+                )
             })?;
         }
         Ok(())
@@ -152,13 +165,19 @@ impl Says<'_> {
     fn heartbeat(&self) -> Verdict {
         let Says { view, message, .. } = *self;
         let own = message.commit <= view.now.commit;
-        self.ensure(own, &rules::APPEND_HONEST, || "The commit index is beyond the sender's own".to_owned())?;
+        self.ensure(own, &rules::APPEND_HONEST, || {
+            "The message's commit index is beyond the sender's own".to_owned()
+        })?;
         if view.lead.term != message.term {
             return Ok(());
         }
         let acked = view.lead.acked.get(message.to);
         self.ensure(message.commit <= acked, &rules::HEARTBEAT_COMMIT, || {
-            format!("Peer {} has acknowledged only index {acked} in this term", message.to)
+            format!(
+                "The heartbeat's commit index is too high: peer {} has acknowledged only index {acked} in \
+                 this term",
+                message.to
+            )
         })
     }
 
@@ -185,8 +204,8 @@ impl Says<'_> {
         self.ensure(view.lead.caught_up.has(message.to), &rules::TRANSFER, || {
             let acked = view.lead.acked.get(message.to);
             format!(
-                "Peer {} is not the transfer target, or does not have the whole log: it has acknowledged \
-                 {acked}",
+                "Peer {} is sent MsgTimeoutNow, but is not the transfer target or does not have the whole \
+                 log: it has acknowledged index {acked}",
                 message.to
             )
         })
@@ -202,7 +221,11 @@ impl Says<'_> {
         };
         let honest = (message.index, message.log_term) == (last.index, last.term);
         self.ensure(honest, &rules::REQUEST_HONEST, || {
-            format!("The log ended with {}@{} (index@term) when the sender campaigned", last.index, last.term)
+            format!(
+                "The vote request names the wrong last entry: the log ended with {}@{} (index@term) when \
+                 the sender campaigned",
+                last.index, last.term
+            )
         })
     }
 
@@ -228,8 +251,8 @@ impl Says<'_> {
         let proved = view.note(message.term).map_or(0, |note| note.proved).max(view.now.commit);
         self.ensure(message.index <= proved, &rules::ACK_PROVED, || {
             format!(
-                "The sender's log (last entry {}) is known to match the log of the leader of term {} only \
-                 up to index {proved}",
+                "The sender acknowledges too much: its log (last index {}) is known to match the log of the \
+                 leader of term {} only up to index {proved}",
                 view.now.last.index, message.term
             )
         })

@@ -79,7 +79,7 @@ fn stale(judge: &Judge, case: &Case<'_>) -> Verdict {
     let stale = case.message().is_some_and(|message| message.term != 0 && message.term < case.pre.term);
     let holds = !stale || (case.pre == case.post && case.change == Change::None);
     judge.ensure(holds, &rules::STALE_IGNORED, case.id, || {
-        case.tell("A message of an older term changed the peer")
+        case.tell("A message of an older term changed the peer's state")
     })
 }
 
@@ -92,7 +92,8 @@ fn conf_change(judge: &Judge, case: &Case<'_>) -> Verdict {
     let holds = if is_overtaken { after == before } else { is_result(before, change, after) };
     judge.ensure(holds, &rules::ONE_CONF_CHANGE, case.id, || {
         case.tell(&format!(
-            "The voters were {} and the learners {}; now they are {} and {}",
+            "The membership changed in a way that this call does not allow. The voters were {} and the \
+             learners {}; now they are {} and {}",
             before.voters, before.learners, after.voters, after.learners
         ))
     })

@@ -35,11 +35,16 @@ pub fn nothing(judge: &Judge, view: &View, id: u64, status: &Status) -> Verdict 
     let vote_changed = (hard.term, hard.vote) != (handed.hard_state.term, handed.hard_state.vote);
     let changed = vote_changed || (hard.commit != handed.hard_state.commit && !handed.first);
     ensure(judge, !changed, id, || {
-        unsaid(&format!("term, vote and commit went from {:?} to {hard:?}", handed.hard_state))
+        unsaid(&format!(
+            "the hard state (term, vote and commit index) changed from {:?} to {hard:?}",
+            handed.hard_state
+        ))
     })?;
     let soft = soft_state(status);
     let known = handed.soft_state.unwrap_or(START);
-    ensure(judge, soft == known, id, || unsaid(&format!("leader and role went from {known:?} to {soft:?}")))?;
+    ensure(judge, soft == known, id, || {
+        unsaid(&format!("the soft state (leader and role) changed from {known:?} to {soft:?}"))
+    })?;
     ensure(judge, handed.snapshot.is_none(), id, || unsaid("a snapshot waits to be installed"))?;
     ensure(judge, handed.dirty.1 == CLEAN, id, || {
         unsaid(&format!("the entries from index {} on have not been returned for persisting", handed.dirty.1))
@@ -48,7 +53,7 @@ pub fn nothing(judge: &Judge, view: &View, id: u64, status: &Status) -> Verdict 
     let pending = status.commit > handed.committed && status.applied == handed.committed;
     ensure(judge, !pending, id, || {
         unsaid(&format!(
-            "entries up to {} are committed, but were returned for applying only up to {}",
+            "entries up to index {} are committed, but were returned for applying only up to {}",
             status.commit, handed.committed
         ))
     })
@@ -123,10 +128,16 @@ pub fn snapshot(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdi
     let said = ready.snapshot.as_ref().map(snapshot_id);
     ensure(judge, said == expected, id, || match (said, expected) {
         (None, Some(at)) => {
-            format!("the snapshot at {}@{} was accepted, but is not in the Ready", at.index, at.term)
+            format!(
+                "the snapshot at {}@{} (index@term) was accepted, but is not in the Ready",
+                at.index, at.term
+            )
         }
         (Some(at), None) => {
-            format!("the Ready has a snapshot at {}@{}, although none is pending", at.index, at.term)
+            format!(
+                "the Ready has a snapshot at {}@{} (index@term), although none is pending",
+                at.index, at.term
+            )
         }
         _ => format!("the Ready has the snapshot {said:?}, but {expected:?} was accepted"),
     })?;
@@ -142,14 +153,18 @@ pub fn entries(judge: &Judge, view: &mut View, ghost: &mut Ghost, id: u64, ready
     let (lowest, highest) = view.handed.dirty;
     let Some(first) = ready.entries.first() else {
         ensure(judge, highest == CLEAN, id, || {
-            format!("entries from {highest} on are new, but are not in the Ready")
+            format!("entries from index {highest} on are new, but are not in the Ready")
         })?;
         view.handed.out = None;
         view.handed.is_out = true;
         return Ok(());
     };
     ensure(judge, highest != CLEAN && first.index >= lowest, id, || {
-        format!("entry {} is in a Ready again; the new entries are: {}", first.index, told_new(highest))
+        format!(
+            "entry {} is in a Ready again, although it has not changed; the new entries are: {}",
+            first.index,
+            told_new(highest)
+        )
     })?;
     ensure(judge, first.index <= highest, id, || {
         format!(
@@ -162,7 +177,11 @@ pub fn entries(judge: &Judge, view: &mut View, ghost: &mut Ghost, id: u64, ready
     for entry in &ready.entries {
         let term = view.log.term(entry.index);
         ensure(judge, entry.index == index && term == Some(entry.term), id, || {
-            format!("the Ready has entry {}@{} where {index}@{term:?} is expected", entry.index, entry.term)
+            format!(
+                "the Ready has entry {}@{} (index@term), but the next entry to persist has index {index} \
+                 and term {term:?}",
+                entry.index, entry.term
+            )
         })?;
         if let Some(before) = digest {
             let after = chain(before, entry);
@@ -170,7 +189,8 @@ pub fn entries(judge: &Judge, view: &mut View, ghost: &mut Ghost, id: u64, ready
             let known = ghost.note_prefix(index, entry.term, after);
             judge.ensure(known, &rules::LOG_MATCHING, id, || {
                 format!(
-                    "Peer {id} has an entry {index} of term {} that differs from another peer's",
+                    "Peer {id} has an entry at index {index} of term {}, but its log up to there differs \
+                     from another log with the same index and term",
                     entry.term
                 )
             })?;
@@ -214,7 +234,10 @@ pub fn committed(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verd
             _ => view.log.term(next).is_none_or(|term| term == at.term),
         };
         ensure(judge, same, id, || {
-            format!("the committed entry {}@{} is not the one in the log", at.index, at.term)
+            format!(
+                "the committed entry {}@{} (index@term) in the Ready is not the one in the log",
+                at.index, at.term
+            )
         })?;
         view.handed.committed = next;
     }

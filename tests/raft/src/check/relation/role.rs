@@ -29,7 +29,7 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
         leader == NONE || case.ghost.leader_of(post.term) == Some(leader)
     };
     judge.ensure(known, &rules::LEADER_KNOWN, case.id, || {
-        case.tell(&format!("leader_id is {leader}, which does not lead term {}", post.term))
+        case.tell(&format!("leader_id is {leader}, but that peer does not lead term {}", post.term))
     })
 }
 

@@ -48,8 +48,8 @@ fn changes(judge: &Judge, case: &Case<'_>) -> Verdict {
         };
         return judge.ensure(after == expected, &rules::TRANSFER, case.id, || {
             case.tell(&format!(
-                "The transfer target was {before} (0: none), a transfer to {wish} was requested, and now \
-                 the target is {after}"
+                "The transfer target was {before} (0: none). After a request to transfer to {wish}, it is \
+                 {after}, which is wrong"
             ))
         });
     }

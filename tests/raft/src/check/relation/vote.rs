@@ -50,8 +50,8 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     })
 }
 
-/// Returns whether the peer recorded the leader that it follows as its vote. Some implementations do that,
-/// and it is harmless because that leader has already won.
+/// Returns whether the peer's vote names another peer that already leads the term. Some Raft implementations
+/// record their leader as their vote, which is harmless because that leader has already won.
 fn follows_winner(case: &Case<'_>) -> bool {
     case.post.vote != case.id && case.ghost.leader_of(case.post.term) == Some(case.post.vote)
 }

@@ -55,7 +55,7 @@ pub fn restart_keeps_term_and_vote() -> Check {
 
 const VOTE_STORED: Promise = Promise::new(
     "§5.2, figure 2",
-    "a vote is part of the hard state, which the host persists before it sends the response",
+    "a vote is part of the hard state, which the application persists before it sends the response",
     "after a crash the peer would vote again in the same term, and two leaders are elected",
 );
 
@@ -100,7 +100,8 @@ const CAMPAIGN: Promise = Promise::new(
 
 const TELLS_COMMIT: Promise = Promise::new(
     "handout",
-    "a vote request carries the index and term of its sender's last committed entry, which `send` fills in",
+    "a vote request carries the index and term of its sender's last committed entry; the method `send` \
+     fills in both fields",
     "if only the candidate knows that a membership change is committed, the others keep using the old \
      membership forever",
 );
@@ -131,8 +132,8 @@ pub fn campaign_asks_everybody() -> Check {
         ensure!(
             TELLS_COMMIT,
             right,
-            "the candidate has only a snapshot at {snapshot:?}, but its vote requests reported {told:?} as \
-             committed"
+            "the candidate's last committed entry is that of its snapshot, {snapshot:?}, but its vote \
+             requests reported {told:?} as committed"
         );
     }
     Ok(())
@@ -152,7 +153,7 @@ fn role_with(voters: u64, granted: u64) -> Check<Role> {
     for voter in 2..2 + granted {
         peer.hears(msg::grant(voter, 1, 1))?;
     }
-    ensure!(MAJORITY, peer.term() == 1, "votes for term 1 arrived; {}", peer.describe());
+    ensure!(MAJORITY, peer.term() == 1, "votes for term 1 arrived; state now: {}", peer.describe());
     Ok(peer.role())
 }
 
@@ -168,7 +169,8 @@ pub fn majority_wins() -> Check {
             ensure!(
                 MAJORITY,
                 role == expected,
-                "with {votes} of {voters} votes, the peer's role is {role:?} instead of {expected:?}"
+                "with the votes of {votes} of {voters} voters, the peer's role is {role:?} instead of \
+                 {expected:?}"
             );
         }
     }
@@ -187,7 +189,12 @@ pub fn single_peer_leads_at_once() -> Check {
     peer.until_campaign()?;
     let status = peer.status();
     let leads = status.role == Role::Leader && (status.term, status.leader_id) == (1, 1);
-    ensure!(ALONE, leads, "after its election timeout {}", peer.describe());
+    ensure!(
+        ALONE,
+        leads,
+        "the only voter's election timeout passed, so it should lead term 1; state now: {}",
+        peer.describe()
+    );
     let sent = peer.sends();
     ensure!(
         ALONE,
@@ -212,7 +219,7 @@ pub fn refusals_do_not_count() -> Check {
     for voter in [2, 3, 4, 5] {
         peer.hears(msg::refuse(voter, 1, 1))?;
         let ok = peer.role() != Role::Leader && peer.term() == 1 && peer.status().leader_id == NONE;
-        ensure!(REFUSED, ok, "after a rejection by {voter} {}", peer.describe());
+        ensure!(REFUSED, ok, "voter {voter} rejected the vote request; state now: {}", peer.describe());
     }
     let mut peer = Setup::bare(1, 5).start()?;
     peer.campaigns()?;
@@ -220,7 +227,12 @@ pub fn refusals_do_not_count() -> Check {
     for answer in answers {
         peer.hears(answer)?;
     }
-    ensure!(REFUSED, peer.role() != Role::Leader, "with 2 votes of 5 {}", peer.describe());
+    ensure!(
+        REFUSED,
+        peer.role() != Role::Leader,
+        "the candidate has only 2 of 5 votes, and must not lead; state now: {}",
+        peer.describe()
+    );
     Ok(())
 }
 
@@ -249,7 +261,8 @@ pub fn refusal_is_no_defeat() -> Check {
             ensure!(
                 GOES_ON,
                 leads,
-                "{refusals} of {voters} voters rejected the request, and all others granted their votes; {}",
+                "{refusals} of {voters} voters rejected the request, and all others granted their votes; \
+                 state now: {}",
                 peer.describe()
             );
         }
@@ -273,14 +286,14 @@ pub fn repeated_grant_counts_once() -> Check {
     ensure!(
         ONE_EACH,
         peer.role() == Role::Candidate,
-        "the same vote from peer 2 arrived three times, in a group of 5; {}",
+        "the same vote from peer 2 arrived three times, in a group of 5; state now: {}",
         peer.describe()
     );
     peer.hears(msg::grant(3, 1, 1))?;
     ensure!(
         ONE_EACH,
         peer.role() == Role::Leader,
-        "peers 2 and 3 granted their votes, in a group of 5; {}",
+        "peers 2 and 3 granted their votes, in a group of 5; state now: {}",
         peer.describe()
     );
     Ok(())
@@ -302,7 +315,7 @@ pub fn strangers_have_no_vote() -> Check {
     ensure!(
         STRANGERS,
         peer.role() == Role::Candidate,
-        "the non-members 7, 8 and 9 granted their votes, but the members are 1 to 3; {}",
+        "the non-members 7, 8 and 9 granted their votes, but the members are 1 to 3; state now: {}",
         peer.describe()
     );
     Ok(())
@@ -311,7 +324,8 @@ pub fn strangers_have_no_vote() -> Check {
 const NOT_A_MEMBER: Promise = Promise::new(
     "§5.2, thesis §4.2.2",
     "a peer that is not a member of its group never campaigns",
-    "a removed peer would disturb the group with ever higher terms; one that was just created would elect itself",
+    "a removed peer would disturb the group with ever higher terms; a new peer that does not know its group \
+     yet would elect itself",
 );
 
 /// Tests that a peer that is not a member of its group never campaigns. The test covers a removed peer, and
@@ -327,7 +341,7 @@ pub fn non_member_never_campaigns() -> Check {
         ensure!(
             NOT_A_MEMBER,
             quiet,
-            "the members are {voters:?}, and the non-member got 60 ticks and a {MsgHup:?}; {}",
+            "the members are {voters:?}, and the non-member got 60 ticks and a {MsgHup:?}; state now: {}",
             peer.describe()
         );
         let sent = peer.sends();
@@ -357,7 +371,13 @@ pub fn candidate_tries_again() -> Check {
         peer.until_campaign()?;
         let status = peer.status();
         let stands = status.role == Role::Candidate && (status.term, status.vote) == (term, 1);
-        ensure!(AGAIN, stands, "the campaign of term {} got no responses; {}", term - 1, peer.describe());
+        ensure!(
+            AGAIN,
+            stands,
+            "the campaign of term {} got no responses; state now: {}",
+            term - 1,
+            peer.describe()
+        );
         let asked = peer.sends_kind(MsgRequestVote);
         let all =
             [2, 3].iter().all(|to| asked.iter().any(|request| request.to == *to && request.term == term));
@@ -380,7 +400,7 @@ pub fn late_grant_is_not_counted() -> Check {
     peer.campaigns()?;
     peer.hears(msg::grant(2, 1, 1))?;
     let ok = peer.role() == Role::Candidate && peer.term() == 2;
-    ensure!(FRESH_VOTES, ok, "a vote granted in term 1 arrived late; {}", peer.describe());
+    ensure!(FRESH_VOTES, ok, "a vote granted in term 1 arrived late; state now: {}", peer.describe());
     let mut peer = Setup::bare(1, 5).start()?;
     peer.campaigns()?;
     peer.hears(msg::grant(2, 1, 1))?;
@@ -390,7 +410,7 @@ pub fn late_grant_is_not_counted() -> Check {
     ensure!(
         FRESH_VOTES,
         ok,
-        "of 5 members, voter 2 granted its vote in term 1 and voter 3 in term 2; {}",
+        "of 5 members, voter 2 granted its vote in term 1 and voter 3 in term 2; state now: {}",
         peer.describe()
     );
     Ok(())

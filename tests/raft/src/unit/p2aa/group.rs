@@ -32,7 +32,7 @@ pub fn undisturbed_campaign_wins() -> Check {
         ensure!(
             ELECTS,
             net.leaders() == [1] && all_follow(&net, 1),
-            "peer 1 of {n} campaigned; {}",
+            "peer 1 of {n} campaigned; state now: {}",
             net.describe()
         );
     }
@@ -52,7 +52,13 @@ pub fn leadership_changes_hands() -> Check {
         net.campaign(id)?;
         net.beats(id, 2)?;
         let right = all_follow(&net, id) && net.peers[&id].term() == campaign as u64 + 1;
-        ensure!(CHANGES, right, "in election {}, peer {id} campaigned; {}", campaign + 1, net.describe());
+        ensure!(
+            CHANGES,
+            right,
+            "in election {}, peer {id} campaigned; state now: {}",
+            campaign + 1,
+            net.describe()
+        );
     }
     Ok(())
 }
@@ -78,7 +84,7 @@ pub fn majority_must_be_reachable() -> Check {
         ensure!(
             QUORUM,
             leads == wins,
-            "peer 1 of {n} campaigned, {isolated} were cut off; {}",
+            "peer 1 of {n} campaigned, {isolated} were cut off; state now: {}",
             net.describe()
         );
     }
@@ -105,13 +111,13 @@ pub fn split_vote_elects_nobody() -> Check {
     ensure!(
         SPLIT,
         net.leaders().is_empty(),
-        "in term 1, voter 3 voted for candidate 1 and voter 4 for candidate 2; {}",
+        "in term 1, voter 3 voted for candidate 1 and voter 4 for candidate 2; state now: {}",
         net.describe()
     );
     net.heal();
     net.elect(1)?;
     net.beats(1, 2)?;
-    ensure!(SPLIT, all_follow(&net, 1), "then candidate 1 campaigned again; {}", net.describe());
+    ensure!(SPLIT, all_follow(&net, 1), "then candidate 1 campaigned again; state now: {}", net.describe());
     Ok(())
 }
 
@@ -132,7 +138,7 @@ pub fn rivals_settle_on_one() -> Check {
     ensure!(
         RIVALS,
         net.leaders().len() == 1,
-        "candidates 1 and 3 campaigned in the same term, and voter 2 had the deciding vote; {}",
+        "candidates 1 and 3 campaigned in the same term, and voter 2 had the deciding vote; state now: {}",
         net.describe()
     );
     let leader = net.leaders()[0];
@@ -141,7 +147,7 @@ pub fn rivals_settle_on_one() -> Check {
     ensure!(
         RIVALS,
         all_follow(&net, leader),
-        "the partition healed, and leader {leader} sent heartbeats; {}",
+        "the partition healed, and leader {leader} sent heartbeats; state now: {}",
         net.describe()
     );
     Ok(())
@@ -162,12 +168,17 @@ pub fn lost_votes_are_made_up_for() -> Check {
     ensure!(
         LOST_ANSWERS,
         net.leaders().is_empty(),
-        "all vote responses to candidate 1 were lost; {}",
+        "all vote responses to candidate 1 were lost; state now: {}",
         net.describe()
     );
     net.heal();
     net.elect(1)?;
-    ensure!(LOST_ANSWERS, net.leaders() == [1], "candidate 1 campaigned again; {}", net.describe());
+    ensure!(
+        LOST_ANSWERS,
+        net.leaders() == [1],
+        "candidate 1 campaigned again; state now: {}",
+        net.describe()
+    );
     Ok(())
 }
 
@@ -190,7 +201,7 @@ pub fn group_elects_and_keeps_a_leader() -> Check {
         ensure!(
             ALIVE,
             net.leaders().len() == 1,
-            "a group of {n} peers ran for {ticks} ticks; {}",
+            "a group of {n} peers ran for {ticks} ticks; state now: {}",
             net.describe()
         );
         let leader = net.leaders()[0];

@@ -1,5 +1,5 @@
-//! Tests of elections with learners, pre-vote, check-quorum and leases. The course provides the last three,
-//! but they depend on the student's election code.
+//! Tests of elections with learners, pre-vote, check-quorum and leases. The course provides the code for
+//! pre-vote, check-quorum and leases, but that code depends on the student's election code.
 
 use std::collections::BTreeSet;
 
@@ -45,7 +45,8 @@ fn asks_in_vain(seed: u64) -> Check {
     ensure!(
         ROUNDS,
         right,
-        "the peer requested pre-votes {rounds} times in {timeouts} election timeouts without responses; {}",
+        "the peer requested pre-votes {rounds} times in {timeouts} election timeouts without responses; \
+         state now: {}",
         peer.describe()
     );
     Ok(())
@@ -64,7 +65,7 @@ pub fn pre_candidate_follows_the_leader() -> Check {
     let mut peer = Setup::bare(1, 3).mode(Mode::PreVote).hard(1, 3, 0).start()?;
     peer.tick(2 * ELECTION)?;
     let asked = peer.role() == Role::PreCandidate && peer.term() == 1;
-    ensure!(YIELDS, asked, "{} ticks passed without a message; {}", 2 * ELECTION, peer.describe());
+    ensure!(YIELDS, asked, "{} ticks passed without a message; state now: {}", 2 * ELECTION, peer.describe());
     peer.hears(msg::heartbeat(3, 1, 1, 0))?;
     peer.hears(msg::message(MessageType::MsgRequestPreVoteResponse, 2, 1, 2))?;
     let status = peer.status();
@@ -72,7 +73,7 @@ pub fn pre_candidate_follows_the_leader() -> Check {
     ensure!(
         YIELDS,
         follows,
-        "then the peer received a heartbeat from leader 3, and a late pre-vote; {}",
+        "then the peer received a heartbeat from leader 3, and a late pre-vote; state now: {}",
         peer.describe()
     );
     Ok(())
@@ -81,7 +82,7 @@ pub fn pre_candidate_follows_the_leader() -> Check {
 const FULL_TIME: Promise = Promise::new(
     "§5.2, thesis §6.2",
     "with check-quorum, a new leader waits a full election timeout before it steps down for lack of \
-     responses; a deposed leader waits a full election timeout before it campaigns",
+     responses. A deposed leader waits a full election timeout before it campaigns",
     "leaders would be deposed before their first heartbeat can be answered",
 );
 
@@ -135,7 +136,7 @@ fn higher_term_ends_no_promise() -> Check {
             BOUND,
             peer.status().vote != 2,
             "the peer received a message from leader 3, then one of term 5, and {waited} ticks later a vote \
-             request from candidate 2; {}",
+             request from candidate 2; state now: {}",
             peer.describe()
         );
     }
@@ -156,7 +157,7 @@ fn new_peer_has_promised_nothing() -> Check {
     ensure!(
         UNBOUND,
         peer.status().vote == 2,
-        "the peer has never run before, and candidate 2 requested its vote; {}",
+        "the peer has never run before, and candidate 2 requested its vote; state now: {}",
         peer.describe()
     );
     Ok(())
@@ -181,10 +182,15 @@ pub fn heartbeats_carry_their_context() -> Check {
         ensure!(
             CONTEXT,
             one,
-            "with leases enabled, the heartbeats of tick {tick} have the contexts {contexts:?}"
+            "with leases enabled, the heartbeats of tick {tick} should share one non-empty context, but \
+             have the contexts {contexts:?}"
         );
         let news = contexts.is_disjoint(&seen);
-        ensure!(CONTEXT, news, "heartbeats of tick {tick} have the context of earlier ones: {contexts:?}");
+        ensure!(
+            CONTEXT,
+            news,
+            "the heartbeats of tick {tick} reuse the context of earlier heartbeats: {contexts:?}"
+        );
         seen.extend(contexts);
     }
     ensure!(CONTEXT, !seen.is_empty(), "the leader sent no heartbeat for {} ticks", 3 * HEARTBEAT);
@@ -209,7 +215,7 @@ pub fn learners_follow_and_elect_nobody() -> Check {
         ensure!(
             LEARNERS,
             peer.role() == Role::Candidate,
-            "the learner {learner} granted its vote; {}",
+            "the learner {learner} granted its vote; state now: {}",
             peer.describe()
         );
     }
@@ -217,7 +223,7 @@ pub fn learners_follow_and_elect_nobody() -> Check {
     ensure!(
         LEARNERS,
         peer.role() == Role::Leader,
-        "2 of three voters granted their votes; {}",
+        "two of the three voters granted their votes; state now: {}",
         peer.describe()
     );
     for learner in [4, 5] {
@@ -244,7 +250,7 @@ pub fn learners_follow_and_elect_nobody() -> Check {
     ensure!(
         LEARNERS,
         quiet,
-        "the learner 4 received nothing for {} ticks; {}",
+        "the learner 4 received nothing for {} ticks; state now: {}",
         4 * ELECTION,
         learner.describe()
     );

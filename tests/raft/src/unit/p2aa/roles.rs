@@ -23,12 +23,12 @@ pub fn candidate_follows_the_winner() -> Check {
     ensure!(
         YIELDS,
         follows,
-        "candidate of term 2 received a heartbeat of leader 3, term 2; {}",
+        "a candidate of term 2 received a heartbeat of term 2 from leader 3; state now: {}",
         peer.describe()
     );
     peer.hears(msg::grant(2, 1, 2))?;
     let still = peer.role() == Role::Follower && peer.status().leader_id == 3;
-    ensure!(YIELDS, still, "then a late vote for its own campaign arrived; {}", peer.describe());
+    ensure!(YIELDS, still, "then a late vote for its own campaign arrived; state now: {}", peer.describe());
     Ok(())
 }
 
@@ -49,14 +49,14 @@ pub fn late_votes_do_not_depose() -> Check {
     ensure!(
         LATE_VOTES,
         leads,
-        "of 5 voters, 2 and 3 granted their votes, and then 4 and 5 rejected the request; {}",
+        "of 5 voters, 2 and 3 granted their votes, and then 4 and 5 rejected the request; state now: {}",
         peer.describe()
     );
     peer.hears(msg::grant(4, 1, 1))?;
     ensure!(
         LATE_VOTES,
         peer.role() == Role::Leader,
-        "then another voter granted its vote; {}",
+        "then another voter granted its vote; state now: {}",
         peer.describe()
     );
     Ok(())
@@ -76,7 +76,12 @@ pub fn leader_does_not_campaign() -> Check {
     peer.answer = peer.core.campaign();
     peer.round()?;
     let leads = peer.role() == Role::Leader && peer.term() == 1;
-    ensure!(NO_SELF_RIVAL, leads, "leader of term 1 was told to campaign; {}", peer.describe());
+    ensure!(
+        NO_SELF_RIVAL,
+        leads,
+        "the leader of term 1 was told to campaign; state now: {}",
+        peer.describe()
+    );
     let asked = peer.sends_kind(MsgRequestVote);
     ensure!(NO_SELF_RIVAL, asked.is_empty(), "the peer sent {}", msg::describe_all(&asked));
     Ok(())
@@ -95,7 +100,13 @@ pub fn leader_stays_leader() -> Check {
     peer.wins()?;
     peer.tick(8 * ELECTION)?;
     let leads = peer.role() == Role::Leader && peer.term() == 1;
-    ensure!(PATIENT, leads, "leader of term 1, {} ticks later: {}", 8 * ELECTION, peer.describe());
+    ensure!(
+        PATIENT,
+        leads,
+        "the leader of term 1 got no responses for {} ticks, and should still lead; state now: {}",
+        8 * ELECTION,
+        peer.describe()
+    );
     Ok(())
 }
 
@@ -118,7 +129,7 @@ pub fn heartbeat_is_answered() -> Check {
         ensure!(
             ANSWERED,
             sent.len() == 1 && sent.iter().all(right),
-            "leader 2 of term 3 sent a heartbeat to a {was:?}; the response: {}",
+            "leader 2 of term 3 sent a heartbeat to a {was:?}, which responded with {}",
             msg::describe_all(&sent)
         );
     }
@@ -165,13 +176,18 @@ pub fn leader_follows_nobody_in_its_term() -> Check {
     if peer.survives(msg::heartbeat(2, 1, 1, 0)) {
         peer.round()?;
         let leads = peer.role() == Role::Leader && peer.status().leader_id == 1;
-        ensure!(ONE_LEADER, leads, "leader of term 1 received a heartbeat of 2, term 1; {}", peer.describe());
+        ensure!(
+            ONE_LEADER,
+            leads,
+            "the leader of term 1 received a heartbeat of term 1 from member 2; state now: {}",
+            peer.describe()
+        );
         let answers = peer.sends_kind(MsgHeartbeatResponse);
         let agrees = answers.iter().any(|answer| !answer.reject);
         ensure!(
             ONE_LEADER,
             !agrees,
-            "the leader of term 1 responded to 2 as if it were its follower: {}",
+            "the leader of term 1 responded to member 2 as if it were that member's follower: {}",
             msg::describe_all(&answers)
         );
     }
@@ -196,7 +212,13 @@ pub fn beat_sends_heartbeats() -> Check {
     let mut to: Vec<PeerId> = sent.iter().map(|beat| beat.to).collect();
     to.sort_unstable();
     let own = sent.iter().all(|beat| beat.term == 1 && beat.from == 1);
-    ensure!(BEAT, own && to == [2, 3, 4, 5], "leader of term 1 sent {}", msg::describe_all(&sent));
+    ensure!(
+        BEAT,
+        own && to == [2, 3, 4, 5],
+        "after MsgBeat, the leader of term 1 should send one heartbeat to each of followers 2 to 5, but \
+         sent {}",
+        msg::describe_all(&sent)
+    );
     let mut peer = Setup::bare(1, 3).start()?;
     for _ in 0..2 {
         peer.hears(msg::local(MsgBeat, 1))?;

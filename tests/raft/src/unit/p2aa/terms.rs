@@ -63,8 +63,8 @@ pub fn higher_term_makes_a_follower() -> Check {
 
 const WHO_LEADS: Promise = Promise::new(
     "§5.2",
-    "the leader of a term is the peer that sends heartbeats in it: until then the new term has no known \
-     leader, and the previous term's leader no longer counts",
+    "the leader of a term is the peer that sends heartbeats in it. Until a heartbeat arrives, a new term \
+     has no known leader, and the previous term's leader no longer counts",
     "clients would be sent to a leader that is deposed",
 );
 
@@ -75,30 +75,40 @@ pub fn leader_is_known_only_from_its_own_messages() -> Check {
         let mut peer = peer_as(role)?;
         peer.hears(msg::refuse(2, 1, 4))?;
         let unknown = peer.status().leader_id == NONE;
-        ensure!(WHO_LEADS, unknown, "{role:?} learned of term 4 from a voter; {}", peer.describe());
+        ensure!(
+            WHO_LEADS,
+            unknown,
+            "a {role:?} learned of term 4 from a vote response, so it should know no leader; state now: {}",
+            peer.describe()
+        );
         peer.hears(msg::heartbeat(2, 1, 4, 0))?;
         ensure!(
             WHO_LEADS,
             peer.status().leader_id == 2,
-            "a heartbeat from leader 2 arrived in term 4; {}",
+            "a heartbeat from leader 2 arrived in term 4; state now: {}",
             peer.describe()
         );
         peer.hears(msg::heartbeat(3, 1, 5, 0))?;
         ensure!(
             WHO_LEADS,
             peer.status().leader_id == 3,
-            "a heartbeat from leader 3 arrived in term 5; {}",
+            "a heartbeat from leader 3 arrived in term 5; state now: {}",
             peer.describe()
         );
         peer.campaigns()?;
         ensure!(
             WHO_LEADS,
             peer.status().leader_id == NONE,
-            "the peer campaigns in term 6; {}",
+            "the peer campaigns in term 6; state now: {}",
             peer.describe()
         );
         peer.wins()?;
-        ensure!(WHO_LEADS, peer.status().leader_id == 1, "the peer won term 7; {}", peer.describe());
+        ensure!(
+            WHO_LEADS,
+            peer.status().leader_id == 1,
+            "the peer won term 7; state now: {}",
+            peer.describe()
+        );
     }
     Ok(())
 }
@@ -127,7 +137,7 @@ pub fn older_terms_change_nothing() -> Check {
             let same = (now.role, now.term, now.vote, now.leader_id)
                 == (before.role, before.term, before.vote, before.leader_id);
             let heard = msg::describe(&message);
-            ensure!(STALE, same, "{role:?} of term 3 received {heard}; now {}", peer.describe());
+            ensure!(STALE, same, "a {role:?} of term 3 received {heard}; now {}", peer.describe());
         }
     }
     Ok(())
@@ -135,7 +145,8 @@ pub fn older_terms_change_nothing() -> Check {
 
 const LATE_LEADER: Promise = Promise::new(
     "§5.1, figure 2",
-    "a leader of an older term gets a response with the current term (reply false if term < currentTerm)",
+    "a leader of an older term gets a response with the current term (in the Raft paper: reply false if \
+     term < currentTerm)",
     "a deposed leader that receives no other messages would never step down, and would keep its clients \
      waiting",
 );
@@ -169,7 +180,7 @@ pub fn deposed_leader_learns_of_its_end() -> Check {
             let sent = answers_in_term_3(role, message)?;
             let told = sent.iter().any(|message| tells_term_3(message, from));
             let all = msg::describe_all(&sent);
-            ensure!(LATE_LEADER, told, "{role:?} of term 3 received {heard}; it sent {all}");
+            ensure!(LATE_LEADER, told, "a {role:?} of term 3 received {heard}; it sent {all}");
         }
     }
     Ok(())
@@ -177,7 +188,7 @@ pub fn deposed_leader_learns_of_its_end() -> Check {
 
 const LATE_PRE_CANDIDATE: Promise = Promise::new(
     "§5.1, thesis §9.6",
-    "a peer that asks for pre-votes in an older term is rejected, in the current term",
+    "a pre-vote request for an older term is rejected, and the rejection carries the current term",
     "a pre-candidate does not raise its own term: if it is the only peer that could win, it must learn the \
      current term from others",
 );
@@ -196,7 +207,7 @@ pub fn late_pre_candidate_is_told() -> Check {
         ensure!(
             LATE_PRE_CANDIDATE,
             told,
-            "{role:?} of term 3 was asked for a pre-vote of term 2; it sent {all}"
+            "a {role:?} of term 3 was asked for a pre-vote of term 2; it sent {all}"
         );
     }
     Ok(())
@@ -216,11 +227,21 @@ pub fn messages_carry_the_term() -> Check {
     peer.hears(msg::vote(3, 1, 9, msg::at(0, 0)))?;
     let sent = peer.sends();
     let right = sent.iter().all(|message| message.from == 1 && matches!(message.term, 8 | 9));
-    ensure!(OWN_TERM, right, "in terms 8 and 9 peer 1 sent {}", msg::describe_all(&sent));
+    ensure!(
+        OWN_TERM,
+        right,
+        "in terms 8 and 9 peer 1 sent a message with the wrong term or sender: {}",
+        msg::describe_all(&sent)
+    );
     peer.wins()?;
     peer.tick(9)?;
     let sent = peer.sends();
     let right = sent.iter().all(|message| message.from == 1 && message.term == 10);
-    ensure!(OWN_TERM, right, "as candidate and leader of term 10 peer 1 sent {}", msg::describe_all(&sent));
+    ensure!(
+        OWN_TERM,
+        right,
+        "as candidate and leader of term 10 peer 1 sent a message with the wrong term or sender: {}",
+        msg::describe_all(&sent)
+    );
     Ok(())
 }

@@ -67,7 +67,8 @@ pub fn timeout_is_random() -> Check {
     ensure!(
         RANDOM,
         enough,
-        "five peers that share a seed drew different timeouts for only {differing} of {SEEDS} seeds"
+        "five peers that share an RNG seed should usually draw different timeouts, but did so for only \
+         {differing} of {SEEDS} seeds"
     );
     let first: Check<BTreeSet<u32>> = (0..SEEDS).map(|seed| follower(seed)?.until_campaign()).collect();
     let first = first?;
@@ -111,7 +112,7 @@ pub fn heartbeat_restarts_the_wait() -> Check {
             ensure!(
                 HEARS_LEADER,
                 waits,
-                "the last heartbeat arrived {} ticks ago; {}",
+                "the last heartbeat arrived {} ticks ago; state now: {}",
                 ELECTION - 1,
                 peer.describe()
             );
@@ -146,7 +147,7 @@ pub fn new_leader_restarts_the_wait() -> Check {
             ensure!(
                 NEW_LEADER,
                 waits,
-                "a heartbeat of leader 3, term 3, came {ticks} ticks ago; {}",
+                "a heartbeat of term 3 from leader 3 arrived only {ticks} ticks ago; state now: {}",
                 peer.describe()
             );
         }
@@ -170,12 +171,18 @@ pub fn given_vote_restarts_the_wait() -> Check {
         ensure!(
             VOTED,
             peer.status().vote == 2,
-            "candidate 2 requested a vote for term 2, and the peer had not voted yet; {}",
+            "candidate 2 requested a vote for term 2, and the peer had not voted yet; state now: {}",
             peer.describe()
         );
         peer.tick(ELECTION - 1)?;
         let waits = peer.role() == Role::Follower && peer.term() == 2;
-        ensure!(VOTED, waits, "the peer granted its vote {} ticks ago; {}", ELECTION - 1, peer.describe());
+        ensure!(
+            VOTED,
+            waits,
+            "the peer granted its vote {} ticks ago; state now: {}",
+            ELECTION - 1,
+            peer.describe()
+        );
     }
     Ok(())
 }
@@ -203,7 +210,7 @@ pub fn refused_vote_does_not_restart_the_wait() -> Check {
             NOT_VOTED,
             stands,
             "the peer voted for candidate 3 in term 2, and then candidate 2 requested its vote {ticks} \
-             times in that term; {}",
+             times in that term; state now: {}",
             peer.describe()
         );
     }
@@ -213,8 +220,8 @@ pub fn refused_vote_does_not_restart_the_wait() -> Check {
 const OLD_LEADER: Promise = Promise::new(
     "§5.1, §5.2",
     "messages from a deposed leader or from a candidate of an older term do not reset the election timer",
-    "a deposed leader that cannot hear the others would stop its former followers from campaigning, and the \
-     group would have no leader",
+    "a deposed leader that can send but not receive messages would stop its former followers from \
+     campaigning, and the group would have no leader",
 );
 
 /// Tests that messages with an older term do not reset the election timer. The test delivers a heartbeat or
@@ -233,7 +240,7 @@ pub fn old_messages_do_not_restart_the_wait() -> Check {
             ensure!(
                 OLD_LEADER,
                 peer.term() == 3,
-                "the peer received {heard} {ticks} times; {}",
+                "the peer received {heard} {ticks} times; state now: {}",
                 peer.describe()
             );
         }
@@ -266,7 +273,7 @@ pub fn leader_sends_heartbeats() -> Check {
                 let beats = sent.iter().filter(|beat| beat.to == to as u64).count() as u32;
                 count[to] += beats;
                 silence[to] = if beats > 0 { 0 } else { silence[to] + 1 };
-                let name = format!("tick {tick} of the leader, heartbeat_ticks {interval}");
+                let name = format!("at tick {tick} of a leader whose heartbeat_ticks is {interval}");
                 ensure!(
                     BEATS,
                     silence[to] < interval,

@@ -67,13 +67,13 @@ pub fn one_vote_per_term() -> Check {
     ensure!(
         ONE_VOTE,
         !second.contains(&true),
-        "the peer voted for both candidates 2 and 3 in term 3; {}",
+        "the peer voted for both candidates 2 and 3 in term 3; state now: {}",
         peer.describe()
     );
     ensure!(
         ONE_VOTE,
         peer.status().vote == 2,
-        "the peer voted for candidate 2 in term 3, and then candidate 3 requested its vote; {}",
+        "the peer voted for candidate 2 in term 3, and then candidate 3 requested its vote; state now: {}",
         peer.describe()
     );
     Ok(())
@@ -101,7 +101,8 @@ pub fn refused_candidate_is_told() -> Check {
 
 const SAME_AGAIN: Promise = Promise::new(
     "§5.2, figure 2",
-    "a candidate that asks again in the same term gets the vote that it already has (votedFor is null or candidateId)",
+    "a candidate that repeats its request in the same term is granted the vote again (in the Raft paper: \
+     votedFor is null or candidateId)",
     "if the first response was lost, the vote would be lost with it",
 );
 
@@ -142,7 +143,7 @@ pub fn new_term_frees_the_vote() -> Check {
         ensure!(
             NEW_TERM,
             peer.status().vote == candidate,
-            "the peer granted its vote to candidate {candidate}; {}",
+            "the peer granted its vote to candidate {candidate}; state now: {}",
             peer.describe()
         );
     }
@@ -183,7 +184,7 @@ pub fn votes_from_any_role() -> Check {
         ensure!(
             ANY_STATE,
             follows,
-            "the peer was a {role:?} of term 1, and voted for candidate 2 in term 2; {}",
+            "the peer was a {role:?} of term 1, and voted for candidate 2 in term 2; state now: {}",
             peer.describe()
         );
     }
@@ -194,7 +195,7 @@ const OWN_VOTE: Promise = Promise::new(
     "§5.2",
     "candidates and leaders have voted for themselves: they reject other candidates of their term, and keep \
      their role",
-    "a candidate that gives its vote away counts it twice, and two leaders are elected",
+    "a candidate that also votes for a rival has voted twice in one term, and two leaders are elected",
 );
 
 /// Tests that candidates and leaders reject other candidates of their own term.
@@ -250,7 +251,7 @@ pub fn stale_candidate_gets_nothing() -> Check {
     ensure!(
         STALE_CANDIDATE,
         (status.term, status.vote) == (5, NONE),
-        "candidate 2 requested a vote for the old term 4; {}",
+        "candidate 2 requested a vote for the old term 4; state now: {}",
         peer.describe()
     );
     let answers = asks(&mut peer, 3, 5)?;
@@ -274,7 +275,12 @@ pub fn vote_is_kept_when_a_candidate_gives_up() -> Check {
     let mut peer = Setup::bare(1, 3).start()?;
     peer.campaigns()?;
     peer.hears(msg::heartbeat(2, 1, 1, 0))?;
-    ensure!(KEPT_VOTE, peer.status().vote == 1, "the peer voted for itself in term 1; {}", peer.describe());
+    ensure!(
+        KEPT_VOTE,
+        peer.status().vote == 1,
+        "the peer voted for itself in term 1; state now: {}",
+        peer.describe()
+    );
     let answers = asks(&mut peer, 3, 1)?;
     ensure!(
         KEPT_VOTE,

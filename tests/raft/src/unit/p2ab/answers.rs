@@ -48,8 +48,8 @@ pub fn late_success_does_not_lower_match() -> Check {
         ensure!(
             NEVER_BACK,
             right,
-            "follower 2 has 6 entries, then a delayed acknowledgement of {late} arrived; match {matched}, \
-             next {next}, {}",
+            "follower 2 acknowledged 6 entries, and then its delayed acknowledgement of index {late} \
+             arrived; its match index is {matched} and its next index is {next}; state now: {}",
             peer.describe()
         );
     }
@@ -80,8 +80,8 @@ pub fn late_refusal_changes_nothing() -> Check {
             ensure!(
                 LATE_REFUSAL,
                 matched == 6 && next == before.next,
-                "follower 2 has 6 entries and {on_their_way} are in flight, then a delayed rejection of \
-                 {rejected} arrived; match {matched}, next {next}"
+                "follower 2 has 6 entries and {on_their_way} are in flight, and then its delayed rejection \
+                 of index {rejected} arrived; its match index is {matched} and its next index is {next}"
             );
             let sent = peer.sends_kind(MsgAppend);
             // A leader that is probing cannot tell whether a rejection is stale.
@@ -115,8 +115,8 @@ pub fn old_answers_are_not_counted() -> Check {
         ensure!(
             OLD_TERM,
             right,
-            "follower {follower} acknowledged index 6 in term 1, but the current term is 2; match \
-             {matched}, {}",
+            "follower {follower} acknowledged index 6 in term 1, but the current term is 2; its match index \
+             is {matched}; state now: {}",
             peer.describe()
         );
     }
@@ -127,8 +127,8 @@ pub fn old_answers_are_not_counted() -> Check {
     ensure!(
         OLD_TERM,
         right,
-        "follower 2 has 6 entries, and a rejection of index 6 from term 1 arrived; match {matched}, next \
-         {next}"
+        "follower 2 has 6 entries, and a rejection of index 6 from term 1 arrived; its match index is \
+         {matched} and its next index is {next}"
     );
     Ok(())
 }
@@ -154,13 +154,24 @@ pub fn match_is_forgotten_at_each_election() -> Check {
         ensure!(
             FORGOTTEN,
             matched == 0,
-            "re-elected in term 4, with no responses yet: the match index of {follower} is {matched}"
+            "the leader was re-elected in term 4 and has no responses yet, but its match index for follower \
+             {follower} is {matched}"
         );
     }
     peer.hears(msg::append_ok(2, 1, 4, 7))?;
-    ensure!(FORGOTTEN, peer.commit() == 5, "two of five peers have entry 7 in term 4; {}", peer.describe());
+    ensure!(
+        FORGOTTEN,
+        peer.commit() == 5,
+        "two of five peers have entry 7 in term 4; state now: {}",
+        peer.describe()
+    );
     peer.hears(msg::append_ok(3, 1, 4, 7))?;
-    ensure!(FORGOTTEN, peer.commit() == 7, "three of five peers have entry 7 in term 4; {}", peer.describe());
+    ensure!(
+        FORGOTTEN,
+        peer.commit() == 7,
+        "three of five peers have entry 7 in term 4; state now: {}",
+        peer.describe()
+    );
     Ok(())
 }
 
@@ -183,11 +194,16 @@ pub fn followers_ignore_answers() -> Check {
     ensure!(
         ONLY_LEADERS,
         peer.commit() == 0,
-        "a follower of term 3 received append responses for index 6; {}",
+        "a follower of term 3 received append responses for index 6; state now: {}",
         peer.describe()
     );
     let appends = peer.sends_kind(MsgAppend);
-    ensure!(ONLY_LEADERS, appends.is_empty(), "follower of term 3 sent {}", msg::describe_all(&appends));
+    ensure!(
+        ONLY_LEADERS,
+        appends.is_empty(),
+        "a follower of term 3 must send no appends, but sent {}",
+        msg::describe_all(&appends)
+    );
     Ok(())
 }
 
@@ -211,15 +227,15 @@ pub fn higher_answer_deposes() -> Check {
         let status = peer.status();
         let follows = status.role == raft::Role::Follower
             && (status.term, status.leader_id, status.commit) == (7, leads, 0);
-        ensure!(HIGHER, follows, "leader of term 2 received {heard}; {}", peer.describe());
+        ensure!(HIGHER, follows, "the leader of term 2 received {heard}; state now: {}", peer.describe());
     }
     Ok(())
 }
 
 const ANY_ORDER: Promise = Promise::new(
     "§5.3, figure 2",
-    "in whatever order responses arrive, the match and commit indexes never decrease, match stays below \
-     next, and next is at most the last index plus one",
+    "in whatever order responses arrive, the match and commit indexes never decrease. The match index stays \
+     below the next index, which is at most the leader's last index plus one",
     "the leader would send entries that do not exist, or commit entries that are not replicated",
 );
 
@@ -251,7 +267,8 @@ pub fn answers_in_any_order() -> Check {
             let now = known(ANY_ORDER, &peer, 2)?;
             let ProgressStatus { matched, next, .. } = now;
             let name = format!(
-                "seed {seed}: the leader received {heard}; match {matched}, next {next}, {}",
+                "seed {seed}: the leader received {heard}; the follower's match index is {matched} and its \
+                 next index is {next}; state now: {}",
                 peer.describe()
             );
             ensure!(ANY_ORDER, matched >= before.matched && peer.commit() >= commit, "{name}");
@@ -260,7 +277,12 @@ pub fn answers_in_any_order() -> Check {
                 matched <= told && peer.commit() <= told,
                 "follower 2 has acknowledged at most {told} entries; {name}"
             );
-            ensure!(ANY_ORDER, matched < next && next <= 7, "the last entry is 6; {name}");
+            ensure!(
+                ANY_ORDER,
+                matched < next && next <= 7,
+                "the next index must exceed the match index and be at most 7, because the last index is 6; \
+                 {name}"
+            );
             (before, commit) = (now, peer.commit());
         }
     }

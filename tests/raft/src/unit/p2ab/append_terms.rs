@@ -8,7 +8,8 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const YIELDS: Promise = Promise::new(
     "§5.2",
-    "a candidate that gets an append of its own term follows the sender, which has won, and takes its entries",
+    "a candidate that receives an append of its own term follows the sender, which has won the election, \
+     and accepts the entries",
     "the candidate would keep campaigning, and depose a legitimate leader",
 );
 
@@ -22,13 +23,14 @@ pub fn candidate_follows_an_append() -> Check {
     ensure!(
         YIELDS,
         follows,
-        "a candidate of term 2 that voted for itself received an append of term 2 from leader 2; {}",
+        "a candidate of term 2 that voted for itself received an append of term 2 from leader 2; state now: \
+         {}",
         peer.describe()
     );
     ensure!(
         YIELDS,
         peer.log() == ids(&[1, 2]),
-        "the append carried 2@2; its log: {}",
+        "the append carried 2@2 (index@term); the receiver's log is {}",
         describe_log(&peer.log())
     );
     Ok(())
@@ -51,14 +53,19 @@ pub fn higher_append_deposes_a_leader() -> Check {
     let status = peer.status();
     let follows =
         status.role == Role::Follower && (status.term, status.leader_id, status.vote) == (4, 3, NONE);
-    ensure!(HIGHER, follows, "leader of term 2 received an append of term 4 from 3; {}", peer.describe());
+    ensure!(
+        HIGHER,
+        follows,
+        "the leader of term 2 received an append of term 4 from member 3; state now: {}",
+        peer.describe()
+    );
     let seen = describe_log(&peer.log());
     ensure!(
         HIGHER,
         peer.log() == ids(&[1, 4]),
-        "the peer's log was 1@1 2@2 3@2 4@2, and the append carried 2@4; now the log is {seen}"
+        "the peer's log was 1@1 2@2 3@2 4@2 (index@term), and the append carried 2@4; now the log is {seen}"
     );
-    ensure!(HIGHER, peer.commit() == 2, "the append carried commit index 2; {}", peer.describe());
+    ensure!(HIGHER, peer.commit() == 2, "the append carried commit index 2; state now: {}", peer.describe());
     Ok(())
 }
 
@@ -124,7 +131,12 @@ pub fn leader_takes_no_append_of_its_term() -> Check {
     if peer.survives(msg::append(2, 1, 2, at(1, 1), &[2, 2], 0)) {
         peer.round()?;
         let leads = peer.role() == Role::Leader && peer.status().leader_id == 1;
-        ensure!(OWN_TERM, leads, "leader of term 2 got an append of term 2 from 2; {}", peer.describe());
+        ensure!(
+            OWN_TERM,
+            leads,
+            "the leader of term 2 received an append of term 2 from member 2; state now: {}",
+            peer.describe()
+        );
         ensure!(
             OWN_TERM,
             peer.log() == log,
@@ -158,7 +170,7 @@ pub fn append_restarts_the_wait() -> Check {
                 ensure!(
                     RESETS,
                     waits,
-                    "an append of its leader came {} ticks ago; {}",
+                    "an append from the follower's leader arrived only {} ticks ago; state now: {}",
                     ELECTION - 1,
                     peer.describe()
                 );
@@ -171,8 +183,8 @@ pub fn append_restarts_the_wait() -> Check {
 const NO_RESET: Promise = Promise::new(
     "§5.1, §5.2",
     "an append with an older term does not reset the election timer",
-    "a deposed leader that cannot hear the others would stop its former followers from campaigning, and the \
-     group would have no leader",
+    "a deposed leader that can send but not receive messages would stop its former followers from \
+     campaigning, and the group would have no leader",
 );
 
 /// Tests that an append with an older term does not reset the election timer. The test delivers an append
@@ -189,7 +201,7 @@ pub fn old_append_does_not_restart_the_wait() -> Check {
         ensure!(
             NO_RESET,
             peer.term() == 3,
-            "for {ticks} ticks, the peer received only appends of the old term 1; {}",
+            "for {ticks} ticks, the peer received only appends of the old term 1; state now: {}",
             peer.describe()
         );
     }

@@ -42,12 +42,13 @@ pub fn followers_of_figure_7_catch_up() -> Check {
             ensure!(
                 FIGURE_7,
                 same,
-                "follower {name}: before any tick, the leader's log is {ours} and the follower's is {theirs}"
+                "follower {name} of figure 7 should have caught up without any tick, but the leader's log \
+                 is {ours} and the follower's is {theirs}"
             );
             ensure!(
                 FIGURE_7,
                 peer.commit() == 11,
-                "follower {name} has the leader's whole log; {}",
+                "follower {name} has the leader's whole log; state now: {}",
                 peer.describe()
             );
         }
@@ -97,13 +98,19 @@ pub fn leader_goes_back_no_further_than_needed() -> Check {
     peer.wins()?;
     let mut models = [ModelFollower::new(2, &log[..50])];
     peer.serves(&mut models)?;
-    ensure!(HINT, models[0].last() == at(61, 71), "the follower's log ends at {}", models[0].last().index);
+    ensure!(
+        HINT,
+        models[0].last() == at(61, 71),
+        "the follower should have all 61 entries, but its log ends at index {}",
+        models[0].last().index
+    );
     let appends = msg::of_kind(&models[0].heard, MsgAppend);
     let lowest = appends.iter().map(|append| append.index).min().unwrap_or(0);
     ensure!(
         HINT,
         lowest >= 20,
-        "the follower has 50 of 61 entries and said so in its hint; an append started after index {lowest}"
+        "the follower's rejection hinted that it has 50 of the 61 entries, but the leader backed up to an \
+         append after index {lowest}"
     );
     Ok(())
 }
@@ -136,7 +143,7 @@ pub fn lost_appends_are_sent_again() -> Check {
             model.id
         );
     }
-    ensure!(LOSSES, peer.commit() == 13, "every peer holds 13 entries; {}", peer.describe());
+    ensure!(LOSSES, peer.commit() == 13, "every peer holds 13 entries; state now: {}", peer.describe());
     Ok(())
 }
 
@@ -159,7 +166,8 @@ pub fn lost_answers_are_made_up_for() -> Check {
     ensure!(
         LOSSES,
         all && peer.commit() == 4,
-        "responses were lost; 4 heartbeat intervals later {}",
+        "the append responses were lost for a while, and 4 heartbeat intervals have passed since; state \
+         now: {}",
         peer.describe()
     );
     Ok(())
@@ -191,7 +199,11 @@ pub fn unreadable_log_is_sent_later() -> Check {
     );
     peer.serves_for(2, &mut models)?;
     let sent = msg::of_kind(&models[0].heard, MsgSnapshot).len();
-    ensure!(UNREADABLE, sent == 0, "the log could not be read; 2 was sent {sent} snapshots");
+    ensure!(
+        UNREADABLE,
+        sent == 0,
+        "the log was only temporarily unreadable, but follower 2 was sent {sent} snapshots"
+    );
     peer.core.storage_mut().unreadable = false;
     peer.serves_for(4, &mut models)?;
     let held = models[0].entries().len();
@@ -222,7 +234,8 @@ fn unreadable_log_is_not_cut_off() -> Check {
         ensure!(
             NOT_CUT_OFF,
             last == at(4, 1),
-            "the log had 4 entries; entries 1 and 2 were resent while it was unreadable; last {last:?}"
+            "the log had 4 entries, and entries 1 and 2 were resent while it was unreadable; now its last \
+             entry is {last:?}"
         );
     }
     Ok(())

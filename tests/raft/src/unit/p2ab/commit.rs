@@ -102,12 +102,22 @@ const ALONE: Promise = Promise::new(
 pub fn single_peer_commits_at_once() -> Check {
     for learners in [&[4][..], &[]] {
         let mut peer = Setup::bare(1, 1).learners(learners).leader()?;
-        let name = format!("one voter, and the learners {learners:?}");
-        ensure!(ALONE, peer.commit() == 1, "{name}, its empty entry is at 1; {}", peer.describe());
+        let name = format!("a group with one voter and the learners {learners:?}");
+        ensure!(
+            ALONE,
+            peer.commit() == 1,
+            "in {name}, the leader's empty entry at index 1 should be committed; state now: {}",
+            peer.describe()
+        );
         for index in 2..5 {
             peer.proposes("a")?;
             let right = peer.commit() == index;
-            ensure!(ALONE, right, "{name}, the proposal is at {index}; {}", peer.describe());
+            ensure!(
+                ALONE,
+                right,
+                "in {name}, the proposal at index {index} should be committed; state now: {}",
+                peer.describe()
+            );
         }
     }
     Ok(())
@@ -115,8 +125,10 @@ pub fn single_peer_commits_at_once() -> Check {
 
 const OWN_TERM: Promise = Promise::new(
     "§5.4.2, figure 8",
-    "a leader commits by counting only entries of its own term; those of earlier terms are committed with them",
-    "an entry that a majority holds can still be replaced if its term is old: it would be lost after it was committed",
+    "a leader counts replicas only to commit entries of its own term; entries of earlier terms are \
+     committed together with those",
+    "an entry of an old term can be replaced even if a majority holds it, so committing it by counting \
+     replicas could lose a committed entry",
 );
 
 /// Tests that a leader does not commit entries of older terms by counting replicas. The test replicates
@@ -130,18 +142,23 @@ pub fn old_terms_are_not_counted() -> Check {
             ensure!(
                 OWN_TERM,
                 commit == 0,
-                "the leader of term 3 has the log 1@1 2@2 3@2 4@3, and follower {follower} has it up to \
-                 index {index}; the commit index is {commit}"
+                "the leader of term 3 has the log 1@1 2@2 3@2 4@3 (index@term), and follower {follower} has \
+                 it up to index {index}; the commit index is {commit}"
             );
         }
     }
     peer.hears(msg::append_ok(2, 1, 3, 4))?;
-    ensure!(OWN_TERM, peer.commit() == 0, "two of five peers have entry 4@3; {}", peer.describe());
+    ensure!(
+        OWN_TERM,
+        peer.commit() == 0,
+        "two of five peers have entry 4@3 (index@term); state now: {}",
+        peer.describe()
+    );
     peer.hears(msg::append_ok(3, 1, 3, 4))?;
     ensure!(
         OWN_TERM,
         peer.commit() == 4,
-        "three of five peers have entry 4@3, and therefore entries 1 to 3; {}",
+        "three of five peers have entry 4@3 (index@term), and therefore entries 1 to 3; state now: {}",
         peer.describe()
     );
     Ok(())
@@ -164,7 +181,7 @@ pub fn answers_count_once_and_from_members_only() -> Check {
     ensure!(
         ONCE_EACH,
         peer.commit() == 0,
-        "in a group of five, the same acknowledgement from follower 2 arrived four times; {}",
+        "in a group of five, the same acknowledgement from follower 2 arrived four times; state now: {}",
         peer.describe()
     );
     let mut peer = leader(5, 1)?;
@@ -174,7 +191,7 @@ pub fn answers_count_once_and_from_members_only() -> Check {
     ensure!(
         ONCE_EACH,
         peer.commit() == 0,
-        "acknowledgements arrived from 7, 8 and 9, but the members are 1 to 5; {}",
+        "acknowledgements arrived from 7, 8 and 9, but the members are 1 to 5; state now: {}",
         peer.describe()
     );
     Ok(())
@@ -195,7 +212,12 @@ pub fn followers_learn_of_the_commit() -> Check {
     peer.serves(&mut models)?;
     peer.proposes("a")?;
     peer.serves_for(2, &mut models)?;
-    ensure!(TOLD, peer.commit() == 2, "every peer holds the entry at 2; {}", peer.describe());
+    ensure!(
+        TOLD,
+        peer.commit() == 2,
+        "every peer holds the entry at index 2; state now: {}",
+        peer.describe()
+    );
     for model in &models {
         let commit = model.commit;
         ensure!(
@@ -237,7 +259,12 @@ pub fn lost_commit_news_is_made_up_for() -> Check {
             }
         }
     }
-    ensure!(NEWS_LOST, peer.commit() == 2, "every peer holds the entry at 2; {}", peer.describe());
+    ensure!(
+        NEWS_LOST,
+        peer.commit() == 2,
+        "every peer holds the entry at index 2; state now: {}",
+        peer.describe()
+    );
     peer.serves_for(3, &mut models)?;
     for model in &models {
         let commit = model.commit;
@@ -275,7 +302,8 @@ pub fn heartbeat_commit_stays_within_match() -> Check {
             ensure!(
                 WITHIN_MATCH,
                 right,
-                "index 5 is committed, and follower 3 is known to have {known} entries; {}",
+                "index 5 is committed, and follower 3 is known to have {known} entries, but the leader sent \
+                 it {}",
                 msg::describe(beat)
             );
         }
@@ -302,7 +330,8 @@ fn heartbeat_commit_stays_within_commit() -> Check {
         ensure!(
             WITHIN_COMMIT,
             beat.commit <= 2,
-            "three of five peers have 2 entries, and two have 5; {sent}"
+            "only two of five peers have entries 3 to 5, so the commit index is at most 2, but the leader \
+             sent {sent}"
         );
     }
     Ok(())
@@ -360,7 +389,7 @@ pub fn nothing_is_applied_before_it_is_committed() -> Check {
     ensure!(
         NOT_BEFORE,
         terms == [Some(1); 2] && peer.status().last == at(4, 1),
-        "the log changed: {terms:?}"
+        "the leader's log changed unexpectedly; the terms of entries 1 and 2 are {terms:?}"
     );
     Ok(())
 }

@@ -1,6 +1,6 @@
-//! Tests of the cost of replication, measured in entry copies and messages so that it is the same on every
-//! machine. The limits are those in the course book. A correct leader needs a quarter of them, so only gross
-//! waste exceeds them.
+//! Tests of the cost of replication. They count sent entries and messages rather than time, so that the
+//! result is the same on every machine. The limits are those in the course book. A correct leader stays at a
+//! quarter of each limit, so only gross waste fails.
 
 use std::collections::VecDeque;
 
@@ -128,15 +128,16 @@ pub fn one_loss_costs_few_copies() -> Check {
             line.leader.tick(1)?;
             line.settle(ONE_LOSS)?;
         }
-        line.ensure_cheap(ONE_LOSS, &format!("append {lost} of those in flight was lost"))?;
+        line.ensure_cheap(ONE_LOSS, &format!("the in-flight append at position {lost} was lost"))?;
     }
     Ok(())
 }
 
 const SMALL_GAP: Promise = Promise::new(
     "§5.3, handout",
-    "the cost of catching up depends on the entries that a follower lacks, not on the length of the log: a \
-     rejection's hint is not below the last entry that the logs share, and includes its term",
+    "the cost of catching up depends on the entries that a follower lacks, not on the length of the log. \
+     The hint in a rejection therefore names an index that is not below the last entry that the logs share, \
+     and the follower's term at that index",
     "a follower that missed four entries would be sent thousands",
 );
 
@@ -144,8 +145,12 @@ const SMALL_GAP: Promise = Promise::new(
 /// that differ only in their last entries.
 pub fn small_gap_costs_little() -> Check {
     const SHARED: usize = 300;
-    let ends: [(&str, &[Term]); 4] =
-        [("none of them", &[]), ("two of them", &[3, 3]), ("four others", &[2; 4]), ("ten others", &[2; 10])];
+    let ends: [(&str, &[Term]); 4] = [
+        ("none of them", &[]),
+        ("two of them", &[3, 3]),
+        ("none, but 4 conflicting ones", &[2; 4]),
+        ("none, but 10 conflicting ones", &[2; 10]),
+    ];
     for (name, end) in ends {
         let ours = [&[1; SHARED][..], &[3; 4]].concat();
         let theirs = [&[1; SHARED][..], end].concat();
@@ -157,16 +162,16 @@ pub fn small_gap_costs_little() -> Check {
         ensure!(
             SMALL_GAP,
             same,
-            "follower 3 had {name} of the leader's last 4 entries, and its log still differs from the \
-             leader's; {}",
+            "of the leader's last 4 entries, follower 3 had {name}, and its log still differs from the \
+             leader's; state now: {}",
             net.describe()
         );
         let sent = [2, 3].map(|follower| net.sent.entries.get(&follower).copied().unwrap_or(0));
         ensure!(
             SMALL_GAP,
             sent.iter().all(|sent| *sent <= 50),
-            "of {} entries, follower 2 had all, and follower 3 had all but the last 4, and {name}; the \
-             numbers of entries sent to them were {sent:?}",
+            "the log has {} entries, and follower 2 had all of them. Of the last 4, follower 3 had {name}. \
+             The numbers of entries sent to the two followers were {sent:?}",
             ours.len()
         );
     }

@@ -8,8 +8,8 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const BYTES: Promise = Promise::new(
     "handout",
-    "an append carries at most max_message_bytes of entry data, but at least one entry if any is pending; a \
-     limit of 0 means one entry per message",
+    "an append carries at most max_message_bytes of entry data, but always at least one entry if any is \
+     pending. A limit of 0 therefore means one entry per message",
     "a follower that is far behind would be sent its whole backlog in one message, again and again",
 );
 
@@ -28,7 +28,7 @@ pub fn appends_respect_the_byte_limit() -> Check {
             ensure!(
                 BYTES,
                 caught_up,
-                "the size limit is {limit}; before any tick, follower {} has {} of 31 entries",
+                "the message size limit is {limit} bytes; without any tick, follower {} has {} of 31 entries",
                 model.id,
                 model.entries().len()
             );
@@ -39,7 +39,7 @@ pub fn appends_respect_the_byte_limit() -> Check {
             ensure!(
                 BYTES,
                 fits,
-                "the size limit is {limit}, but the leader sent {} with {bytes} bytes of data",
+                "the message size limit is {limit} bytes, but the leader sent {} with {bytes} bytes of data",
                 msg::describe(append)
             );
         }
@@ -103,8 +103,8 @@ pub fn unanswered_appends_are_limited() -> Check {
         ensure!(
             if lost { STILL_LED } else { INFLIGHT },
             held == 21,
-            "the in-flight limit is {limit}; then all responses {what}, and 4 heartbeat intervals passed; \
-             follower 2 has {held} of 21 entries"
+            "the in-flight limit is {limit} appends. All outstanding responses {what}, and 4 heartbeat \
+             intervals passed, but follower 2 has {held} of 21 entries"
         );
     }
     Ok(())
@@ -152,7 +152,8 @@ pub fn unanswered_bytes_are_limited() -> Check {
         ensure!(
             INFLIGHT_BYTES,
             held == 21,
-            "the limit is {limit} bytes; then the follower responded, but it has only {held} of 21 entries"
+            "the in-flight limit is {limit} bytes; the follower has resumed responding, but has only {held} \
+             of 21 entries"
         );
     }
     Ok(())
@@ -182,8 +183,8 @@ pub fn acknowledged_appends_make_room() -> Check {
                 ensure!(
                     ROOM,
                     held == number + 1,
-                    "the in-flight limit is {limit}, and every append was acknowledged; after proposal \
-                     {number}, follower {} has {held} of {} entries",
+                    "the in-flight limit is {limit} appends, and every append was acknowledged; after \
+                     proposal {number}, follower {} has {held} of {} entries",
                     model.id,
                     number + 1
                 );
@@ -211,8 +212,8 @@ fn answer_makes_room_for_what_it_covers(mut peer: Peer, limit: usize) -> Check {
     ensure!(
         INFLIGHT,
         out.len() <= limit,
-        "the in-flight limit is {limit}; after 10 proposals, one append was acknowledged; unacknowledged \
-         appends: {}",
+        "the in-flight limit is {limit} appends, but after 10 proposals and one acknowledgement these \
+         appends are unacknowledged: {}",
         msg::describe_all(&out)
     );
     Ok(())

@@ -55,12 +55,12 @@ pub fn matching_append_is_taken() -> Check {
         let answer = answer(TAKES, &mut peer, msg::append(2, 1, 5, prev, new, 0))?;
         let (ours, seen) = (describe_log(&ids(log)), describe_log(&peer.log()));
         let name = format!(
-            "a follower with the log {ours} received {} entries after {}@{}",
+            "a follower with the log {ours} received {} entries after {}@{} (index@term)",
             new.len(),
             prev.index,
             prev.term
         );
-        ensure!(TAKES, peer.log() == ids(expected), "{name}; on disk: {seen}");
+        ensure!(TAKES, peer.log() == ids(expected), "{name}; its disk holds {seen}");
         let right = !answer.reject && answer.index == prev.index + new.len() as u64;
         ensure!(TAKES, right, "{name}; it responded {}", msg::describe(&answer));
     }
@@ -69,8 +69,8 @@ pub fn matching_append_is_taken() -> Check {
 
 const COVERED: Promise = Promise::new(
     "§5.3",
-    "a response acknowledges the last index that *this* append proved to match, not the follower's last \
-     index: later entries may differ from the leader's",
+    "a response acknowledges the last index that the append proved to match, not the follower's last index, \
+     because later entries may differ from the leader's",
     "the leader would count entries as stored that its followers do not hold, and lose what it committed",
 );
 
@@ -112,15 +112,20 @@ pub fn append_that_does_not_fit_is_refused() -> Check {
         let answer = answer(CHECKS, &mut peer, msg::append(2, 1, 5, prev, new, 9))?;
         let (ours, seen) = (describe_log(&ids(log)), describe_log(&peer.log()));
         let name = format!(
-            "a follower with the log {ours} received {} entries after {}@{}",
+            "a follower with the log {ours} received {} entries after {}@{} (index@term)",
             new.len(),
             prev.index,
             prev.term
         );
         let right = answer.reject && answer.index == prev.index;
         ensure!(CHECKS, right, "{name}; it responded {}", msg::describe(&answer));
-        ensure!(CHECKS, peer.log() == ids(log), "{name}; on disk: {seen}");
-        ensure!(CHECKS, peer.commit() == 0, "{name}, with commit 9; {}", peer.describe());
+        ensure!(CHECKS, peer.log() == ids(log), "{name}; its disk holds {seen}");
+        ensure!(
+            CHECKS,
+            peer.commit() == 0,
+            "{name}; the rejected append's commit index 9 must be ignored; state now: {}",
+            peer.describe()
+        );
     }
     Ok(())
 }
@@ -150,8 +155,8 @@ pub fn refusal_hints_honestly() -> Check {
             ensure!(
                 HONEST,
                 answer.reject && hint >= shared && answer.log_term == ours,
-                "a follower with the log {} received entries after {}@{}, and the logs match up to index \
-                 {shared}; it responded {}",
+                "a follower with the log {} received entries after {}@{} (index@term), and the logs match \
+                 up to index {shared}; it responded {}",
                 describe_log(&ids(log)),
                 prev.index,
                 prev.term,
@@ -164,8 +169,8 @@ pub fn refusal_hints_honestly() -> Check {
 
 const REPLACES: Promise = Promise::new(
     "§5.3",
-    "an entry that conflicts with a new one (same index, another term) is deleted with all that follow it, and the new \
-     ones take their place, on disk too",
+    "if a new entry has the same index as an existing one but another term, the existing entry and all \
+     later ones are deleted. The new entries take their place, on disk too",
     "logs would differ forever",
 );
 
@@ -195,7 +200,7 @@ pub fn conflicting_entries_are_replaced() -> Check {
         ensure!(
             REPLACES,
             peer.status().last == ids(expected)[expected.len() - 1],
-            "a follower with the log {ours} received {sent}; {:?}",
+            "a follower with the log {ours} received {sent}; its status is {:?}",
             peer.status()
         );
         ensure!(
@@ -208,7 +213,7 @@ pub fn conflicting_entries_are_replaced() -> Check {
         ensure!(
             REPLACES,
             peer.log() == ids(expected),
-            "{sent} were acknowledged; after a crash: {}",
+            "the follower acknowledged {sent} and then crashed; now its log is {}",
             describe_log(&peer.log())
         );
     }
@@ -239,20 +244,20 @@ pub fn unwritten_conflicts_are_replaced() -> Check {
         ensure!(
             REPLACES,
             peer.log() == expected,
-            "a follower with the log 1@1 received {heard}; its disk holds {seen}"
+            "a follower with the log 1@1 (index@term) received {heard}; its disk holds {seen}"
         );
         let last = peer.status().last;
         ensure!(
             REPLACES,
             last == expected[expected.len() - 1],
-            "a follower with the log 1@1 received {heard}; its last entry is {last:?}"
+            "a follower with the log 1@1 (index@term) received {heard}; its last entry is {last:?}"
         );
         let peer = peer.restarts()?;
         let seen = describe_log(&peer.log());
         ensure!(
             REPLACES,
             peer.log() == expected,
-            "a follower with the log 1@1 received {heard}; after a crash its log is {seen}"
+            "a follower with the log 1@1 (index@term) received {heard}; after a crash its log is {seen}"
         );
     }
     Ok(())
@@ -288,7 +293,8 @@ pub fn late_append_does_not_shorten_the_log() -> Check {
             ensure!(
                 KEEPS,
                 same,
-                "a follower with the log 1@1 2@1 3@2 4@2 5@5 received {heard}; now its log is {seen}"
+                "a follower with the log 1@1 2@1 3@2 4@2 5@5 (index@term) received {heard}; now its log is \
+                 {seen}"
             );
             ensure!(
                 KEEPS,
@@ -304,8 +310,8 @@ pub fn late_append_does_not_shorten_the_log() -> Check {
 
 const COMMIT: Promise = Promise::new(
     "§5.3, figure 2",
-    "an append raises the commit index to min(leader's commit, index of its last entry): later entries are \
-     not known to match the leader's log",
+    "an append raises the commit index to the lower of the leader's commit index and the append's last \
+     index, because later entries are not known to match the leader's log",
     "a follower would apply entries that the leader is about to replace",
 );
 
@@ -364,7 +370,7 @@ pub fn commit_never_falls() -> Check {
         ensure!(
             NEVER_BACK,
             peer.commit() == 3,
-            "index 3 was committed, and then the follower received {name}; {}",
+            "index 3 was committed, and then the follower received {name}; state now: {}",
             peer.describe()
         );
     }
@@ -387,7 +393,7 @@ pub fn heartbeat_raises_the_commit() -> Check {
         ensure!(
             BEAT_COMMIT,
             peer.commit() == commit,
-            "a heartbeat with commit {commit} arrived; {}",
+            "a heartbeat with commit index {commit} arrived; state now: {}",
             peer.describe()
         );
     }
@@ -395,7 +401,7 @@ pub fn heartbeat_raises_the_commit() -> Check {
         ensure!(
             BEAT_COMMIT,
             peer.commit() <= 3,
-            "the follower's log ends at index 3, and a heartbeat carried commit index 7; {}",
+            "the follower's log ends at index 3, and a heartbeat carried commit index 7; state now: {}",
             peer.describe()
         );
         peer.round()?;
@@ -432,7 +438,7 @@ pub fn follower_applies_in_order() -> Check {
 
 const GIVEN_ONCE: Promise = Promise::new(
     "handout",
-    "committed entries are returned once and in order, in batches of at most max_ready_bytes; entries that \
+    "committed entries are returned once and in order, in batches of at most max_ready_bytes. Entries that \
      do not fit are in the next batch, even if the state machine has not caught up",
     "writes would be applied twice, or not at all",
 );
@@ -451,7 +457,11 @@ pub fn committed_entries_are_given_once() -> Check {
             given.extend(ready.committed_entries.iter().map(|entry| entry.index));
             let bytes: usize = ready.committed_entries.iter().map(|entry| entry.data.len()).sum();
             let fits = ready.committed_entries.len() <= 1 || bytes as u64 <= limit;
-            ensure!(GIVEN_ONCE, fits, "max_ready_bytes {limit}; {bytes} bytes were returned at once");
+            ensure!(
+                GIVEN_ONCE,
+                fits,
+                "max_ready_bytes is {limit}, but {bytes} bytes of committed entries were returned at once"
+            );
             peer.writes(&ready);
             peer.core.advance(ready);
         }
@@ -485,6 +495,10 @@ pub fn entries_that_come_during_a_write_are_written() -> Check {
     peer.round()?;
     let seen = describe_log(&peer.log());
     let right = peer.log() == ids(&[1, 5, 5, 5]);
-    ensure!(NOT_WRITTEN_YET, right, "3@5 and 4@5 arrived while 2@5 was being written; on disk: {seen}");
+    ensure!(
+        NOT_WRITTEN_YET,
+        right,
+        "3@5 and 4@5 (index@term) arrived while 2@5 was being written; the disk holds {seen}"
+    );
     Ok(())
 }

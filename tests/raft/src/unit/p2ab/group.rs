@@ -20,7 +20,13 @@ fn ensure_equal(promise: Promise, net: &Net, when: &str) -> Check {
             peer.id()
         );
         let whole = peer.commit() == first.len() as u64;
-        ensure!(promise, whole, "{when}: peer {} holds {log}, commit {}", peer.id(), peer.commit());
+        ensure!(
+            promise,
+            whole,
+            "{when}: peer {} holds {log}, but its commit index is {}",
+            peer.id(),
+            peer.commit()
+        );
     }
     Ok(())
 }
@@ -43,10 +49,14 @@ pub fn proposals_reach_everybody() -> Check {
         net.elect(2)?;
         net.propose(2, "d")?;
         net.beats(2, 2)?;
-        ensure_equal(REPLICATES, &net, "4 proposals under two leaders")?;
+        ensure_equal(REPLICATES, &net, "after 4 proposals under two successive leaders")?;
         for id in 1..=n {
             let given = net.given(id);
-            ensure!(REPLICATES, given == ["a", "b", "c", "d"], "peer {id} of {n} applied {given:?}");
+            ensure!(
+                REPLICATES,
+                given == ["a", "b", "c", "d"],
+                "peer {id} in a group of {n} applied the commands {given:?}"
+            );
         }
     }
     Ok(())
@@ -75,7 +85,7 @@ pub fn minority_leader_gives_way() -> Check {
     ensure!(
         MAJORITY_SIDE,
         net.peer(1).commit() == 2,
-        "leader 1 can reach only two of five peers, including itself; {}",
+        "leader 1 can reach only two of five peers, including itself; state now: {}",
         net.describe()
     );
     net.elect(4)?;
@@ -83,7 +93,7 @@ pub fn minority_leader_gives_way() -> Check {
     ensure!(
         MAJORITY_SIDE,
         net.peer(4).commit() == 4,
-        "leader 4 can reach three of five peers, including itself; {}",
+        "leader 4 can reach three of five peers, including itself; state now: {}",
         net.describe()
     );
     net.heal();
@@ -91,7 +101,7 @@ pub fn minority_leader_gives_way() -> Check {
     ensure_equal(MAJORITY_SIDE, &net, "after the network healed")?;
     for id in 1..=5 {
         let given = net.given(id);
-        ensure!(MAJORITY_SIDE, given == ["a", "b"], "peer {id} applied {given:?}");
+        ensure!(MAJORITY_SIDE, given == ["a", "b"], "peer {id} applied the commands {given:?}");
     }
     Ok(())
 }
@@ -129,7 +139,7 @@ pub fn newer_uncommitted_entries_are_replaced() -> Check {
     ensure!(
         OVERWRITES,
         log == ids(&[1, 3]),
-        "the leader's log is 1@1 2@3; follower 3 holds {}",
+        "the leader's log is 1@1 2@3 (index@term); follower 3 holds {}",
         describe_log(&log)
     );
     Ok(())
@@ -160,11 +170,11 @@ pub fn new_leader_commits_what_was_left() -> Check {
     ensure!(
         NEW_LEADER_COMMITS,
         commit == 4,
-        "leader 2 has the command b at index 3 and its own empty entry at index 4, and 3 follows it; the \
-         commit index is {commit}"
+        "leader 2 has the command b at index 3 and its own empty entry at index 4, and member 3 follows it; \
+         the commit index is {commit}"
     );
     let given = net.given(3);
-    ensure!(NEW_LEADER_COMMITS, given == ["a", "b"], "follower 3 applied {given:?}");
+    ensure!(NEW_LEADER_COMMITS, given == ["a", "b"], "follower 3 applied the commands {given:?}");
     Ok(())
 }
 
@@ -187,7 +197,7 @@ pub fn peer_without_committed_entries_is_not_elected() -> Check {
         ensure!(
             STALE_CANDIDATE,
             net.peer(3).role() != Role::Leader,
-            "the command a is committed, and candidate 3 lacks it; {}",
+            "the command a is committed, and candidate 3 lacks it; state now: {}",
             net.describe()
         );
     }
@@ -198,7 +208,7 @@ pub fn peer_without_committed_entries_is_not_elected() -> Check {
     ensure!(
         STALE_CANDIDATE,
         net.leaders() == [2],
-        "candidate 2 has the whole log, and campaigned; {}",
+        "candidate 2 has the whole log, and campaigned; state now: {}",
         net.describe()
     );
     net.beats(2, 3)?;
@@ -225,7 +235,13 @@ pub fn returning_peer_does_not_stop_the_group() -> Check {
         net.tick()?;
     }
     let (ours, theirs) = (net.peer(1).term(), net.peer(3).term());
-    ensure!(REJOINS, theirs > ours, "member 3 was isolated for {} ticks; {}", 8 * ELECTION, net.describe());
+    ensure!(
+        REJOINS,
+        theirs > ours,
+        "member 3 was isolated for {} ticks; state now: {}",
+        8 * ELECTION,
+        net.describe()
+    );
     net.heal();
     let settled = |net: &Net| match net.leaders()[..] {
         [leader] => net.peers.values().all(|peer| peer.status().leader_id == leader && peer.term() >= theirs),
@@ -236,14 +252,14 @@ pub fn returning_peer_does_not_stop_the_group() -> Check {
         net.tick()?;
         ticks += 1;
     }
-    ensure!(REJOINS, settled(&net), "member 3 rejoined {ticks} ticks ago; {}", net.describe());
+    ensure!(REJOINS, settled(&net), "member 3 rejoined {ticks} ticks ago; state now: {}", net.describe());
     let leader = net.leaders()[0];
     net.propose(leader, "b")?;
     net.beats(leader, 3)?;
     ensure_equal(REJOINS, &net, "after the isolated peer rejoined")?;
     for id in 1..=3 {
         let given = net.given(id);
-        ensure!(REJOINS, given == ["a", "b"], "peer {id} applied {given:?}");
+        ensure!(REJOINS, given == ["a", "b"], "peer {id} applied the commands {given:?}");
     }
     Ok(())
 }
@@ -272,7 +288,13 @@ pub fn committed_entries_survive_crashes() -> Check {
     ensure_equal(CRASHES, &net, "after the crash")?;
     let after = net.peer(3).log();
     let kept = after.starts_with(&before);
-    ensure!(CRASHES, kept, "{} was committed; now {}", describe_log(&before), describe_log(&after));
+    ensure!(
+        CRASHES,
+        kept,
+        "the log {} was committed before the crash, but now follower 3 holds {}",
+        describe_log(&before),
+        describe_log(&after)
+    );
     Ok(())
 }
 
@@ -297,7 +319,7 @@ pub fn cut_off_candidate_follows() -> Check {
     ensure!(
         LOSING_CANDIDATE,
         follows,
-        "candidates 1 and 3 campaigned in term 1, and 3 won; {}",
+        "candidates 1 and 3 campaigned in term 1, and candidate 3 won; state now: {}",
         net.describe()
     );
     ensure_equal(LOSING_CANDIDATE, &net, "after candidate 1 received a message from leader 3")

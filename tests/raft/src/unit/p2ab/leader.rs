@@ -88,7 +88,12 @@ pub fn proposal_is_appended_and_sent() -> Check {
     peer.serves(&mut models)?;
     for (index, data) in [(3, "a"), (4, ""), (5, "c")] {
         peer.proposes(data)?;
-        ensure!(PROPOSED, peer.answer.is_ok(), "the leader rejected \"{data}\": {:?}", peer.answer);
+        ensure!(
+            PROPOSED,
+            peer.answer.is_ok(),
+            "the leader rejected the proposal \"{data}\": {:?}",
+            peer.answer
+        );
         let entry = peer.disk_entries().pop().unwrap_or_default();
         let right = (entry.index, entry.term, &entry.data[..]) == (index, 2, data.as_bytes());
         let seen = msg::describe_log(&peer.log());
@@ -134,11 +139,21 @@ pub fn proposals_in_one_message_follow_each_other() -> Check {
     );
     let kept = peer.disk_entries();
     let in_order = kept[1..].iter().zip(data).all(|(entry, data)| entry.data == data.as_bytes());
-    ensure!(BATCH, in_order, "proposed {data:?} in one message; the log has them in another order");
+    ensure!(
+        BATCH,
+        in_order,
+        "the commands {data:?} were proposed in one message, but the log has them in another order"
+    );
     peer.serves(&mut models)?;
     peer.hears(msg::local(MsgPropose, 1))?;
     let nothing = peer.answer.is_err() && peer.disk_entries() == kept;
-    ensure!(BATCH, nothing, "a proposal without entries: {:?}; {}", peer.answer, peer.describe());
+    ensure!(
+        BATCH,
+        nothing,
+        "a proposal without entries must fail and append nothing; it returned {:?}; state now: {}",
+        peer.answer,
+        peer.describe()
+    );
     for model in &models {
         let seen = msg::describe_log(&model.log());
         ensure!(
@@ -173,12 +188,17 @@ pub fn only_a_leader_takes_proposals() -> Check {
         }
         let before = peer.log();
         peer.proposes("a")?;
-        ensure!(LEADERS_ONLY, peer.answer.is_err(), "a {role} accepted a proposal; {}", peer.describe());
+        ensure!(
+            LEADERS_ONLY,
+            peer.answer.is_err(),
+            "a {role} accepted a proposal; state now: {}",
+            peer.describe()
+        );
         let (was, is) = (msg::describe_log(&before), msg::describe_log(&peer.log()));
         ensure!(
             LEADERS_ONLY,
             peer.log() == before,
-            "a {role} was asked to propose; its log was {was}, and is {is}"
+            "a {role} was asked to propose, and its log changed from {was} to {is}"
         );
     }
     Ok(())
@@ -207,7 +227,7 @@ pub fn restart_keeps_the_log() -> Check {
         ensure!(
             STORED,
             term == Some(id.term),
-            "entry {} has term {}, but the log returns {term:?}",
+            "entry {} has term {} on disk, but log_term() returns {term:?}",
             id.index,
             id.term
         );
@@ -245,7 +265,7 @@ pub fn no_term_behind_the_end() -> Check {
     ensure!(
         OUTSIDE,
         terms == [Some(1), Some(1), Some(2), None],
-        "the leader of term 2 has the log 1@1 2@1 3@2, but returns the terms {terms:?}"
+        "the leader of term 2 has the log 1@1 2@1 3@2 (index@term), but returns the terms {terms:?}"
     );
     Ok(())
 }

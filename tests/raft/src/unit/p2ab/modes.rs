@@ -1,6 +1,6 @@
 //! Tests of replication with learners, check-quorum, reads and lazy commit (which sends no separate message
-//! to announce a commit). The course provides the last three, but they depend on the student's replication
-//! code.
+//! to announce a commit). The course provides the code for all of these except learners, but that code
+//! depends on the student's replication code.
 
 use proto::eraftpb::MessageType::{MsgAppend, MsgHeartbeat, MsgReadIndexResp};
 use raft::Role;
@@ -37,7 +37,8 @@ pub fn any_answer_keeps_a_leader() -> Check {
             ensure!(
                 ALIVE,
                 leads,
-                "for {tick} ticks, follower 2 has responded to each {kind}, and to nothing else; {}",
+                "for {tick} ticks, follower 2 has responded to each {kind}, and to nothing else; state now: \
+                 {}",
                 peer.describe()
             );
         }
@@ -60,7 +61,7 @@ fn refusals_keep_a_leader() -> Check {
         ensure!(
             ALIVE,
             leads,
-            "for {tick} ticks, follower 2 has rejected appends, and responded to nothing else; {}",
+            "for {tick} ticks, follower 2 has rejected appends, and responded to nothing else; state now: {}",
             peer.describe()
         );
     }
@@ -124,7 +125,7 @@ pub fn lazy_commit_needs_no_messages() -> Check {
             peer.hears(answer)?;
         }
     }
-    ensure!(LAZY, peer.commit() == 3, "leader 1 and follower 2 have entry 3; {}", peer.describe());
+    ensure!(LAZY, peer.commit() == 3, "leader 1 and follower 2 have entry 3; state now: {}", peer.describe());
     let sent = peer.sends();
     let news = sent.iter().any(|message| msg::is(message, MsgAppend) && message.entries.is_empty());
     ensure!(
@@ -173,11 +174,16 @@ pub fn learner_gets_the_log_and_commits_nothing() -> Check {
     ensure!(
         LEARNERS,
         peer.commit() == 0,
-        "only leader 1 and the learner 4 have all 3 entries; {}",
+        "only leader 1 and the learner 4 have all 3 entries; state now: {}",
         peer.describe()
     );
     peer.hears(msg::append_ok(2, 1, 1, 3))?;
-    ensure!(LEARNERS, peer.commit() == 3, "now voter 2 also has the 3 entries; {}", peer.describe());
+    ensure!(
+        LEARNERS,
+        peer.commit() == 3,
+        "now voter 2 also has the 3 entries; state now: {}",
+        peer.describe()
+    );
     peer.serves_for(2, &mut models)?;
     let commit = models[0].commit;
     ensure!(

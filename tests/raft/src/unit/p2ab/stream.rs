@@ -78,8 +78,8 @@ pub fn empty_appends_take_no_place() -> Check {
         ensure!(
             NO_PLACE,
             gets || !matches!(state, Some(ProgressState::Replicate)),
-            "follower {follower} has acknowledged all entries, after which it was sent {}; then \"b\" was \
-             proposed, and sent: {}",
+            "follower {follower} acknowledged all entries, and was then sent {}. It should get the next \
+             proposal immediately, but the leader sent {}",
             msg::describe_all(&told),
             msg::describe_all(&sent)
         );
@@ -101,7 +101,7 @@ pub fn answer_that_commits_nothing_is_no_news() -> Check {
     for follower in [2, 3] {
         peer.hears(msg::append_ok(follower, 1, 1, 2))?;
     }
-    ensure!(NO_NEWS, peer.commit() == 2, "three of five peers have entry 2; {}", peer.describe());
+    ensure!(NO_NEWS, peer.commit() == 2, "three of five peers have entry 2; state now: {}", peer.describe());
     peer.sends();
     for follower in [4, 5] {
         peer.hears(msg::append_ok(follower, 1, 1, 2))?;

@@ -9,8 +9,8 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const LEAVES: Promise = Promise::new(
     "handout",
-    "persisted entries are removed from the tail; entries that arrived or were replaced during the write \
-     stay in it",
+    "persisted entries are removed from the log's in-memory tail; entries that arrived or were replaced \
+     during the write stay in that tail",
     "entries would be written repeatedly, or be acknowledged without being persisted",
 );
 
@@ -46,7 +46,8 @@ pub fn written_entries_leave_the_tail() -> Check {
         ensure!(
             LEAVES,
             right,
-            "{} entries from index 2 on were being written when it received {came}; the tail was {}",
+            "the follower received {came} while it was writing {} entries from index 2 on; after the write, \
+             the log's in-memory tail was {}",
             written.len(),
             describe_log(&tail)
         );

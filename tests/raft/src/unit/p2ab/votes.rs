@@ -40,7 +40,8 @@ pub fn vote_needs_an_up_to_date_log() -> Check {
             let granted = peer.sends_kind(MsgRequestVoteResponse).iter().any(|answer| !answer.reject);
             let (ours, what) = (msg::describe_log(&ids(log)), if granted { "granted" } else { "rejected" });
             let name = format!(
-                "the voter has the log {ours} and commit index {commit}; the candidate's log ends at {}@{}",
+                "the voter has the log {ours} and commit index {commit}; the candidate's log ends at {}@{} \
+                 (index@term)",
                 last.index, last.term
             );
             ensure!(UP_TO_DATE, granted == expected, "{name}: {what}");
@@ -108,7 +109,7 @@ pub fn refusal_adopts_the_term_and_keeps_the_vote() -> Check {
     ensure!(
         REFUSED_TERM,
         (status.term, status.vote) == (8, NONE),
-        "the peer rejected candidate 2 in term 8; {}",
+        "the peer rejected candidate 2 in term 8; state now: {}",
         peer.describe()
     );
     peer.hears(msg::vote(3, 1, 8, at(2, 2)))?;
@@ -143,7 +144,12 @@ pub fn leader_steps_down_even_if_it_refuses() -> Check {
         peer.hears(msg::vote(2, 1, 9, at(1, 1)))?;
         let status = peer.status();
         let follows = status.role == raft::Role::Follower && status.term == 9 && status.leader_id == NONE;
-        ensure!(LEADER_YIELDS, follows, "the peer received a vote request of term 9; {}", peer.describe());
+        ensure!(
+            LEADER_YIELDS,
+            follows,
+            "the peer received a vote request of term 9; state now: {}",
+            peer.describe()
+        );
     }
     Ok(())
 }

@@ -49,7 +49,7 @@ pub fn idle_peer_has_no_ready() -> Check {
 const ANY_NEWS: Promise = Promise::new(
     "handout",
     "any single kind of pending work makes has_ready() true",
-    "a message, an entry or a vote would wait until something else happens",
+    "a message, an entry or a vote would not be sent or persisted until other work produces a Ready",
 );
 
 /// Checks that an outgoing message alone produces a `Ready`.
@@ -102,11 +102,19 @@ pub fn committed_entry_alone_is_news() -> Check {
     let mut peer = setup.start()?;
     peer.answer = peer.core.step(msg::heartbeat(2, 1, 1, 3));
     for index in 1..=3 {
-        let what = format!("3 entries are committed, {} were returned, one at a time", index - 1);
+        let what = format!(
+            "3 entries are committed, and only {} of them were returned by earlier Readys",
+            index - 1
+        );
         let ready = next(ANY_NEWS, &mut peer, &what)?;
         let seen = msg::describe_entries(&ready.committed_entries);
         let right = ready.committed_entries == [msg::entry(index, 1)];
-        ensure!(ANY_NEWS, right, "{what}, max_ready_bytes is 1; committed entries: {seen}");
+        ensure!(
+            ANY_NEWS,
+            right,
+            "{what}; with max_ready_bytes 1, the next Ready should have exactly the next entry, but has \
+             {seen}"
+        );
         finish(&mut peer, ready);
     }
     ensure!(ANY_NEWS, !peer.core.has_ready(), "all pending work was returned, but has_ready() is true");
@@ -149,7 +157,8 @@ pub fn hard_state_comes_on_change_only() -> Check {
     ensure!(
         ON_CHANGE,
         ready.hard_state.is_none(),
-        "a command was proposed; the Ready's hard state is {:?}",
+        "a command was proposed, which changes neither term, vote nor commit index; the Ready's hard state \
+         is {:?}",
         ready.hard_state
     );
     finish(&mut peer, ready);
@@ -212,8 +221,8 @@ pub fn soft_state_comes_on_change_only() -> Check {
     Ok(())
 }
 
-/// Tests that a changed role alone produces a `Ready`. The test lets a majority reject a candidate, and
-/// applies this check if the candidate steps down.
+/// Tests that a changed role alone produces a `Ready`. The test lets a majority reject a candidate. The
+/// candidate need not step down, but if it does, a `Ready` must report its new role.
 pub fn soft_state_alone_is_news() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.campaigns()?;
@@ -222,12 +231,12 @@ pub fn soft_state_alone_is_news() -> Check {
     }
     let role = peer.role();
     if role != Role::Candidate {
-        let ready = next(ANY_NEWS, &mut peer, "a candidate became follower, nothing else changed")?;
+        let ready = next(ANY_NEWS, &mut peer, "a candidate became a follower, and nothing else changed")?;
         let told = ready.soft_state.map(|state| state.role);
         ensure!(
             ANY_NEWS,
             told == Some(role),
-            "a candidate became {role:?}; soft state {:?}",
+            "a candidate became {role:?}, but the Ready's soft state is {:?}",
             ready.soft_state
         );
     }
@@ -266,7 +275,8 @@ pub fn must_sync_is_set_for_what_must_last() -> Check {
         ensure!(
             SYNC,
             must_sync,
-            "{what}; must_sync is not set for hard state {hard_state:?}, entries {seen}"
+            "{what}, but must_sync is not set in a Ready with the hard state {hard_state:?} and the entries \
+             {seen}"
         );
     }
     Ok(())
@@ -291,7 +301,12 @@ pub fn messages_are_handed_out_once() -> Check {
     );
     finish(&mut peer, ready);
     let left = left_over(&mut peer).messages;
-    ensure!(ONCE, left.is_empty(), "then another Ready contained {}", msg::describe_all(&left));
+    ensure!(
+        ONCE,
+        left.is_empty(),
+        "all messages were already returned, but another Ready contained {}",
+        msg::describe_all(&left)
+    );
     Ok(())
 }
 
@@ -315,9 +330,9 @@ pub fn messages_made_in_between_are_kept() -> Check {
     ensure!(
         IN_BETWEEN,
         answered && !repeated,
-        "an append arrived in between; the next Ready's messages: {seen}"
+        "an append arrived between ready() and advance(); the next Ready's messages: {seen}"
     );
     let appends = msg::of_kind(&second.messages, MsgAppend).len();
-    ensure!(IN_BETWEEN, appends == 0, "a follower sent {seen}");
+    ensure!(IN_BETWEEN, appends == 0, "a follower must send no appends, but sent {seen}");
     Ok(())
 }

@@ -13,8 +13,8 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const UNTIL_STORED: Promise = Promise::new(
     "handout",
-    "a Ready's entries are those that no advance() has reported as stored: not those that were on disk at the start, nor \
-     those of an earlier Ready",
+    "a Ready contains exactly the entries that are not persisted yet. Entries count as persisted if they \
+     were on disk at the start, or in an earlier Ready that was passed to advance()",
     "each Ready would write the whole log, or overwrite what is on disk",
 );
 
@@ -48,7 +48,8 @@ pub fn entries_are_handed_out_until_stored() -> Check {
 
 const IN_BETWEEN: Promise = Promise::new(
     "handout",
-    "advance() reports the entries of its own Ready as stored; what was appended in the meantime is in the next one",
+    "advance() marks only the entries of its own Ready as persisted; entries that were appended after \
+     ready() are in the next Ready",
     "entries would be acknowledged without being persisted",
 );
 
@@ -66,7 +67,11 @@ pub fn entries_appended_in_between_are_kept() -> Check {
     let second = next(IN_BETWEEN, &mut peer, "two entries were proposed between ready() and advance()")?;
     let seen = describe_entries(&second.entries);
     let right = second.entries.iter().map(|entry| entry.index).eq([2, 3]);
-    ensure!(IN_BETWEEN, right, "entries 2 and 3 were proposed in between; the next Ready's entries: {seen}");
+    ensure!(
+        IN_BETWEEN,
+        right,
+        "entries 2 and 3 were proposed between ready() and advance(); the next Ready's entries: {seen}"
+    );
     Ok(())
 }
 
@@ -74,7 +79,7 @@ const REPLACED: Promise = Promise::new(
     "handout, §5.3",
     "if a newer leader replaces entries while they are being persisted, the next Ready contains the \
      replacements",
-    "the disk would keep what the log has dropped",
+    "the disk would keep entries that have been replaced in the in-memory log",
 );
 
 /// Tests that entries replaced between `ready()` and `advance()` appear in the next `Ready`. The test
@@ -92,8 +97,8 @@ pub fn entries_replaced_in_between_are_kept() -> Check {
     ensure!(
         REPLACED,
         peer.log() == ids(&[1, 2, 2]),
-        "the Ready had 1@1 2@1 3@1, and 2@2 3@2 arrived before advance(); the next Ready's entries are \
-         {seen}, and the disk holds {log}"
+        "the Ready had 1@1 2@1 3@1 (index@term), and 2@2 3@2 arrived before advance(). The next Ready's \
+         entries are {seen}, and the disk holds {log}"
     );
     Ok(())
 }
@@ -124,11 +129,16 @@ pub fn committed_entries_are_handed_out_once() -> Check {
         let applied = peer.status().applied;
         ensure!(ONCE, applied == 0, "nothing was reported as applied; status().applied is {applied}");
     }
-    ensure!(ONCE, handed == [1, 2, 3, 4], "4 entries were committed, none applied; returned: {handed:?}");
+    ensure!(
+        ONCE,
+        handed == [1, 2, 3, 4],
+        "4 entries were committed and none was reported as applied; the Readys returned the indexes \
+         {handed:?} for applying"
+    );
     for index in [2, 4] {
         peer.core.advance_apply(index);
         let applied = peer.status().applied;
-        ensure!(ONCE, applied == index, "advance_apply({index}); status().applied is {applied}");
+        ensure!(ONCE, applied == index, "after advance_apply({index}), status().applied is {applied}");
         let again = left_over(&mut peer).committed_entries;
         ensure!(
             ONCE,
@@ -178,7 +188,7 @@ pub fn committed_entries_are_on_disk() -> Check {
             ensure!(
                 STORED_FIRST,
                 peer.commit() == number,
-                "{number} entries are committed; {}",
+                "{number} entries should be committed; state now: {}",
                 peer.describe()
             );
         }
@@ -188,7 +198,8 @@ pub fn committed_entries_are_on_disk() -> Check {
 
 const LIMIT: Promise = Promise::new(
     "handout",
-    "a Ready's committed entries have at most max_ready_bytes of data, but there is at least one if there is any to apply",
+    "a Ready's committed entries have at most max_ready_bytes of data, but a Ready always contains at least \
+     one entry if any is waiting to be applied",
     "a restarted peer would apply its whole log at once, and block the store's other peers",
 );
 
@@ -227,7 +238,11 @@ pub fn committed_entries_respect_the_limit() -> Check {
             handed += count;
             finish(&mut peer, ready);
         }
-        ensure!(LIMIT, handed == 9, "9 entries were committed; returned: {handed}");
+        ensure!(
+            LIMIT,
+            handed == 9,
+            "9 entries were committed, but the Readys returned {handed} for applying"
+        );
     }
     Ok(())
 }
@@ -261,10 +276,19 @@ pub fn local_messages_are_refused() -> Check {
             let refused = peer.core.step(Message { from: 2, term, entries, ..msg::local(kind, 1) }).is_err();
             peer.round()?;
             let (name, sent) = (kind.as_str_name(), peer.sends());
-            ensure!(NOT_FROM_OUTSIDE, refused, "{name} arrived from 2, and was accepted");
+            ensure!(
+                NOT_FROM_OUTSIDE,
+                refused,
+                "the local message type {name} arrived from member 2, and step() accepted it"
+            );
             let same = (peer.status(), peer.log()) == before && sent.is_empty();
             let all = msg::describe_all(&sent);
-            ensure!(NOT_FROM_OUTSIDE, same, "{name} arrived from 2; now {}; it sent {all}", peer.describe());
+            ensure!(
+                NOT_FROM_OUTSIDE,
+                same,
+                "the local message type {name} arrived from member 2; now {}; it sent {all}",
+                peer.describe()
+            );
         }
     }
     let mut peer = Setup::raw(1, 3).hard(5, 0, 0).start()?;
@@ -272,7 +296,11 @@ pub fn local_messages_are_refused() -> Check {
         // The message has an older term, so it has no effect.
         peer.hears(kinds::sample(kind, 2, 1, 4))?;
         let (name, answer) = (kind.as_str_name(), &peer.answer);
-        ensure!(NOT_FROM_OUTSIDE, answer.is_ok(), "{name} of an older term arrived from 2: {answer:?}");
+        ensure!(
+            NOT_FROM_OUTSIDE,
+            answer.is_ok(),
+            "{name} of an older term arrived from member 2; step() should return Ok, but returned {answer:?}"
+        );
     }
     for message in [msg::heartbeat(2, 3, 5, 0), msg::heartbeat(1, 1, 5, 0), msg::vote(2, 1, 0, at(0, 0))] {
         let heard = msg::describe(&message);
@@ -305,7 +333,8 @@ pub fn refused_proposal_is_an_error() -> Check {
         ensure!(
             REFUSAL,
             (accepted, appended) == (accepts, accepts),
-            "a {name} was asked to propose: {answer:?}; appended: {appended}"
+            "a {name} was asked to propose, and propose() returned {answer:?}; whether an entry was \
+             appended: {appended}"
         );
     }
     Ok(())
@@ -330,7 +359,7 @@ pub fn group_works_through_ready() -> Check {
     net.beats(3, 2)?;
     for id in 1..=3 {
         let given = net.given(id);
-        ensure!(WORKS, given == ["a", "b", "c"], "peer {id} applied {given:?}");
+        ensure!(WORKS, given == ["a", "b", "c"], "peer {id} applied the commands {given:?}");
     }
     let mut peer = Setup::raw(1, 3).start()?;
     peer.wins()?;
@@ -339,6 +368,11 @@ pub fn group_works_through_ready() -> Check {
     peer.proposes("a")?;
     peer.serves_for(1, &mut models)?;
     let same = models.iter().all(|model| model.entries() == peer.disk_entries() && model.commit == 2);
-    ensure!(WORKS, same && peer.role() == Role::Leader, "one command was proposed; {}", peer.describe());
+    ensure!(
+        WORKS,
+        same && peer.role() == Role::Leader,
+        "one command was proposed; state now: {}",
+        peer.describe()
+    );
     Ok(())
 }

@@ -38,7 +38,7 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
     ensure!(
         CONFIRMED,
         leader.reads.is_empty(),
-        "no peer has responded, and a read is confirmed: {:?}",
+        "no peer has responded, but a read is already confirmed: {:?}",
         leader.reads
     );
     for beat in leader.sends().into_iter().filter(|message| message.to == 2) {
@@ -54,7 +54,7 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
         [("alone", alone), ("a leader whose heartbeats got responses", leader), ("a follower", follower)]
     {
         let ready =
-            next(CONFIRMED, &mut peer, &format!("{name}: reads were confirmed, nothing else changed"))?;
+            next(CONFIRMED, &mut peer, &format!("{name}: reads were confirmed, and nothing else changed"))?;
         let told = reads(&ready);
         let right = told == [("a".to_owned(), 1), ("b".to_owned(), 1)];
         ensure!(
@@ -67,7 +67,8 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
         ensure!(
             CONFIRMED,
             again.is_empty(),
-            "{name}: one Ready had \"a\" and \"b\", and the next had {again:?}"
+            "{name}: one Ready had the reads \"a\" and \"b\", and the next Ready should have none, but had \
+             {again:?}"
         );
     }
     Ok(())
@@ -75,8 +76,8 @@ pub fn confirmed_read_is_handed_out_once() -> Check {
 
 const NOT_BURIED: Promise = Promise::new(
     "handout",
-    "no more committed entries are returned while the returned but unapplied ones total \
-     max_unapplied_bytes; the entry that reaches the limit is still returned, and the rest follow as soon \
+    "a Ready contains no committed entries while those that were returned but not yet applied total \
+     max_unapplied_bytes. The entry that reaches the limit is still returned, and the rest follow as soon \
      as the total drops",
     "a state machine that is slower than the log would fill the memory",
 );

@@ -11,8 +11,8 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const RESUMES: Promise = Promise::new(
     "handout",
-    "after a restart the first Readys return what is committed and not applied yet, and ask for no write: everything is \
-     on disk already",
+    "after a restart, the first Readys return the entries that are committed but not applied. They ask for \
+     no write, because everything is on disk already",
     "writes would be applied twice, or not at all",
 );
 
@@ -58,7 +58,8 @@ pub fn restart_resumes_after_applied() -> Check {
             ensure!(
                 RESUMES,
                 no_writes,
-                "everything is on disk; the first Ready: entries {entries}, hard state {hard_state:?}"
+                "everything is already on disk, but the first Ready asks for a write; it has the entries \
+                 {entries} and the hard state {hard_state:?}"
             );
             core.advance(ready);
             core.advance_apply(given.last().copied().unwrap_or(applied));
@@ -105,18 +106,23 @@ pub fn restart_takes_members_from_storage() -> Check {
     ensure!(
         MEMBERS,
         peer.role() == Role::Candidate,
-        "voter 4 and the non-member 2 granted their votes; {}",
+        "voter 4 and the non-member 2 granted their votes; state now: {}",
         peer.describe()
     );
     peer.hears(msg::grant(9, 1, 1))?;
-    ensure!(MEMBERS, peer.role() == Role::Leader, "voters 4 and 9 granted their votes; {}", peer.describe());
+    ensure!(
+        MEMBERS,
+        peer.role() == Role::Leader,
+        "voters 4 and 9 granted their votes; state now: {}",
+        peer.describe()
+    );
     Ok(())
 }
 
 const DURABLE: Promise = Promise::new(
     "handout, figure 2",
-    "the state that a message depends on is in the same Ready as the message or in an earlier one: entries \
-     before their acknowledgement, term and vote before the vote response",
+    "the state that a message depends on is in the same Ready as the message, or in an earlier one. An \
+     acknowledgement depends on its entries, and a vote response on the term and vote",
     "a crash would lose state that other peers rely on",
 );
 
@@ -140,7 +146,7 @@ pub fn promises_survive_a_crash() -> Check {
     ensure!(
         DURABLE,
         (status.term, status.vote) == (4, 3),
-        "the peer voted for candidate 3 in term 4 and then crashed; {}",
+        "the peer voted for candidate 3 in term 4 and then crashed; state now: {}",
         peer.describe()
     );
     peer.hears(msg::vote(2, 1, 4, msg::at(9, 3)))?;
@@ -168,7 +174,12 @@ fn long_append_is_written_first() -> Check {
         let answers = msg::of_kind(&ready.messages, MsgAppendResponse);
         let kept = answers.iter().all(|answer| answer.reject || answer.index <= written);
         let all = msg::describe_all(&ready.messages);
-        ensure!(DURABLE, kept, "2000 entries arrived, {written} are on disk after a Ready with {all}");
+        ensure!(
+            DURABLE,
+            kept,
+            "2000 entries arrived, and only {written} are on disk after a Ready whose messages acknowledge \
+             more: {all}"
+        );
         peer.core.advance(ready);
     }
     Ok(())

@@ -84,7 +84,8 @@ pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
     ensure!(
         KEEPS,
         honest,
-        "a snapshot at 4@2 does not prove that entries 5@2 and 6@2 match, but the follower responded {}",
+        "a snapshot at 4@2 (index@term) does not prove that entries 5@2 and 6@2 match, but the follower \
+         responded {}",
         msg::describe_all(&sent)
     );
     let (status, log) = (peer.status(), describe_log(&peer.log()));
@@ -92,13 +93,14 @@ pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
     ensure!(
         KEEPS,
         kept,
-        "a follower with the log 1@1 .. 4@2 5@2 6@2 received a snapshot at 4@2; now its disk holds {log}, {}",
+        "a follower with the log 1@1 .. 4@2 5@2 6@2 (index@term) received a snapshot at 4@2; now its disk \
+         holds {log}, {}",
         peer.describe()
     );
     ensure!(
         KEEPS,
         status.commit == 4,
-        "a snapshot at 4@2 arrived, so index 4 is committed; {}",
+        "a snapshot at 4@2 (index@term) arrived, so index 4 is committed; state now: {}",
         peer.describe()
     );
     let peer = peer.restarts()?;
@@ -113,8 +115,9 @@ pub fn matching_entries_behind_a_snapshot_are_kept() -> Check {
 
 const DIVERGENT: Promise = Promise::new(
     "§7",
-    "a snapshot ahead of the commit index is installed even if the follower's log is longer, unless that \
-     log has the snapshot's last entry: otherwise the log conflicts with the leader's",
+    "a snapshot ahead of the commit index is installed unless the follower's log has the snapshot's last \
+     entry. A log without that entry is replaced even if it is longer, because it then conflicts with the \
+     leader's",
     "the follower would keep conflicting entries forever",
 );
 
@@ -133,8 +136,8 @@ pub fn longer_log_that_differs_gives_way() -> Check {
         ensure!(
             DIVERGENT,
             right,
-            "a follower with 12 entries, of term {ours} from index 3 on, received a snapshot at 8@{term}; \
-             {}; its disk holds {log}",
+            "a follower had 12 entries, with term {ours} from index 3 on, and received a snapshot at index \
+             8 of term {term}; {}; its disk holds {log}",
             peer.describe()
         );
     }
@@ -157,7 +160,7 @@ pub fn snapshot_of_an_older_term_changes_nothing() -> Check {
     ensure!(
         STALE,
         same,
-        "in term 4 a snapshot of term 3 arrived; {}, log {}",
+        "in term 4 a snapshot of term 3 arrived; {}; its log is {}",
         peer.describe(),
         describe_log(&peer.log())
     );
@@ -166,7 +169,7 @@ pub fn snapshot_of_an_older_term_changes_nothing() -> Check {
     ensure!(
         STALE,
         told,
-        "in term 4 a snapshot of term 3 arrived from 3; it sent {}",
+        "in term 4 a snapshot of term 3 arrived from member 3; it sent {}",
         msg::describe_all(&sent)
     );
     Ok(())
@@ -174,8 +177,8 @@ pub fn snapshot_of_an_older_term_changes_nothing() -> Check {
 
 const BELOW: Promise = Promise::new(
     "§5.3, §7",
-    "an append that begins below the follower's snapshot is not rejected: what the snapshot covers is committed, and equal \
-     in every leader's log",
+    "an append that begins before the follower's snapshot is not rejected, because the entries that the \
+     snapshot covers are committed and therefore match every leader's log",
     "the leader would go further back, and fall back on a snapshot that the follower does not need",
 );
 
@@ -199,7 +202,8 @@ pub fn append_below_the_snapshot_is_accepted() -> Check {
         ensure!(
             BELOW,
             right,
-            "a follower with a snapshot at 10@3 and the log 11@3 12@3 received {heard}; it sent {}",
+            "a follower with a snapshot at 10@3 (index@term) and the log 11@3 12@3 received {heard}; it \
+             sent {}",
             msg::describe_all(&sent)
         );
         let log = peer.log();
@@ -207,7 +211,7 @@ pub fn append_below_the_snapshot_is_accepted() -> Check {
         ensure!(
             BELOW,
             kept,
-            "a follower with the log 11@3 12@3 received {heard}; now {}",
+            "a follower with the log 11@3 12@3 (index@term) received {heard}; now {}",
             describe_log(&log)
         );
     }
@@ -216,8 +220,8 @@ pub fn append_below_the_snapshot_is_accepted() -> Check {
 
 const COMPACTED: Promise = Promise::new(
     "§7",
-    "entries that the host has compacted are no longer in the log; the term of the last compacted entry is \
-     still known",
+    "entries that the application has compacted are no longer in the log; the term of the last compacted \
+     entry is still known",
     "memory would grow forever, or appends right after the snapshot would be rejected",
 );
 
@@ -249,7 +253,7 @@ pub fn log_shrinks_when_the_host_compacts() -> Check {
     ensure!(
         COMPACTED,
         !refused && peer.log() == [at(7, 2)],
-        "the log was compacted up to 6, and then 7@2 arrived; now the log is {}",
+        "the log was compacted up to 6, and then 7@2 (index@term) arrived; now the log is {}",
         describe_log(&peer.log())
     );
     Ok(())
@@ -303,7 +307,7 @@ pub fn absent_peer_catches_up_by_snapshot() -> Check {
     ensure!(
         CATCHES_UP,
         given.last().is_some_and(|last| last == "c"),
-        "the command c was proposed to leader 3; {}",
+        "the command c was proposed to leader 3; state now: {}",
         net.describe()
     );
     Ok(())
@@ -344,7 +348,8 @@ pub fn one_snapshot_is_enough() -> Check {
     ensure!(
         NO_STORM,
         third.last == at(11, 1),
-        "the log has 11 entries of term 1; follower 3 has {:?}, and leader 1 has {}",
+        "the log has 11 entries of term 1; the last entry of follower 3 is {:?}, and the log of leader 1 is \
+         {}",
         third.last,
         describe_log(&first)
     );

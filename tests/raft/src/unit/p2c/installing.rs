@@ -29,8 +29,13 @@ pub fn snapshot_replaces_the_log() -> Check {
     for log in logs {
         let mut peer = follower(log, 0)?;
         peer.hears(msg::snapshot(2, 1, 4, at(10, 3), &[1, 2, 3]))?;
-        let (status, name) =
-            (peer.status(), format!("log of {} entries of term 1, snapshot at 10@3", log.len()));
+        let (status, name) = (
+            peer.status(),
+            format!(
+                "a follower with {} entries of term 1 received a snapshot at 10@3 (index@term)",
+                log.len()
+            ),
+        );
         let right = (status.last, status.commit, status.first_index) == (at(10, 3), 10, 11);
         ensure!(
             REPLACES,
@@ -41,21 +46,30 @@ pub fn snapshot_replaces_the_log() -> Check {
             status.first_index
         );
         let terms = [9, 10, 11].map(|index| peer.core.log_term(index));
-        ensure!(REPLACES, terms == [None, Some(3), None], "{name}: terms of 9, 10 and 11: {terms:?}");
+        ensure!(
+            REPLACES,
+            terms == [None, Some(3), None],
+            "{name}: the terms of entries 9, 10 and 11 are {terms:?}"
+        );
         let disk = peer.core.storage().durable();
         let installed = disk.base == at(10, 3) && disk.entries.is_empty();
         ensure!(
             REPLACES,
             installed,
-            "{name}: on disk a snapshot at {}, entries {}",
+            "{name}: its disk holds a snapshot at index {} and the entries {}",
             disk.base.index,
             describe_entries(&disk.entries)
         );
-        ensure!(REPLACES, status.applied == 10, "{name}, installed; status().applied is {}", status.applied);
+        ensure!(
+            REPLACES,
+            status.applied == 10,
+            "{name} and installed it, but status().applied is {}",
+            status.applied
+        );
         ensure!(
             REPLACES,
             peer.applied.is_empty(),
-            "{name}; then it applied {}",
+            "{name}; it should have applied no entries, but applied {}",
             describe_entries(&peer.applied)
         );
     }
@@ -78,7 +92,7 @@ pub fn snapshot_is_answered() -> Check {
     ensure!(
         ANSWERED,
         right,
-        "a snapshot at 10@3 was installed; the follower sent {}",
+        "a snapshot at 10@3 (index@term) was installed; the follower sent {}",
         msg::describe_all(&sent)
     );
     peer.hears(msg::append(2, 1, 4, at(10, 3), &[3, 4], 11))?;
@@ -87,14 +101,14 @@ pub fn snapshot_is_answered() -> Check {
     ensure!(
         ANSWERED,
         right,
-        "the follower then received 2 entries after 10@3, and sent {}",
+        "the follower then received 2 entries after 10@3 (index@term), and sent {}",
         msg::describe_all(&sent)
     );
     let log = describe_log(&peer.log());
     ensure!(
         ANSWERED,
         peer.log() == [at(11, 3), at(12, 4)],
-        "the follower then received 2 entries after 10@3; on disk: {log}"
+        "the follower then received 2 entries after 10@3 (index@term); its disk holds {log}"
     );
     let given = describe_entries(&peer.applied);
     ensure!(
@@ -137,7 +151,7 @@ pub fn snapshot_brings_the_members() -> Check {
         ensure!(
             MEMBERS,
             peer.role() == role,
-            "the members are {voters:?}, and voter {voter} granted its vote; {}",
+            "the members are {voters:?}, and voter {voter} granted its vote; state now: {}",
             peer.describe()
         );
     }
@@ -145,21 +159,21 @@ pub fn snapshot_brings_the_members() -> Check {
         ensure!(
             MEMBERS,
             peer.progress(member).is_some(),
-            "the leader of {voters:?} has no progress entry for {member}"
+            "the leader of the voters {voters:?} has no progress entry for member {member}"
         );
     }
     ensure!(
         MEMBERS,
         peer.progress(3).is_none(),
-        "3 is not among the members {voters:?}, but the leader tracks its progress"
+        "id 3 is not among the members {voters:?}, but the leader tracks its progress"
     );
     Ok(())
 }
 
 const ONCE: Promise = Promise::new(
     "handout",
-    "a snapshot is in the next Ready, even if that contains nothing else, and in no later one; no entry is \
-     applied before it",
+    "a received snapshot is in the next Ready, even if that Ready contains nothing else, and in no later \
+     one. No entry is applied before the snapshot",
     "the state machine would be reset repeatedly, or never receive the snapshot",
 );
 
@@ -190,7 +204,7 @@ pub fn snapshot_is_handed_out_once() -> Check {
     ensure!(
         ONCE,
         handed == [at(10, 3)],
-        "a snapshot at 10@3 arrived; the Readys contained {}",
+        "a snapshot at 10@3 (index@term) arrived; the Readys contained {}",
         describe_log(&handed)
     );
     peer.core.advance_apply(10);
@@ -200,8 +214,8 @@ pub fn snapshot_is_handed_out_once() -> Check {
 
 const TOGETHER: Promise = Promise::new(
     "handout",
-    "entries that follow a snapshot and arrive before it is installed are kept; so is a snapshot that \
-     arrives while older entries are being persisted",
+    "entries that follow a snapshot are kept if they arrive before it is installed. A snapshot is kept if \
+     it arrives while older entries are being persisted",
     "the log would have a gap, or entries from before the snapshot",
 );
 
@@ -217,14 +231,15 @@ pub fn snapshot_and_entries_come_together() -> Check {
     ensure!(
         TOGETHER,
         right,
-        "snapshot at 10@3, then 11@4 12@4; on disk: snapshot at {}, log {log}",
+        "a snapshot at 10@3 (index@term) arrived, and then the entries 11@4 12@4; the disk holds a snapshot \
+         at index {} and the log {log}",
         base.index
     );
     let given = describe_entries(&peer.applied);
     ensure!(
         TOGETHER,
         peer.applied == msg::entries(11, &[4]),
-        "index 11 is committed; applied after the snapshot: {given}"
+        "index 11 is committed; after the snapshot, the follower applied {given}"
     );
     let mut peer = follower(&[], 0)?;
     peer.answer = peer.core.step(msg::append(2, 1, 4, at(0, 0), &[1, 1, 1], 0));
@@ -238,7 +253,8 @@ pub fn snapshot_and_entries_come_together() -> Check {
     ensure!(
         TOGETHER,
         right,
-        "3 entries, then a snapshot at 10@3; on disk: snapshot at {}, log {log}",
+        "3 entries arrived, and then a snapshot at 10@3 (index@term); the disk holds a snapshot at index {} \
+         and the log {log}",
         base.index
     );
     Ok(())
@@ -270,7 +286,8 @@ pub fn newer_snapshot_is_not_lost() -> Check {
     ensure!(
         NEWER,
         base == at(20, 4) && last == at(20, 4),
-        "snapshots at 10@3 and 20@4 arrived; on disk a snapshot at {}, last {last:?}",
+        "snapshots at 10@3 and 20@4 (index@term) arrived; the disk holds a snapshot at index {}, and the \
+         last entry is {last:?}",
         base.index
     );
     Ok(())
@@ -278,8 +295,8 @@ pub fn newer_snapshot_is_not_lost() -> Check {
 
 const RESTARTS: Promise = Promise::new(
     "§7, §5.4.1",
-    "after a snapshot, and after a restart from it, the snapshot's last entry counts as the log's last: in elections and in \
-     the commit index",
+    "after a snapshot is installed, its last entry counts as the log's last entry in elections and for the \
+     commit index. This also holds after a restart",
     "a peer with only a snapshot could elect a leader that lacks committed entries, or could never be \
      elected itself",
 );
@@ -296,7 +313,12 @@ pub fn snapshot_counts_as_log() -> Check {
         let status = peer.status();
         let right =
             (status.last, status.commit, status.applied, status.first_index) == (at(10, 3), 10, 10, 11);
-        ensure!(RESTARTS, right, "snapshot at 10@3, restarted: {restarted}; {status:?}");
+        ensure!(
+            RESTARTS,
+            right,
+            "a snapshot at 10@3 (index@term) was installed (restarted since: {restarted}), but the status \
+             is {status:?}"
+        );
         peer.sends();
         let term = peer.term();
         peer.hears(msg::vote(3, 1, term + 1, at(9, 3)))?;
@@ -306,7 +328,7 @@ pub fn snapshot_counts_as_log() -> Check {
         ensure!(
             RESTARTS,
             granted == [false, true],
-            "candidates with logs up to 9@3 and 10@3 requested votes; responses: {}",
+            "candidates with logs up to 9@3 and 10@3 (index@term) requested votes; responses: {}",
             msg::describe_votes(&granted)
         );
         peer.campaigns()?;
@@ -315,7 +337,7 @@ pub fn snapshot_counts_as_log() -> Check {
         ensure!(
             RESTARTS,
             right,
-            "the candidate's log ends with the snapshot at 10@3; it sent {}",
+            "the candidate's log ends with the snapshot at 10@3 (index@term); it sent {}",
             msg::describe_all(&asked)
         );
     }
@@ -345,7 +367,7 @@ pub fn snapshot_makes_a_follower() -> Check {
         ensure!(
             LEADERS_WORD,
             follows,
-            "in term 1, the peer received a snapshot of term {term} from leader 2; {}",
+            "in term 1, the peer received a snapshot of term {term} from leader 2; state now: {}",
             peer.describe()
         );
     }

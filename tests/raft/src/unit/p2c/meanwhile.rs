@@ -78,7 +78,8 @@ pub fn follower_that_waits_for_a_snapshot_is_alive() -> Check {
         ensure!(
             ALIVE,
             leads,
-            "follower 2 is waiting for its snapshot, and has responded to {interval} heartbeats; {}",
+            "follower 2 is waiting for its snapshot, and has responded to {interval} heartbeats; state now: \
+             {}",
             peer.describe()
         );
     }
@@ -147,8 +148,8 @@ pub fn late_report_changes_nothing() -> Check {
         ensure!(
             LATE_REPORT,
             last == 10,
-            "follower 2 had 9 entries, then the host reported {status:?} and proposed an entry; without any \
-             tick, 2 has {last}"
+            "follower 2 had 9 entries when the application reported its snapshot as {status:?} and proposed \
+             entry 10; without any tick, follower 2 has {last} entries"
         );
     }
     Ok(())
@@ -174,10 +175,10 @@ pub fn snapshots_are_for_members() -> Check {
     ensure!(
         MEMBERS,
         whole,
-        "the log begins at index 6, and the learner 4 was empty; now it has a snapshot at {base}, and its \
-         last entry is {last:?}"
+        "the log begins at index 6, and the learner 4 was empty; now it has a snapshot at index {base}, and \
+         its last entry is {last:?}"
     );
-    for (name, learners, taken) in [("learner", vec![4], true), ("stranger", vec![5], false)] {
+    for (name, learners, taken) in [("learner", vec![4], true), ("non-member", vec![5], false)] {
         let mut peer = Setup::raw(4, 3).log(&[1, 1]).hard(4, 0, 1).start()?;
         peer.hears(msg::heartbeat(2, 4, 4, 0))?;
         peer.sends();
@@ -194,7 +195,8 @@ pub fn snapshots_are_for_members() -> Check {
         ensure!(
             MEMBERS,
             right,
-            "a snapshot at 10@3 arrived, in which 4 is a {name}; log {log}, members {known:?}, {}",
+            "a snapshot at 10@3 (index@term) arrived, in whose membership the receiver 4 is a {name}; now \
+             its log is {log} and its members are {known:?}; state now: {}",
             peer.describe()
         );
         let sent = peer.sends_kind(MsgAppendResponse);
@@ -202,7 +204,8 @@ pub fn snapshots_are_for_members() -> Check {
         ensure!(
             MEMBERS,
             told,
-            "a snapshot at 10@3 arrived, in which 4 is a {name}; it sent {}",
+            "a snapshot at 10@3 (index@term) arrived, in whose membership the receiver 4 is a {name}; it \
+             sent {}",
             msg::describe_all(&sent)
         );
     }

@@ -77,11 +77,17 @@ pub fn follower_behind_the_log_gets_a_snapshot() -> Check {
     ensure!(
         SENDS,
         right && voters == [1, 2, 3],
-        "the applied index is {applied}; the leader sent a snapshot at {}@{} with the voters {voters:?}",
+        "the applied index is {applied}; the leader sent a snapshot at {}@{} (index@term) with the voters \
+         {voters:?}",
         id.index,
         id.term
     );
-    ensure!(SENDS, message.term == 2, "leader of term 2 sent {}", msg::describe(&message));
+    ensure!(
+        SENDS,
+        message.term == 2,
+        "the leader of term 2 sent a snapshot message with another term: {}",
+        msg::describe(&message)
+    );
     let mut peer = leader()?;
     let mut models = [ModelFollower::new(2, &[]), ModelFollower::new(3, &[1; 8])];
     peer.serves_for(4, &mut models)?;
@@ -92,7 +98,7 @@ pub fn follower_behind_the_log_gets_a_snapshot() -> Check {
     ensure!(
         SENDS,
         whole,
-        "10 entries are committed; follower 2 has a snapshot at {}, log {log}",
+        "10 entries are committed; follower 2 has a snapshot at index {} and the log {log}",
         models[0].base().index
     );
     let none = msg::of_kind(&models[1].heard, MsgSnapshot).is_empty();
@@ -117,13 +123,13 @@ pub fn follower_within_the_log_gets_entries() -> Check {
         ensure!(
             PREFERS_LOG,
             snapshots == 0,
-            "the log begins at index 6, and follower 2 has it up to {held}; the leader sent {snapshots} \
-             snapshots"
+            "the log begins at index 6, and follower 2 has it up to index {held}; the leader sent \
+             {snapshots} snapshots"
         );
         ensure!(
             PREFERS_LOG,
             models[0].last() == at(9, 2),
-            "follower 2 had the log up to {held}; now it has {}",
+            "follower 2 had the log up to index {held}; now it has {}",
             models[0].last().index
         );
     }
@@ -152,7 +158,7 @@ pub fn busy_storage_is_asked_again() -> Check {
     ensure!(
         BUSY,
         models[0].last() == at(10, 2),
-        "4 heartbeats after the snapshot was ready, follower 2 holds {}",
+        "4 heartbeat intervals after the snapshot became available, the log of follower 2 ends at index {}",
         models[0].last().index
     );
     Ok(())
@@ -175,7 +181,7 @@ pub fn one_snapshot_at_a_time() -> Check {
     ensure!(
         ONE_AT_A_TIME,
         !second,
-        "a snapshot is in flight; 8 heartbeats later: {}",
+        "a snapshot is still in flight, but within 8 heartbeat intervals the leader sent another: {}",
         msg::describe_all(&more)
     );
     Ok(())
@@ -183,7 +189,8 @@ pub fn one_snapshot_at_a_time() -> Check {
 
 const FAILED: Promise = Promise::new(
     "handout",
-    "when the host reports that a snapshot failed, the leader sends another once it hears from the follower",
+    "when the application reports that a snapshot failed, the leader sends another once it hears from the \
+     follower",
     "after one lost snapshot, the follower would never catch up",
 );
 
@@ -225,12 +232,12 @@ pub fn entries_follow_the_snapshot() -> Check {
         let name = if acknowledged {
             "follower 2 acknowledged the snapshot"
         } else {
-            "the host reported that the snapshot arrived"
+            "the application reported that the snapshot arrived"
         };
         ensure!(
             GOES_ON,
             last == at(10, 2),
-            "{name}; the leader's log ends at 10@2, and follower 2's at {}@{}",
+            "{name}; the leader's log ends at 10@2 (index@term), and follower 2's at {}@{}",
             last.index,
             last.term
         );

@@ -81,8 +81,8 @@ pub fn change_anywhere_in_the_backlog_counts() -> Check {
     unreadable_backlog_is_told()
 }
 
-/// Tests that `campaign()` returns no error after a snapshot is persisted but not yet reported as applied,
-/// when the log starts after the applied index.
+/// Tests that `campaign()` returns no error after a snapshot is persisted but before it is reported as
+/// applied. In that state, the entries that follow the applied index are no longer in the log.
 fn snapshot_is_no_backlog() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.answer = peer.core.step(msg::snapshot(2, 1, 1, at(10, 1), &[1, 2, 3]));
@@ -103,7 +103,7 @@ const TOLD: Promise = Promise::new(
     "handout",
     "if a peer cannot read its log to check for an unapplied membership change, campaign() returns the \
      storage error",
-    "the host would wait for a leader, and the disk failure would go unnoticed",
+    "the application would wait for a leader, and the disk failure would go unnoticed",
 );
 
 /// Tests that `campaign()` does not fail silently if the committed but unapplied entries cannot be read. It
@@ -119,7 +119,7 @@ fn unreadable_backlog_is_told() -> Check {
     ensure!(
         TOLD,
         right,
-        "entry 1 is not applied and cannot be read; campaign() returned {:?}; {}",
+        "entry 1 is not applied and cannot be read; campaign() returned {:?}; state now: {}",
         peer.answer,
         peer.describe()
     );

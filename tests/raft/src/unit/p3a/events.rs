@@ -12,8 +12,9 @@ use crate::unit::{Check, Promise, ensure, msg};
 /// A description of an event, and the function that applies it to the leader.
 type Event = (&'static str, fn(&mut Peer) -> Check);
 
-/// Returns peer 1 as the leader of voters 1 to 4 and learner 5, transferring leadership to peer 3. Peer 3
-/// lacks one entry, which no follower has acknowledged yet: `change` if given, and otherwise a command.
+/// Returns peer 1 as the leader of voters 1 to 4 and learner 5, transferring leadership to peer 3. The
+/// leader's last entry has not reached peer 3, and no follower has acknowledged it. That entry is the
+/// membership change `change` if one is given, and otherwise a command.
 fn handing_over(promise: Promise, change: Option<&ConfChange>) -> Check<Peer> {
     let mut peer = Setup::raw(1, 4).learners(&[5]).leader()?;
     for follower in 2..=5 {
@@ -28,7 +29,7 @@ fn handing_over(promise: Promise, change: Option<&ConfChange>) -> Check<Peer> {
     ensure!(
         promise,
         transferee == 3,
-        "follower 3 lacks an entry, and a transfer to it was requested; the leader's transferee is \
+        "follower 3 lacks an entry, and a transfer to it was requested; the leader's transfer target is \
          {transferee}"
     );
     Ok(peer)
@@ -57,10 +58,20 @@ const ENDS: Promise = Promise::new(
 /// removal, a request for another target, and a request to transfer to the leader itself.
 pub fn hand_over_ends_with_each_of_its_events() -> Check {
     let events: [(Event, PeerId); 6] = [
-        (("the host requests a transfer to leader 1 itself", |peer| wants(peer, 1)), NONE),
-        (("a follower forwards a request to transfer to 1", |peer| peer.hears(msg::transfer(1, 1, 1))), NONE),
-        (("the host requests a transfer to follower 2", |peer| wants(peer, 2)), 2),
-        (("a follower forwards a request to transfer to 2", |peer| peer.hears(msg::transfer(2, 1, 1))), 2),
+        (("the application requests a transfer to leader 1 itself", |peer| wants(peer, 1)), NONE),
+        (
+            ("a follower forwards a request to transfer to leader 1", |peer| {
+                peer.hears(msg::transfer(1, 1, 1))
+            }),
+            NONE,
+        ),
+        (("the application requests a transfer to follower 2", |peer| wants(peer, 2)), 2),
+        (
+            ("a follower forwards a request to transfer to follower 2", |peer| {
+                peer.hears(msg::transfer(2, 1, 1))
+            }),
+            2,
+        ),
         (("two election timeouts pass", |peer| peer.tick(2 * ELECTION)), NONE),
         (("follower 2 becomes leader of the next term", |peer| peer.hears(msg::heartbeat(2, 1, 2, 1))), NONE),
     ];
@@ -80,7 +91,7 @@ fn ensure_handed_to(promise: Promise, peer: &mut Peer, what: &str, expected: Pee
     ensure!(
         promise,
         status.transferee == expected,
-        "{name}; the leader's transferee is {}",
+        "{name}; the leader's transfer target is {}",
         status.transferee
     );
     peer.proposes("b")?;
@@ -88,7 +99,7 @@ fn ensure_handed_to(promise: Promise, peer: &mut Peer, what: &str, expected: Pee
     ensure!(
         promise,
         peer.answer.is_ok() == accepts,
-        "{name}; the transferee should be {expected}; a proposal returned {:?}",
+        "{name}; the transfer target should be {expected} (0: none); a proposal returned {:?}",
         peer.answer
     );
     Ok(())
@@ -105,9 +116,9 @@ const GOES_ON: Promise = Promise::new(
 /// rejected proposals or invalid transfer requests.
 pub fn nothing_else_ends_a_hand_over() -> Check {
     let events: [Event; 11] = [
-        ("the host repeats the request", |peer| wants(peer, 3)),
-        ("the host requests a transfer to the learner 5", |peer| wants(peer, 5)),
-        ("the host requests a transfer to the non-member 9", |peer| wants(peer, 9)),
+        ("the application repeats the transfer request", |peer| wants(peer, 3)),
+        ("the application requests a transfer to the learner 5", |peer| wants(peer, 5)),
+        ("the application requests a transfer to the non-member 9", |peer| wants(peer, 9)),
         ("a follower forwards a request to transfer to the learner 5", |peer| {
             peer.hears(msg::transfer(5, 1, 1))
         }),
@@ -129,7 +140,7 @@ pub fn nothing_else_ends_a_hand_over() -> Check {
     for change in changes {
         let mut peer = handing_over(GOES_ON, Some(&change))?;
         applies(&mut peer)?;
-        let what = format!("{:?} {} is applied", change.change_type(), change.node_id);
+        let what = format!("the membership change {:?} {} is applied", change.change_type(), change.node_id);
         ensure_handed_to(GOES_ON, &mut peer, &what, 3)?;
     }
     Ok(())

@@ -56,7 +56,7 @@ pub fn group_changes_peer_by_peer() -> Check {
             ensure!(
                 GROWS,
                 known == [1, 2, 3, 4],
-                "member 4 joined; the members according to {id} are {known:?}"
+                "member 4 joined; the members according to member {id} are {known:?}"
             );
         }
         net.propose(1, "c")?;
@@ -66,7 +66,7 @@ pub fn group_changes_peer_by_peer() -> Check {
         ensure!(
             GROWS,
             net.leaders() == [4],
-            "member 4 joined, and a transfer to it was requested; {}",
+            "member 4 joined, and a transfer to it was requested; state now: {}",
             net.describe()
         );
         change(&mut net, 4, &msg::remove(1))?;
@@ -77,7 +77,7 @@ pub fn group_changes_peer_by_peer() -> Check {
             ensure!(
                 GROWS,
                 known == [2, 3, 4],
-                "member 1 was removed; the members according to {id} are {known:?}"
+                "member 1 was removed; the members according to member {id} are {known:?}"
             );
             let digest = net.peer(id).core.storage().durable().digest;
             let same = digest == net.peer(4).core.storage().durable().digest;
@@ -97,7 +97,7 @@ pub fn group_changes_peer_by_peer() -> Check {
         ensure!(
             GROWS,
             kept,
-            "member 4 is the leader, and member 1 was removed 40 ticks ago; {}",
+            "member 4 is the leader, and member 1 was removed 40 ticks ago; state now: {}",
             net.describe()
         );
     }
@@ -130,7 +130,7 @@ pub fn membership_survives_a_restart() -> Check {
     net.propose(2, "a")?;
     net.beats(2, 1)?;
     let given = net.given(1);
-    ensure!(PERSISTS, given == ["a"], "the members are 1 and 2; member 1 applied {given:?}");
+    ensure!(PERSISTS, given == ["a"], "the members are 1 and 2; member 1 applied the commands {given:?}");
     Ok(())
 }
 
@@ -150,12 +150,13 @@ pub fn learner_gets_the_log_and_does_not_count() -> Check {
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
     let known = peer.core.conf_state();
     let right = known.voters == [1, 2, 3] && known.learners == [4];
-    ensure!(LEARNS, right, "4 was added as a learner; the members are {known:?}");
+    ensure!(LEARNS, right, "member 4 was added as a learner; the members are {known:?}");
     let stored = peer.core.storage().durable().conf_state.clone();
     ensure!(
         LEARNS,
         *stored == known,
-        "the members are {known:?}, but apply_conf_change() returned {stored:?} for the host to persist"
+        "the members are {known:?}, but apply_conf_change() returned {stored:?} for the application to \
+         persist"
     );
     let mut models = [ModelFollower::new(4, &[])];
     peer.serves_for(3, &mut models)?;
@@ -163,7 +164,7 @@ pub fn learner_gets_the_log_and_does_not_count() -> Check {
     ensure!(
         LEARNS,
         models[0].entries() == peer.disk_entries(),
-        "4 has been a learner for 3 heartbeat intervals, and has {seen}"
+        "member 4 has been a learner for 3 heartbeat intervals, but has only the entries {seen}"
     );
     peer.core.transfer_leader(4);
     peer.round()?;
@@ -185,15 +186,20 @@ pub fn learner_gets_the_log_and_does_not_count() -> Check {
     ensure!(
         LEARNS,
         peer.commit() == 2,
-        "only one of the voters 1, 2 and 3, and a learner, have entry 3; {}",
+        "only one of the voters 1, 2 and 3, and a learner, have entry 3; state now: {}",
         peer.describe()
     );
     peer.hears(msg::append_ok(3, 1, 1, 3))?;
-    ensure!(LEARNS, peer.commit() == 3, "two of the voters 1, 2 and 3 have entry 3; {}", peer.describe());
+    ensure!(
+        LEARNS,
+        peer.commit() == 3,
+        "two of the voters 1, 2 and 3 have entry 3; state now: {}",
+        peer.describe()
+    );
     peer.proposes_change(&msg::add(4))?;
     peer.hears(msg::append_ok(3, 1, 1, 4))?;
     let known = peer.core.conf_state();
     let right = known.voters == [1, 2, 3, 4] && known.learners.is_empty();
-    ensure!(LEARNS, right, "the learner 4 was added as a voter; members {known:?}");
+    ensure!(LEARNS, right, "the learner 4 was added as a voter; the members are {known:?}");
     Ok(())
 }

@@ -36,7 +36,8 @@ pub fn change_travels_as_an_entry_of_its_type() -> Check {
     ensure!(
         AN_ENTRY,
         right,
-        "AddNode 4 was proposed; last entry {} of type {:?}",
+        "AddNode 4 was proposed, and should be a membership change at index 2; the last entry has index {} \
+         and type {:?}",
         entry.index,
         entry.entry_type()
     );
@@ -48,17 +49,28 @@ pub fn change_travels_as_an_entry_of_its_type() -> Check {
     let sent = peer.sends();
     for to in [2, 3] {
         let carried = sent.iter().any(|message| message.to == to && message.entries.contains(&entry));
-        ensure!(AN_ENTRY, carried, "AddNode 4 was proposed; sent to {to}: {}", msg::describe_all(&sent));
+        ensure!(
+            AN_ENTRY,
+            carried,
+            "AddNode 4 was proposed, but its entry was not sent to follower {to}; the leader sent {}",
+            msg::describe_all(&sent)
+        );
     }
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
     let given = peer.applied.last() == Some(&entry);
-    ensure!(AN_ENTRY, given, "the entry is committed; returned: {}", msg::describe_entries(&peer.applied));
+    ensure!(
+        AN_ENTRY,
+        given,
+        "the membership change is committed, but the entries returned for applying are {}",
+        msg::describe_entries(&peer.applied)
+    );
     Ok(())
 }
 
 const WHEN_APPLIED: Promise = Promise::new(
     "handout, thesis §4.1",
-    "a change takes effect when it is applied, on every peer at the same index: before that the old members count",
+    "a membership change takes effect when it is applied, which is at the same index on every peer. Until \
+     then, the old membership counts",
     "two peers would count different majorities at the same point of the log",
 );
 
@@ -72,25 +84,25 @@ pub fn change_takes_effect_when_applied() -> Check {
     ensure!(
         WHEN_APPLIED,
         !early,
-        "AddNode 4 is not committed, but the members have changed or 4 was sent a message; members \
-         {members:?}"
+        "AddNode 4 is not committed, but the members have changed or the new member 4 was sent a message; \
+         the members are {members:?}"
     );
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
     ensure!(
         WHEN_APPLIED,
         peer.commit() == 2,
-        "two of the voters 1, 2 and 3 have entry 2 (AddNode 4); {}",
+        "two of the voters 1, 2 and 3 have entry 2 (AddNode 4); state now: {}",
         peer.describe()
     );
     let members = peer.core.conf_state().voters;
-    ensure!(WHEN_APPLIED, members == [1, 2, 3, 4], "AddNode 4 was applied; members {members:?}");
+    ensure!(WHEN_APPLIED, members == [1, 2, 3, 4], "AddNode 4 was applied; the members are {members:?}");
     let mut peer = leader(4)?;
     peer.proposes_change(&msg::remove(4))?;
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
     ensure!(
         WHEN_APPLIED,
         peer.commit() == 1,
-        "two of the voters 1 to 4 have entry 2 (RemoveNode 4); {}",
+        "two of the voters 1 to 4 have entry 2 (RemoveNode 4); state now: {}",
         peer.describe()
     );
     peer.hears(msg::append_ok(3, 1, 1, 2))?;
@@ -99,7 +111,7 @@ pub fn change_takes_effect_when_applied() -> Check {
     ensure!(
         WHEN_APPLIED,
         done,
-        "three of four voters have the entry RemoveNode 4; the members are {members:?}; {}",
+        "three of four voters have the entry RemoveNode 4; the members are {members:?}; state now: {}",
         peer.describe()
     );
     let mut follower = Setup::raw(1, 3).start()?;
@@ -144,7 +156,8 @@ pub fn new_member_gets_the_log_and_counts() -> Check {
     ensure!(
         JOINS,
         matched == 0 && (1..=3).contains(&next),
-        "member 4 joined, and the leader's log ends at index 2; match {matched}, next {next}"
+        "member 4 joined, and the leader's log ends at index 2; the member's match index is {matched} and \
+         its next index is {next}"
     );
     ensure!(
         JOINS,
@@ -161,9 +174,9 @@ pub fn new_member_gets_the_log_and_counts() -> Check {
     );
     peer.proposes("a")?;
     peer.hears(msg::append_ok(2, 1, 1, 3))?;
-    ensure!(JOINS, peer.commit() == 2, "two of four voters have entry 3; {}", peer.describe());
+    ensure!(JOINS, peer.commit() == 2, "two of four voters have entry 3; state now: {}", peer.describe());
     peer.hears(msg::append_ok(4, 1, 1, 3))?;
-    ensure!(JOINS, peer.commit() == 3, "three of four voters have entry 3; {}", peer.describe());
+    ensure!(JOINS, peer.commit() == 3, "three of four voters have entry 3; state now: {}", peer.describe());
     Ok(())
 }
 
@@ -195,7 +208,12 @@ pub fn adding_a_member_again_changes_nothing() -> Check {
     );
     peer.proposes("a")?;
     peer.hears(msg::append_ok(3, 1, 1, 3))?;
-    ensure!(AGAIN, peer.commit() == 3, "two of the voters 1, 2 and 3 have entry 3; {}", peer.describe());
+    ensure!(
+        AGAIN,
+        peer.commit() == 3,
+        "two of the voters 1, 2 and 3 have entry 3; state now: {}",
+        peer.describe()
+    );
     let mut peer = leader(3)?;
     let members = peer.core.apply_conf_change(2, &msg::add_learner(2));
     let matched = peer.progress(2).map(|progress| progress.matched);
@@ -203,8 +221,8 @@ pub fn adding_a_member_again_changes_nothing() -> Check {
     ensure!(
         AGAIN,
         same,
-        "AddLearnerNode 2 was applied, but 2 is already a voter; the members are {members:?}, and its match \
-         index is {matched:?}"
+        "AddLearnerNode 2 was applied, but member 2 is already a voter; the members are {members:?}, and \
+         its match index is {matched:?}"
     );
     Ok(())
 }
@@ -225,7 +243,7 @@ pub fn removed_member_counts_for_nothing() -> Check {
     ensure!(
         LEAVES,
         members == [1, 2] && peer.progress(3).is_none(),
-        "RemoveNode 3 was applied; members {members:?}"
+        "RemoveNode 3 was applied; the members are {members:?}"
     );
     ensure!(LEAVES, !talks_to(&mut peer, 3)?, "member 3 was removed, but the leader still sends it messages");
     peer.proposes("a")?;
@@ -233,11 +251,16 @@ pub fn removed_member_counts_for_nothing() -> Check {
     ensure!(
         LEAVES,
         peer.commit() == 2,
-        "only leader 1 and the removed member 3 have entry 3; {}",
+        "only leader 1 and the removed member 3 have entry 3; state now: {}",
         peer.describe()
     );
     peer.hears(msg::append_ok(2, 1, 1, 3))?;
-    ensure!(LEAVES, peer.commit() == 3, "both remaining members, 1 and 2, have entry 3; {}", peer.describe());
+    ensure!(
+        LEAVES,
+        peer.commit() == 3,
+        "both remaining members, 1 and 2, have entry 3; state now: {}",
+        peer.describe()
+    );
     peer.hears(msg::heartbeat(2, 1, 2, 3))?;
     peer.campaigns()?;
     let asked = peer.sends_kind(MsgRequestVote);
@@ -245,23 +268,23 @@ pub fn removed_member_counts_for_nothing() -> Check {
     ensure!(
         LEAVES,
         only_members && !asked.is_empty(),
-        "the members are 1 and 2; the candidate requested votes from {}",
+        "the members are 1 and 2; the candidate should request only the vote of member 2, but sent {}",
         msg::describe_all(&asked)
     );
     peer.hears(msg::grant(3, 1, 3))?;
     ensure!(
         LEAVES,
         peer.role() == Role::Candidate,
-        "the removed member 3 granted its vote; {}",
+        "the removed member 3 granted its vote; state now: {}",
         peer.describe()
     );
     peer.hears(msg::grant(2, 1, 3))?;
-    ensure!(LEAVES, peer.role() == Role::Leader, "voter 2 granted its vote; {}", peer.describe());
+    ensure!(LEAVES, peer.role() == Role::Leader, "voter 2 granted its vote; state now: {}", peer.describe());
     let mut peer = Setup::raw(1, 1).learners(&[4]).leader()?;
     peer.proposes_change(&msg::remove(4))?;
     let members = peer.core.conf_state();
     let gone = members.learners.is_empty() && peer.progress(4).is_none();
-    ensure!(LEAVES, gone, "the learner 4 was removed; members {members:?}");
+    ensure!(LEAVES, gone, "the learner 4 was removed; the members are {members:?}");
     Ok(())
 }
 
@@ -277,7 +300,7 @@ pub fn removal_commits_what_the_smaller_group_holds() -> Check {
     let mut peer = leader(2)?;
     peer.proposes_change(&msg::remove(2))?;
     peer.proposes("a")?;
-    ensure!(SMALLER, peer.commit() == 1, "only leader 1 has entries 2 and 3; {}", peer.describe());
+    ensure!(SMALLER, peer.commit() == 1, "only leader 1 has entries 2 and 3; state now: {}", peer.describe());
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
     let commit = peer.commit();
     ensure!(
@@ -287,7 +310,12 @@ pub fn removal_commits_what_the_smaller_group_holds() -> Check {
          index is {commit}"
     );
     let given = peer.applied.last().is_some_and(|entry| entry.data == "a");
-    ensure!(SMALLER, given, "entry 3 is committed; applied: {}", msg::describe_entries(&peer.applied));
+    ensure!(
+        SMALLER,
+        given,
+        "entry 3 is committed; the leader applied {}",
+        msg::describe_entries(&peer.applied)
+    );
     let mut peer = leader(4)?;
     peer.proposes_change(&msg::remove(4))?;
     peer.proposes("a")?;
@@ -305,7 +333,8 @@ pub fn removal_commits_what_the_smaller_group_holds() -> Check {
 
 const SELF: Promise = Promise::new(
     "thesis §4.2.2",
-    "a leader that removes itself, alone or not, stops leading when the change is applied, and never campaigns again",
+    "a leader that removes itself stops leading when the change is applied, even if it was the only voter, \
+     and never campaigns again",
     "a peer outside of the group would disturb it, or lead it",
 );
 
@@ -323,12 +352,12 @@ pub fn leader_can_remove_itself() -> Check {
         ensure!(
             SELF,
             members == expected,
-            "leader 1 of {voters} voters removed itself; the members are {members:?}"
+            "leader 1, in a group of {voters} voters, removed itself; the members are {members:?}"
         );
         ensure!(
             SELF,
             peer.role() != Role::Leader,
-            "leader 1 of {voters} voters removed itself; {}",
+            "leader 1, in a group of {voters} voters, removed itself; state now: {}",
             peer.describe()
         );
         peer.sends();
@@ -383,7 +412,12 @@ pub fn removed_leader_tells_the_others() -> Check {
         msg::describe_all(&sent)
     );
     let stepped_down = peer.status().role == Role::Follower && peer.term() >= term;
-    ensure!(TOLD, stepped_down, "the leader of term {term} applied its own removal; {}", peer.describe());
+    ensure!(
+        TOLD,
+        stepped_down,
+        "the leader of term {term} applied its own removal; state now: {}",
+        peer.describe()
+    );
     Ok(())
 }
 
@@ -414,7 +448,7 @@ pub fn promoted_learner_counts_at_once() -> Check {
     ensure!(
         PROMOTED,
         peer.commit() == 1,
-        "leader 1 and the learner 3 have 3 entries, and voter 2 has one; {}",
+        "leader 1 and the learner 3 have 3 entries, and voter 2 has one; state now: {}",
         peer.describe()
     );
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
@@ -428,7 +462,7 @@ pub fn promoted_learner_counts_at_once() -> Check {
     ensure!(
         PROMOTED,
         peer.commit() == 3,
-        "the learner 3 became a voter, and has 3 entries, like leader 1; {}",
+        "the learner 3 became a voter, and has 3 entries, like leader 1; state now: {}",
         peer.describe()
     );
     Ok(())

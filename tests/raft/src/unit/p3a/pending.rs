@@ -12,7 +12,7 @@ use crate::unit::{Check, Promise, ensure, msg};
 
 const ONE_AT_A_TIME: Promise = Promise::new(
     "thesis §4.1",
-    "a change is accepted only when all changes before it in the log are applied",
+    "a membership change is accepted only when all membership changes before it in the log are applied",
     "two concurrent changes can create two disjoint majorities, and therefore two leaders",
 );
 
@@ -37,7 +37,8 @@ fn ensure_refused(peer: &mut Peer, applied: Index, when: &str) -> Check {
     ensure!(
         ONE_AT_A_TIME,
         changes.len() == before,
-        "{when}; proposing another change returned {:?}; the log has changes at {changes:?}",
+        "{when}; proposing another change returned {:?}; the log has membership changes at the indexes \
+         {changes:?}",
         peer.answer
     );
     Ok(())
@@ -45,8 +46,9 @@ fn ensure_refused(peer: &mut Peer, applied: Index, when: &str) -> Check {
 
 const NAMED: Promise = Promise::new(
     "handout",
-    "the error that rejects a change because another is pending contains the pending change's index",
-    "a host that waits for that index would wait for the wrong entry, or forever",
+    "if a membership change is rejected because another is pending, the error contains the pending change's \
+     log index",
+    "an application that waits for that index would wait for the wrong entry, or forever",
 );
 
 /// Checks that if the peer's last proposal failed with `ConfChangePending`, the error names the membership
@@ -82,7 +84,11 @@ pub fn one_change_at_a_time() -> Check {
     peer.answer = peer.core.step(msg::append_ok(2, 1, 1, 2));
     let ready = peer.core.ready();
     let handed: Vec<Index> = ready.committed_entries.iter().map(|entry| entry.index).collect();
-    ensure!(ONE_AT_A_TIME, handed.contains(&2), "AddNode 4 at 2 is committed; returned: {handed:?}");
+    ensure!(
+        ONE_AT_A_TIME,
+        handed.contains(&2),
+        "AddNode 4 at index 2 is committed; the Ready returned the indexes {handed:?} for applying"
+    );
     peer.writes(&ready);
     peer.core.advance(ready);
     ensure_refused(&mut peer, 1, "AddNode 4 is committed, and not applied")?;
@@ -95,7 +101,8 @@ pub fn one_change_at_a_time() -> Check {
     ensure!(
         ONE_AT_A_TIME,
         accepted,
-        "AddNode 4 is applied; proposing RemoveNode 3 returned {:?}; the log has changes at {changes:?}",
+        "AddNode 4 is applied; proposing RemoveNode 3 returned {:?}; the log has membership changes at the \
+         indexes {changes:?}",
         peer.answer
     );
     Ok(())
@@ -103,7 +110,7 @@ pub fn one_change_at_a_time() -> Check {
 
 const INHERITED: Promise = Promise::new(
     "thesis §4.1",
-    "a new leader accepts no change before those in the log that it inherited are applied",
+    "a new leader accepts no membership change until it has applied those that it inherited in its log",
     "two concurrent changes can create two disjoint majorities, and therefore two leaders",
 );
 
@@ -120,19 +127,24 @@ pub fn new_leader_waits_for_inherited_changes() -> Check {
     let mut peer = Setup::raw(1, 3).start()?;
     peer.hears(add_four(0))?;
     peer.wins()?;
-    ensure_refused(&mut peer, 0, "the leader inherited AddNode 4, not committed")?;
+    ensure_refused(&mut peer, 0, "the leader inherited the uncommitted change AddNode 4")?;
     peer.round()?;
     let last = peer.status().last.index;
     peer.hears(msg::append_ok(2, 1, 2, last))?;
     let members = peer.core.conf_state().voters;
-    ensure!(INHERITED, members == [1, 2, 3, 4], "AddNode 4 is committed and applied; members {members:?}");
+    ensure!(
+        INHERITED,
+        members == [1, 2, 3, 4],
+        "AddNode 4 is committed and applied; the members are {members:?}"
+    );
     peer.proposes_change(&msg::remove(3))?;
     let changes = unapplied_changes(&peer, last);
     let accepted = peer.answer.is_ok() && changes.len() == 1;
     ensure!(
         INHERITED,
         accepted,
-        "AddNode 4 is applied; proposing RemoveNode 3 returned {:?}; the log has changes at {changes:?}",
+        "AddNode 4 is applied; proposing RemoveNode 3 returned {:?}; the log has membership changes at the \
+         indexes {changes:?}",
         peer.answer
     );
     Ok(())
@@ -140,8 +152,8 @@ pub fn new_leader_waits_for_inherited_changes() -> Check {
 
 const AMONG_OTHERS: Promise = Promise::new(
     "thesis §4.1, handout",
-    "a change is pending until it is applied, even if it was proposed after other entries in one message; \
-     of two changes that are proposed together, at most one takes effect",
+    "a membership change is pending until it is applied, even if it was proposed after other entries in one \
+     message. Of two changes that are proposed together, at most one takes effect",
     "two concurrent changes can create two disjoint majorities, and therefore two leaders",
 );
 
@@ -167,7 +179,7 @@ pub fn change_among_other_entries_is_pending() -> Check {
     ensure!(
         AMONG_OTHERS,
         peer.answer.is_ok() && changes == [4],
-        "AddNode 4 should be at index 4, but the log has changes at {changes:?}"
+        "AddNode 4 should be at index 4, but the log has membership changes at the indexes {changes:?}"
     );
     for index in [2, 3] {
         peer.hears(msg::append_ok(2, 1, 1, index))?;
@@ -183,7 +195,8 @@ pub fn change_among_other_entries_is_pending() -> Check {
     ensure!(
         AMONG_OTHERS,
         changes.len() <= 1,
-        "AddNode 4 and AddNode 5 were proposed together; changes at {changes:?}"
+        "AddNode 4 and AddNode 5 were proposed together; the log has membership changes at the indexes \
+         {changes:?}"
     );
     Ok(())
 }
@@ -209,7 +222,7 @@ pub fn only_a_leader_takes_changes() -> Check {
         ensure!(
             REFUSED,
             refused && last == 1,
-            "proposing AddNode 4 returned {:?}; the last index is {last}; {}",
+            "proposing AddNode 4 returned {:?}; the last index is {last}; state now: {}",
             peer.answer,
             peer.describe()
         );
@@ -229,7 +242,7 @@ const KNOWS_ITS_GROUP: Promise = Promise::new(
 pub fn no_campaign_before_a_change_is_applied() -> Check {
     type Act = fn(&mut Peer);
     let acts: [(&str, Act); 3] = [
-        ("its host told it to campaign", |peer| peer.answer = peer.core.campaign()),
+        ("the application told it to campaign", |peer| peer.answer = peer.core.campaign()),
         ("its leader told it to campaign", |peer| peer.answer = peer.core.step(msg::timeout_now(2, 1, 1))),
         ("it received nothing for two election timeouts", |peer| {
             (0..2 * ELECTION).for_each(|_| peer.core.tick())
@@ -245,12 +258,21 @@ pub fn no_campaign_before_a_change_is_applied() -> Check {
             given.extend(ready.committed_entries.iter().map(|entry| entry.index));
             peer.core.advance(ready);
         }
-        ensure!(KNOWS_ITS_GROUP, given == [1], "AddNode 4 at 1 is committed; returned: {given:?}");
+        ensure!(
+            KNOWS_ITS_GROUP,
+            given == [1],
+            "AddNode 4 at index 1 is committed; the Ready returned the indexes {given:?} for applying"
+        );
         peer.core.storage_mut().unreadable = unreadable;
         act(&mut peer);
         peer.core.storage_mut().unreadable = false;
         let quiet = peer.role() == Role::Follower && peer.term() == 1;
-        ensure!(KNOWS_ITS_GROUP, quiet, "AddNode 4 is not applied yet, {what}; {}", peer.describe());
+        ensure!(
+            KNOWS_ITS_GROUP,
+            quiet,
+            "AddNode 4 is not applied yet, and {what}; state now: {}",
+            peer.describe()
+        );
         peer.core.apply_conf_change(1, &msg::add(4));
         peer.core.advance_apply(1);
         peer.round()?;
@@ -270,7 +292,7 @@ pub fn no_campaign_before_a_change_is_applied() -> Check {
 
 const NOBODY: Promise = Promise::new(
     "handout",
-    "a change with node_id 0 has no effect when it is applied, which is how a host cancels a change",
+    "a change with node_id 0 has no effect when it is applied, which is how an application cancels a change",
     "a peer that does not exist would count in every majority",
 );
 
@@ -288,7 +310,7 @@ pub fn empty_change_changes_nothing() -> Check {
                 NOBODY,
                 after == before && told == before.1 && peer.progress(0).is_none(),
                 "{kind:?} with node_id 0 was applied; the members were {:?} and are now {:?}, and the call \
-                 returned {told:?}; {}",
+                 returned {told:?}; state now: {}",
                 before.1,
                 after.1,
                 peer.describe()

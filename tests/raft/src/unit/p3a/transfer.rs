@@ -42,7 +42,12 @@ pub fn caught_up_target_is_told_at_once() -> Check {
             msg::describe_all(&told)
         );
         let waits = peer.role() == Role::Leader && peer.term() == 1;
-        ensure!(AT_ONCE, waits, "the transfer target 3 has not responded yet; {}", peer.describe());
+        ensure!(
+            AT_ONCE,
+            waits,
+            "the transfer target 3 has not responded yet; state now: {}",
+            peer.describe()
+        );
     }
     Ok(())
 }
@@ -162,7 +167,8 @@ pub fn second_target_replaces_the_first() -> Check {
     ensure!(
         REPLACED,
         right,
-        "a transfer to the lagging 3 was requested, then one to the up-to-date 2; sent: {}",
+        "a transfer to the lagging follower 3 was requested, and then one to the up-to-date follower 2; the \
+         leader sent {}",
         msg::describe_all(&told)
     );
     peer.hears(msg::append_ok(3, 1, 1, 2))?;
@@ -171,7 +177,8 @@ pub fn second_target_replaces_the_first() -> Check {
     ensure!(
         REPLACED,
         !first,
-        "follower 2 replaced 3 as the transfer target, and then 3 caught up; the leader sent {}",
+        "follower 2 replaced follower 3 as the transfer target, and then follower 3 caught up; the leader \
+         sent {}",
         msg::describe_all(&told)
     );
     Ok(())
@@ -205,7 +212,7 @@ pub fn transfer_to_self_or_stranger_does_nothing() -> Check {
         ensure!(
             NOTHING_TO_DO,
             peer.role() == Role::Leader,
-            "a transfer to {target} was requested; {}",
+            "a transfer to {target} was requested; state now: {}",
             peer.describe()
         );
     }
@@ -214,7 +221,8 @@ pub fn transfer_to_self_or_stranger_does_nothing() -> Check {
 
 const FORWARDED: Promise = Promise::new(
     "handout",
-    "a follower forwards a transfer request to its leader, with the target in `from`",
+    "a follower forwards a transfer request to its leader, with the target's id in the message's `from` \
+     field",
     "the request would be lost, or the wrong peer become leader",
 );
 
@@ -243,7 +251,7 @@ pub fn follower_passes_the_request_on() -> Check {
             ensure!(
                 FORWARDED,
                 peer.role() == Role::Follower,
-                "a follower must only forward the request; {}",
+                "a follower must only forward the request; state now: {}",
                 peer.describe()
             );
         }
@@ -259,7 +267,8 @@ pub fn follower_passes_the_request_on() -> Check {
     ensure!(
         FORWARDED,
         campaigns,
-        "the follower received only transfer requests for {silence} ticks, and nothing from its leader; {}",
+        "the follower received only transfer requests for {silence} ticks, and nothing from its leader; \
+         state now: {}",
         peer.describe()
     );
     let mut peer = Setup::raw(1, 3).hard(4, NONE, 0).start()?;
@@ -289,10 +298,20 @@ pub fn timeout_now_starts_a_campaign() -> Check {
     peer.hears(msg::timeout_now(2, 1, 4))?;
     let status = peer.status();
     let stands = status.role == Role::Candidate && (status.term, status.vote) == (5, 1);
-    ensure!(CAMPAIGNS, stands, "leader 2 of term 4 sent the follower MsgTimeoutNow; {}", peer.describe());
+    ensure!(
+        CAMPAIGNS,
+        stands,
+        "leader 2 of term 4 sent the follower MsgTimeoutNow; state now: {}",
+        peer.describe()
+    );
     let asked = peer.sends_kind(MsgRequestVote);
     let voters: BTreeSet<PeerId> = asked.iter().map(|request| request.to).collect();
-    ensure!(CAMPAIGNS, voters == [2, 3].into(), "the peer sent {}", msg::describe_all(&asked));
+    ensure!(
+        CAMPAIGNS,
+        voters == [2, 3].into(),
+        "the new candidate should request votes from members 2 and 3, but sent {}",
+        msg::describe_all(&asked)
+    );
     Ok(())
 }
 
@@ -312,7 +331,7 @@ pub fn old_or_misdirected_order_is_ignored() -> Check {
     ensure!(
         NOT_ANY_MORE,
         follows,
-        "in term 4, the peer received a MsgTimeoutNow of term 3; {}",
+        "in term 4, the peer received a MsgTimeoutNow of term 3; state now: {}",
         peer.describe()
     );
     let mut peer = Setup::raw(1, 3).voters(&[2, 3, 4]).hard(4, NONE, 0).start()?;
@@ -324,7 +343,7 @@ pub fn old_or_misdirected_order_is_ignored() -> Check {
     ensure!(
         NOT_ANY_MORE,
         quiet,
-        "the receiver 1 is not among the members 2, 3 and 4; {}; it sent {}",
+        "the receiver 1 is not among the members 2, 3 and 4, and must ignore MsgTimeoutNow; {}; it sent {}",
         peer.describe(),
         msg::describe_all(&asked)
     );

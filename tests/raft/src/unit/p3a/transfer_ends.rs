@@ -31,7 +31,7 @@ pub fn transfer_is_given_up_after_a_while() -> Check {
         ensure!(
             GIVES_UP,
             peer.role() == Role::Leader && peer.term() == 1,
-            "no peer campaigned; {}",
+            "no peer campaigned; state now: {}",
             peer.describe()
         );
         let transferee = peer.status().transferee;
@@ -39,15 +39,15 @@ pub fn transfer_is_given_up_after_a_while() -> Check {
         ensure!(
             GIVES_UP,
             transferee == NONE,
-            "a transfer to 3 was requested {ticks} ticks ago, and 3 does not respond; transferee \
-             {transferee}"
+            "a transfer to follower 3, which does not respond, was requested {ticks} ticks ago; the \
+             transfer target is {transferee} (0: none)"
         );
         peer.proposes("b")?;
         ensure!(
             GIVES_UP,
             peer.answer.is_ok(),
-            "a transfer to 3 was requested {ticks} ticks ago, and 3 does not respond; a proposal returned \
-             {:?}",
+            "a transfer to follower 3, which does not respond, was requested {ticks} ticks ago; a proposal \
+             returned {:?}",
             peer.answer
         );
     }
@@ -73,11 +73,13 @@ pub fn hand_over_has_its_full_time() -> Check {
         peer.round()?;
         peer.tick(ELECTION / 2)?;
         let transferee = peer.status().transferee;
-        let name =
-            format!("a transfer to 3 was requested {late} ticks into the term; {} ticks later", ELECTION / 2);
-        ensure!(FULL_TIME, transferee == 3, "{name} transferee {transferee}");
+        let name = format!(
+            "a transfer to follower 3 was requested {late} ticks into the term; {} ticks later",
+            ELECTION / 2
+        );
+        ensure!(FULL_TIME, transferee == 3, "{name}, the transfer target is {transferee} (0: none)");
         peer.proposes("b")?;
-        ensure!(FULL_TIME, peer.answer.is_err(), "{name} a proposal returned {:?}", peer.answer);
+        ensure!(FULL_TIME, peer.answer.is_err(), "{name}, a proposal returned {:?}", peer.answer);
     }
     Ok(())
 }
@@ -107,7 +109,8 @@ pub fn repeated_request_prolongs_nothing() -> Check {
         }
         let ticks = 2 * ELECTION;
         let name = format!(
-            "3 does not respond, and a transfer to it was requested every {interval} ticks for {ticks} ticks"
+            "a transfer to follower 3, which does not respond, was requested every {interval} ticks for \
+             {ticks} ticks"
         );
         ensure!(NO_LONGER, given_up, "{name}; the transfer never ended");
     }
@@ -131,15 +134,15 @@ pub fn transfer_ends_when_the_target_is_removed() -> Check {
     ensure!(
         TARGET_GONE,
         transferee == 3,
-        "the transfer target 3 is still a member; the leader's transferee is {transferee}"
+        "the transfer target 3 is still a member; the leader's Status::transferee is {transferee}"
     );
     peer.hears(msg::append_ok(2, 1, 1, 2))?;
     let (transferee, members) = (peer.status().transferee, peer.core.conf_state().voters);
     ensure!(
         TARGET_GONE,
         members == [1, 2] && transferee == NONE,
-        "the transfer target 3 was removed; the members are {members:?}, and the leader's transferee is \
-         {transferee}"
+        "the transfer target 3 was removed; the members are {members:?}, and the leader's \
+         Status::transferee is {transferee}"
     );
     peer.proposes("a")?;
     ensure!(
@@ -169,7 +172,8 @@ pub fn next_leadership_starts_without_a_transfer() -> Check {
     ensure!(
         FRESH_START,
         transferee == NONE,
-        "the leader was re-elected in term 3; its transferee is {transferee}"
+        "the leader was re-elected in term 3; it should have no transfer in progress, but its transfer \
+         target is {transferee}"
     );
     peer.proposes("a")?;
     ensure!(
@@ -208,7 +212,8 @@ fn leadership_moves_in(mode: Mode) -> Check {
         ensure!(
             WORKS,
             moved,
-            "mode {mode:?}: {from} led term {term}, {to} was the transfer target; {}",
+            "in mode {mode:?}, member {from} led term {term} and transferred leadership to member {to}; \
+             state now: {}",
             net.describe()
         );
         net.propose(to, "b")?;
@@ -217,7 +222,8 @@ fn leadership_moves_in(mode: Mode) -> Check {
         ensure!(
             WORKS,
             transferee == NONE,
-            "{to} is the leader, and is transferring leadership to {transferee}"
+            "member {to} has just become the leader, and should have no transfer in progress, but its \
+             transfer target is {transferee}"
         );
     }
     net.isolate(3);
@@ -231,13 +237,13 @@ fn leadership_moves_in(mode: Mode) -> Check {
         WORKS,
         net.leaders() == [3],
         "member 2 was the leader, and member 1 was asked for a transfer to member 3, which had missed an \
-         entry; {}",
+         entry; state now: {}",
         net.describe()
     );
     net.beats(3, 2)?;
     for id in 1..=3 {
         let given = net.given(id);
-        ensure!(WORKS, given == ["a", "b", "b", "b", "c"], "peer {id} applied {given:?}");
+        ensure!(WORKS, given == ["a", "b", "b", "b", "c"], "peer {id} applied the commands {given:?}");
     }
     Ok(())
 }
@@ -271,7 +277,7 @@ pub fn order_to_campaign_ends_the_lease() -> Check {
     ensure!(
         NO_LEASE,
         given_up,
-        "a transfer to 3 was requested {} ticks ago, and 3 does not respond; {}",
+        "a transfer to follower 3, which does not respond, was requested {} ticks ago; state now: {}",
         2 * ELECTION,
         peer.describe()
     );
