@@ -241,20 +241,23 @@ impl RaftStoreConfig {
         }
         if self.raft_log_gc_count_limit < self.raft_log_gc_threshold {
             problems.push(format!(
-                "raft_log_gc_count_limit is {}, below raft_log_gc_threshold ({}), so logs would be truncated even for \
-                 followers that keep up: raise it",
+                "raft_log_gc_count_limit is {}, below raft_log_gc_threshold ({}), so logs would be truncated \
+                 even for followers that keep up: raise raft_log_gc_count_limit",
                 self.raft_log_gc_count_limit, self.raft_log_gc_threshold
             ));
         }
         if self.region_bytes_max > 0 && self.region_split_bytes > self.region_bytes_max {
             problems.push(format!(
-                "region_split_bytes is {}, more than region_bytes_max ({}), so a region that is too large could not be split: lower it",
+                "region_split_bytes is {}, more than region_bytes_max ({}), so a region that is too large \
+                 could not be split: lower region_split_bytes",
                 self.region_split_bytes, self.region_bytes_max
             ));
         }
         if self.raft_log_bytes_max < self.raft_log_gc_bytes_limit {
             problems.push(format!(
-                "raft_log_bytes_max is {}, below raft_log_gc_bytes_limit ({}), so the entries after a snapshot in flight would not be kept: raise it",
+                "raft_log_bytes_max is {}, below raft_log_gc_bytes_limit ({}): raise raft_log_bytes_max. \
+                 Otherwise a leader would delete log entries that a follower needs after the snapshot that \
+                 it is receiving",
                 self.raft_log_bytes_max, self.raft_log_gc_bytes_limit
             ));
         }
@@ -284,8 +287,9 @@ impl RaftStoreConfig {
         misfits
             .map(|(name, limit, least)| {
                 format!(
-                    "{name} is {limit}, too small for one entry of raft_entry_bytes_max ({entry}): set it \
-                     to at least {least}, or lower raft_entry_bytes_max"
+                    "{name} is {limit}, too small for one entry of the largest allowed size \
+                     (raft_entry_bytes_max is {entry}): set it to at least {least}, or lower \
+                     raft_entry_bytes_max"
                 )
             })
             .collect()
@@ -320,7 +324,8 @@ impl RaftStoreConfig {
         if election <= heartbeat {
             return Some(format!(
                 "raft_election_timeout_ticks is {election}, and must be more than raft_heartbeat_ticks \
-                 ({heartbeat}), or followers campaign against a live leader: set it to at least {}",
+                 ({heartbeat}), or followers start elections while the leader is alive. To fix the election \
+                 timeout, set it to at least {}",
                 heartbeat.saturating_mul(5).max(2)
             ));
         }
@@ -328,9 +333,9 @@ impl RaftStoreConfig {
         let enough = u64::from(heartbeat).saturating_add(1).saturating_mul(10).div_ceil(9) + 1;
         (self.read_mode == ReadMode::Lease && u64::from(election) < enough).then(|| {
             format!(
-                "raft_election_timeout_ticks is {election}, so a leader's lease lasts {} ticks, and expires \
-                 before the next heartbeat renews it (raft_heartbeat_ticks is {heartbeat}): set it to at \
-                 least {enough}, or set read_mode to \"index\"",
+                "raft_election_timeout_ticks is {election}: set it to at least {enough}, or set read_mode to \
+                 \"index\". With the current value, a leader's lease lasts {} ticks, and expires before the \
+                 next heartbeat renews it (raft_heartbeat_ticks is {heartbeat})",
                 self.lease_ticks()
             )
         })
@@ -340,10 +345,10 @@ impl RaftStoreConfig {
     fn zeros(&self) -> Vec<String> {
         let positive = [
             ("raft_base_tick_ms", self.raft_base_tick_ms, "ticks would have no duration"),
-            ("raft_heartbeat_ticks", self.raft_heartbeat_ticks.into(), "a leader would flood its followers"),
-            ("snap_sending_max", self.snap_sending_max as u64, "a follower that lags would never catch up"),
-            ("snap_receiving_max", self.snap_receiving_max as u64, "a peer that lags would never catch up"),
-            ("snap_bytes_max", self.snap_bytes_max, "no snapshot would fit"),
+            ("raft_heartbeat_ticks", self.raft_heartbeat_ticks.into(), "heartbeats would be sent nonstop"),
+            ("snap_sending_max", self.snap_sending_max as u64, "no snapshot could ever be sent"),
+            ("snap_receiving_max", self.snap_receiving_max as u64, "no snapshot could be received"),
+            ("snap_bytes_max", self.snap_bytes_max, "there would be no space for snapshot files"),
             (
                 "raft_message_bytes_max",
                 self.raft_message_bytes_max,
@@ -358,18 +363,26 @@ impl RaftStoreConfig {
             ("raft_uncommitted_bytes_max", self.raft_uncommitted_bytes_max, "writes could not be batched"),
             ("raft_unapplied_bytes_max", self.raft_unapplied_bytes_max, "no entries would ever be applied"),
             ("raft_entry_bytes_max", self.raft_entry_bytes_max, "every write would be rejected"),
-            ("raft_log_gc_ticks", self.raft_log_gc_ticks.into(), "log GC would run constantly"),
+            ("raft_log_gc_ticks", self.raft_log_gc_ticks.into(), "log compaction would run constantly"),
             ("raft_log_gc_threshold", self.raft_log_gc_threshold, "every follower would need snapshots"),
             ("raft_log_gc_bytes_limit", self.raft_log_gc_bytes_limit, "logs would be truncated constantly"),
-            ("apply_batch_bytes_max", self.apply_batch_bytes_max as u64, "each entry would be written alone"),
+            (
+                "apply_batch_bytes_max",
+                self.apply_batch_bytes_max as u64,
+                "each applied entry would need its own database write",
+            ),
             ("region_split_bytes", self.region_split_bytes, "a region would be split at every key"),
-            ("split_check_ticks", self.split_check_ticks.into(), "split checks would run constantly"),
-            ("leader_missing_ticks", self.leader_missing_ticks.into(), "the scheduler would be flooded"),
+            ("split_check_ticks", self.split_check_ticks.into(), "region size checks would run nonstop"),
+            (
+                "leader_missing_ticks",
+                self.leader_missing_ticks.into(),
+                "peers would flood the scheduler with membership queries",
+            ),
             ("peer_down_ticks", self.peer_down_ticks.into(), "every follower would be reported as down"),
-            ("snap_gc_ticks", self.snap_gc_ticks.into(), "snapshot GC would run constantly"),
+            ("snap_gc_ticks", self.snap_gc_ticks.into(), "snapshot cleanup would run constantly"),
             ("snap_keep_ms", self.snap_keep_ms, "snapshots would be deleted before they are sent"),
-            ("store_heartbeat_ticks", self.store_heartbeat_ticks.into(), "the scheduler would be flooded"),
-            ("region_heartbeat_ticks", self.region_heartbeat_ticks.into(), "the scheduler would be flooded"),
+            ("store_heartbeat_ticks", self.store_heartbeat_ticks.into(), "heartbeats would never pause"),
+            ("region_heartbeat_ticks", self.region_heartbeat_ticks.into(), "heartbeats would never pause"),
             ("messages_per_round", self.messages_per_round as u64, "no message would ever be handled"),
             ("batch_size_max", self.batch_size_max as u64, "no region would ever be served"),
             ("mailbox_capacity", self.mailbox_capacity as u64, "every request would be rejected"),
@@ -377,14 +390,14 @@ impl RaftStoreConfig {
             (
                 "raft_round_bytes_max",
                 self.raft_round_bytes_max,
-                "every message would be handled in a separate round",
+                "every message with log entries would need its own write to the Raft log",
             ),
             (
                 "apply_round_bytes_max",
                 self.apply_round_bytes_max,
-                "every message would be handled in a separate round",
+                "a region would yield to the other regions after every message that it applies",
             ),
-            ("store_pool_size", self.store_pool_size as u64, "no region would ever be served"),
+            ("store_pool_size", self.store_pool_size as u64, "no thread would run Raft for the regions"),
             ("apply_pool_size", self.apply_pool_size as u64, "no entries would ever be applied"),
         ];
         let zeros = positive.iter().filter(|(_, value, _)| *value == 0);

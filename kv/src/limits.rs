@@ -161,8 +161,8 @@ impl Limits {
         self.add("snap_bytes_max", config.snap_bytes_max, Per::Disk, "all snapshot files");
     }
 
-    /// Adds a limit that is strict: unlike with `add_over`, not even one large entry or message can exceed
-    /// it.
+    /// Adds a strict limit of `bytes` to the list. Unlike a limit from `add_over`, it is never exceeded, even
+    /// by one large entry or message.
     pub fn add(&mut self, name: &'static str, bytes: u64, per: Per, what: &'static str) {
         self.add_over(name, (bytes, 0), per, what);
     }

@@ -51,7 +51,8 @@ impl Modify {
 
     /// Returns whether a write with these changes adds no user data, so that a nearly full store may accept
     /// it. That holds for deletions, for the locks of a transaction that deletes, and for the records that
-    /// commit or roll back any transaction. Garbage collection cannot advance without the latter.
+    /// commit or roll back any transaction. Commits and rollbacks must be accepted, because garbage
+    /// collection cannot free space while old locks remain.
     pub fn add_no_data(modifies: &[Modify]) -> bool {
         let unlocks = modifies.iter().any(|modify| matches!(modify, Modify::Delete { cf: Cf::Lock, .. }));
         modifies.iter().all(|modify| match modify {

@@ -129,10 +129,16 @@ impl Config {
             return invalid("max_unapplied_bytes must be at least 1, or no entries can be applied");
         }
         if self.pre_vote && !self.check_quorum {
-            return invalid("pre_vote needs check_quorum, or a leader that cannot commit is never replaced");
+            return invalid(
+                "pre_vote needs check_quorum. Without it, a leader that has lost its quorum never steps \
+                 down, and the followers that still hear from it reject every pre-vote",
+            );
         }
         if self.read_mode == ReadMode::Lease && !self.check_quorum {
-            return invalid("read_mode Lease needs check_quorum, or a deposed leader keeps its lease");
+            return invalid(
+                "read_mode Lease needs check_quorum. Without it, followers may elect a new leader while the \
+                 old one still serves reads under its lease",
+            );
         }
         if self.read_mode == ReadMode::Lease && self.lease_ticks() <= self.heartbeat_ticks {
             return invalid(

@@ -132,8 +132,9 @@ impl<S: Storage> Raft<S> {
     /// Adds the index and term of the last committed entry to a vote request or a vote rejection.
     ///
     /// A leader can fail when only some peers know that a membership change is committed. The others then
-    /// count votes in an outdated membership, and may never reach a majority, while the peers that know may
-    /// not be electable. Spreading the commit index resolves this.
+    /// count votes in an outdated membership, and may never reach a majority. The peers that know of the
+    /// commit may be unable to win an election themselves. With the commit index in these messages, the
+    /// others learn of the change without a leader.
     pub(crate) fn tell_commit(&self, message: &mut Message) {
         let asks = matches!(message.msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
         let commit = self.log.committed;
@@ -148,8 +149,8 @@ impl<S: Storage> Raft<S> {
     /// safe in any term, because a committed entry stays committed, and logs that share an entry are equal up
     /// to it (paper §5.3).
     ///
-    /// A candidate that learns of a membership change in this way becomes a follower, because its membership
-    /// may be two changes old.
+    /// A candidate that learns of a membership change in this way becomes a follower, because the voters that
+    /// it is counting may be two membership changes out of date.
     fn commit_by_vote(&mut self, message: &Message) {
         let told = LogId { term: message.commit_term, index: message.commit };
         if told.term == 0 || told.index <= self.log.committed || self.is_leader() || !self.log.matches(told) {

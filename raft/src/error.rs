@@ -23,18 +23,24 @@ pub enum Error {
     #[error("corrupt state on disk: {0}")]
     CorruptState(String),
     /// The proposal would exceed `Config::max_uncommitted_bytes`. Retry later.
-    #[error("proposal dropped: the leader already has {0} bytes of uncommitted entries")]
+    #[error(
+        "proposal dropped: the leader already has {0} bytes of uncommitted entries, and the proposal would \
+         exceed max_uncommitted_bytes"
+    )]
     TooMuchUncommitted(u64),
     /// The peer is a voter, and cannot become a learner in one step: remove it first.
     #[error("voter {0} cannot be made a learner in one step: remove it first")]
     InvalidConfChange(PeerId),
     /// A local message (`MsgHup`, `MsgBeat`, ...) was passed to `RawNode::step`. Peers must not send these,
     /// so drop it.
-    #[error("local message {0} arrived from the network")]
+    #[error(
+        "a message of type {0} arrived from the network, but that type is local and is never sent between \
+         peers"
+    )]
     LocalMessage(&'static str),
     /// A message was dropped because no correct peer could have sent it. The fields are its type and the
     /// problem.
-    #[error("malformed {0}: {1}")]
+    #[error("malformed {0} message: {1}")]
     Malformed(&'static str, &'static str),
     /// A read from the storage failed.
     #[error(transparent)]

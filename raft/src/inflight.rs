@@ -12,8 +12,8 @@ pub struct InflightMax {
     /// The limit on their total entry data, in bytes. The append that crosses it is still sent, so that one
     /// always fits.
     pub bytes: u64,
-    /// The number of heartbeat responses, without an append response, after which the oldest append counts as
-    /// lost.
+    /// The number of heartbeat responses that a peer may send without acknowledging an append, before the
+    /// leader treats the oldest append in flight as lost.
     pub lost_after: u32,
 }
 
@@ -27,8 +27,8 @@ pub struct Inflight {
     /// The last index and the data size of each append, in ascending order.
     messages: VecDeque<(Index, u64)>,
     bytes: u64,
-    /// The number of heartbeat responses received while the maximum of appends has been in flight, with none
-    /// of them acknowledged.
+    /// The number of heartbeat responses that the peer has sent without acknowledging an append, counted
+    /// while no more appends may be in flight.
     doubts: u32,
     max: InflightMax,
 }
@@ -84,14 +84,16 @@ impl Inflight {
         let last = self.messages.back().map_or(0, |&(_, bytes)| bytes);
         debug_assert!(
             self.messages.len() <= self.max.messages && self.bytes - last < self.max.bytes,
-            "invariant 1: {} appends with {} bytes are in flight, which exceeds the limit",
+            "invariant 1 of Inflight is violated: {} append messages with {} bytes are in flight to one \
+             peer, which exceeds the limit",
             self.messages.len(),
             self.bytes
         );
         debug_assert_eq!(
             self.bytes,
             self.messages.iter().map(|(_, bytes)| bytes).sum::<u64>(),
-            "invariant 2: the count of bytes in flight differs from the sum over the appends"
+            "invariant 2 of Inflight is violated: the recorded total of bytes in flight differs from the sum \
+             of the append messages' sizes"
         );
     }
 }

@@ -34,9 +34,9 @@ impl Promise {
         self.since_heard.0 = self.since_heard.0.saturating_add(1);
     }
 
-    /// Returns whether this peer must still withhold its vote after hearing from a leader. That period
-    /// started between two ticks, so it lasts between `election_ticks - 1` and `election_ticks` tick
-    /// intervals.
+    /// Returns whether this peer must still withhold its vote, because it has heard from a leader within
+    /// `election_ticks`. The leader's message arrived between two ticks, so the wait lasts between
+    /// `election_ticks - 1` and `election_ticks` tick intervals.
     pub fn holds(&self, election_ticks: u32) -> bool {
         self.since_heard.0 < election_ticks
     }
@@ -80,9 +80,9 @@ impl Lease {
         self.over = true;
     }
 
-    /// Returns the ticks since the latest heartbeats that a majority of `voters` has acknowledged were sent.
-    /// The leader, `id`, always counts as having acknowledged. Returns `None` if there are no such
-    /// heartbeats, or if the lease was given up.
+    /// Returns the age of the lease in ticks. It counts from the sending of the latest heartbeats that a
+    /// majority of `voters` has acknowledged. The leader, `id`, always counts as having acknowledged. Returns
+    /// `None` if there are no such heartbeats, or if the lease was given up.
     pub fn age(&self, id: PeerId, voters: &BTreeSet<PeerId>) -> Option<Ticks> {
         // Add 1 to each timestamp, so that 0 can mean no response.
         let answered = |&voter: &PeerId| {

@@ -331,25 +331,28 @@ impl<S: Storage> RaftLog<S> {
     pub fn check(&self) {
         debug_assert!(
             self.applied <= self.applying,
-            "invariant 1: the applied index {} exceeds the applying index {}",
+            "invariant 1 of RaftLog is violated: the applied index {} exceeds index {}, the last that was \
+             returned for applying",
             self.applied,
             self.applying
         );
         debug_assert!(
             self.applying <= self.committed,
-            "invariant 1: the applying index {} exceeds the commit index {}",
+            "invariant 1 of RaftLog is violated: entries up to index {} were returned for applying, but the \
+             commit index is only {}",
             self.applying,
             self.committed
         );
         debug_assert!(
             self.committed <= self.last_index(),
-            "invariant 1: the commit index {} exceeds the last index {}",
+            "invariant 1 of RaftLog is violated: the commit index {} exceeds the last index {}",
             self.committed,
             self.last_index()
         );
         debug_assert!(
             self.unstable.entries.windows(2).all(|pair| pair[0].index + 1 == pair[1].index),
-            "invariant 2: the indexes of the unstable entries are not consecutive"
+            "invariant 2 of RaftLog is violated: the indexes of the entries that are not persisted yet are \
+             not consecutive"
         );
     }
 }

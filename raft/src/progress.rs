@@ -49,7 +49,8 @@ impl Progress {
     }
 
     /// Enters the `Probe` state, which sends one append at a time, starting after `matched`. If a snapshot
-    /// was in flight, assumes that it has arrived and starts after it. The probe is rejected if it has not.
+    /// was in flight, assumes that it has arrived and starts after it. If it has not arrived, the peer
+    /// rejects that append.
     pub fn become_probe(&mut self) {
         let snapshot = if self.state == ProgressState::Snapshot { self.pending_snapshot } else { 0 };
         self.reset(ProgressState::Probe);
@@ -138,7 +139,7 @@ impl Progress {
     }
 
     /// Treats the oldest append in flight as lost if no more may be sent, so that lost responses cannot stall
-    /// replication. This may take several calls, depending on [`InflightMax`].
+    /// replication. The append counts as lost only after `lost_after` such calls (see [`InflightMax`]).
     pub fn free_oldest_inflight(&mut self) {
         if self.inflight.is_full() {
             self.inflight.doubt_oldest();
@@ -149,7 +150,8 @@ impl Progress {
     pub fn check(&self) {
         debug_assert!(
             self.matched < self.next,
-            "invariant 1: the matched index {} must be below the next index {}",
+            "invariant 1 of Progress is violated: a follower's matched index {} must be below its next index \
+             {}",
             self.matched,
             self.next
         );

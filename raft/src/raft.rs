@@ -219,8 +219,8 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Follows `leader`, which has sent an append, a heartbeat or another leader-only message in the current
-    /// term. Also starts the election timeout during which this peer promises not to vote. Returns false if
-    /// this peer is itself the leader.
+    /// term. Also records the contact, so that this peer can ignore vote requests for one election timeout.
+    /// Returns false if this peer is itself the leader.
     fn hear(&mut self, leader: PeerId) -> bool {
         let follows = self.follow(leader);
         if follows {
@@ -469,19 +469,20 @@ impl<S: Storage> Raft<S> {
             RoleState::Candidate(candidate) => {
                 debug_assert!(
                     candidate.pre_vote || self.vote == id,
-                    "invariant 2: a candidate voted for peer {} instead of itself",
+                    "invariant 2 of Raft is violated: a candidate voted for peer {} instead of itself",
                     self.vote
                 );
             }
             RoleState::Leader(leader) => {
                 debug_assert!(
                     self.vote == id,
-                    "invariant 2: a leader voted for peer {} instead of itself",
+                    "invariant 2 of Raft is violated: a leader voted for peer {} instead of itself",
                     self.vote
                 );
                 debug_assert!(
                     leader.progress.keys().all(|&peer| self.membership.contains(peer)),
-                    "invariant 3: the leader tracks the progress of a peer that is not a member"
+                    "invariant 3 of Raft is violated: the leader tracks the progress of a peer that is not a \
+                     member"
                 );
                 leader.progress.values().for_each(Progress::check);
             }

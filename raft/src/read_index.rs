@@ -60,8 +60,8 @@ impl<S: Storage> Raft<S> {
         quorum::vote_result(self.membership.voters(), &votes) == quorum::VoteResult::Won
     }
 
-    /// Returns whether the lease is valid. The comparison is strict, because the real age can be almost one
-    /// tick more than the counted age.
+    /// Returns whether the leader's lease is still valid. Its age in ticks must be strictly below its length,
+    /// because the real age can be almost one tick more than the counted age.
     fn has_lease(&self) -> bool {
         self.lease_age().is_some_and(|age| age.0 < self.config.lease_ticks())
     }

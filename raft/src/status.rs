@@ -50,8 +50,8 @@ pub struct ProgressStatus {
     pub next: Index,
     /// The mode in which the leader sends to the peer.
     pub state: ProgressState,
-    /// Whether appends are paused, because a probe or a snapshot is in flight, or the limit on unacknowledged
-    /// appends is reached.
+    /// Whether the leader must wait before it sends the peer another append. It waits for the response to its
+    /// one append in the `Probe` state, for a snapshot in flight, or at the limit on unacknowledged appends.
     pub paused: bool,
 }
 

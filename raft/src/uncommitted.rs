@@ -55,8 +55,9 @@ impl<S: Storage> Raft<S> {
         Ok(bytes)
     }
 
-    /// Measures the uncommitted entries of earlier leaders. Their empty entries are not counted, because one
-    /// of them could otherwise block a large proposal.
+    /// Measures the uncommitted entries that a new leader has inherited from earlier leaders, for the limit
+    /// on uncommitted bytes. The empty entry of each new leader is not counted. A proposal above the limit is
+    /// accepted only if nothing counts as uncommitted, so such an entry would block it.
     fn count_inherited(&self) -> Result<Held> {
         let mut held = Held::default();
         let (mut from, until) = (self.log.committed + 1, self.log.last_index() + 1);

@@ -131,7 +131,7 @@ impl<F: Fsm> BasicMailbox<F> {
     }
 
     /// Adds a message even if the mailbox is full, without waking the FSM. An idle FSM receives the message
-    /// when it is next polled for another reason.
+    /// when a later message wakes it.
     pub(crate) fn leave(&self, message: F::Message) -> Result<(), SendError<F::Message>> {
         let bytes = F::bytes_of(&message);
         let mut contents = lock(&self.contents);
@@ -188,9 +188,9 @@ impl<F: Fsm> BasicMailbox<F> {
         }
     }
 
-    /// Stores the FSM in the mailbox as idle. If more than `seen` messages are queued, returns the FSM
-    /// instead, so that it is polled again. If the mailbox is closed, nothing could wake the FSM, so it is
-    /// dropped with its queued messages.
+    /// Returns an FSM that has been polled to its mailbox, where it stays idle. If more than `seen` messages
+    /// are queued, gives the FSM back to the caller instead, so that it is polled again. If the mailbox is
+    /// closed, nothing could wake the FSM, so it is dropped with its queued messages.
     pub(crate) fn release(&self, fsm: Box<F>, seen: usize) -> Option<Box<F>> {
         let mut contents = lock(&self.contents);
         if contents.queue.len() > seen {

@@ -66,8 +66,9 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
         self.control.is_none() && self.normals.is_empty()
     }
 
-    /// Runs one round over exactly the FSMs in `choice`, in that order. Each must be listed by
-    /// [`ManualPoller::ready`]. FSMs that still have work afterwards move to the end of the ready list.
+    /// Runs one round, in which each FSM handles its messages once, over exactly the FSMs in `choice`, in
+    /// that order. Each must be listed by [`ManualPoller::ready`]. FSMs that still have work afterwards move
+    /// to the end of the ready list.
     ///
     /// # Panics
     /// If no poller is free.
@@ -96,8 +97,11 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
                 Address::Control => control = self.control.take(),
                 Address::Normal(_) => {
                     let position = self.normals.iter().position(|ready| ready.mailbox.address() == *address);
-                    let position = position
-                        .unwrap_or_else(|| panic!("the FSM at {address:?} is not ready to be polled"));
+                    let position = position.unwrap_or_else(|| {
+                        panic!(
+                            "the FSM at {address:?} is not ready to be polled: it is not waiting for a poller"
+                        )
+                    });
                     normals.extend(self.normals.remove(position));
                 }
             }
@@ -106,14 +110,14 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
             .pollers
             .iter()
             .position(|one| one.open.is_none())
-            .expect("at least one poller has no round in progress");
+            .expect("a new batch needs a free poller: finish the batch of one poller first");
         let one = &mut self.pollers[poller];
         one.open = Some(one.poller.begin_once(Arrivals { control, normals }));
         poller
     }
 
-    /// Finishes the round that `poller` has begun: calls the handler's `end`, and releases the FSMs. Does
-    /// nothing if the poller has no unfinished round.
+    /// Finishes the round (one pass over a batch of FSMs) that [`ManualPoller::begin`] started on `poller`:
+    /// calls the handler's `end`, and releases the FSMs. Does nothing if the poller has no unfinished round.
     pub fn finish(&mut self, poller: usize) {
         let one = &mut self.pollers[poller];
         let Some(polled) = one.open.take() else { return };
@@ -124,7 +128,8 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
         }
     }
 
-    /// Returns the handler of the first poller, so that the caller can inspect or change it between rounds.
+    /// Returns the message handler of the first poller, so that the caller can inspect or change it between
+    /// two batches of FSMs.
     pub fn handler(&mut self) -> &mut H {
         self.pollers[0].poller.handler()
     }

@@ -41,7 +41,8 @@ pub trait PollHandler<N: Fsm, C: Fsm>: Send {
     /// - `None`: in the next round, because it has more work.
     fn handle_normal(&mut self, normal: &mut N, messages: &mut Vec<N::Message>) -> Option<usize>;
 
-    /// Ends a round over the FSMs in `normals`. No other poller can poll them before this returns.
+    /// Called after each FSM in `normals` has handled its messages, so that the handler can write their
+    /// changes together. No other poller can poll these FSMs before this returns.
     fn end(&mut self, normals: &mut [Box<N>]);
 
     /// Called when the poller has no work and is about to block.
@@ -61,18 +62,20 @@ struct Batch<N: Fsm, C: Fsm> {
 
 struct Slot<N: Fsm> {
     mailbox: BasicMailbox<N>,
-    /// Number of rounds since the FSM joined the batch.
+    /// Number of times that the FSM has been polled since it joined the poller's batch.
     rounds: u32,
 }
 
-/// The action that the poller takes for an FSM at the end of a round.
+/// The action that the poller takes for an FSM after all FSMs in its batch have handled their messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
-    /// Keep the FSM in the batch for the next round.
+    /// Keep the FSM in the poller's batch, so that it is polled again in the next pass.
     Stay,
-    /// Return the FSM to its mailbox, unless more than this number of messages are queued.
+    /// Return the FSM to its mailbox as idle. If more than this number of messages are queued, poll it again
+    /// instead.
     Release(usize),
-    /// Move the FSM to the end of the ready list, so that another FSM can take its place.
+    /// Move the FSM to the end of the queue of FSMs that wait for a poller, so that another FSM can take its
+    /// place in the batch.
     Reschedule,
     /// Drop the stopped FSM, unless messages are queued for it.
     Retire,
@@ -119,14 +122,15 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
         }
     }
 
-    /// Begins a round over exactly the `chosen` FSMs, and lets them handle their messages. The poller keeps
-    /// them until [`Poller::finish_once`].
+    /// Takes exactly the `chosen` FSMs as a batch, and lets them handle their messages. The poller keeps them
+    /// until [`Poller::finish_once`].
     pub(crate) fn begin_once(&mut self, chosen: Arrivals<N, C>) -> Polled {
         self.batch.extend(chosen);
         self.begin_round()
     }
 
-    /// Ends the round that [`Poller::begin_once`] began. Returns the FSMs that still have work.
+    /// Finishes the batch that [`Poller::begin_once`] polled, which lets the handler write its changes.
+    /// Returns the FSMs that still have work.
     pub(crate) fn finish_once(&mut self, polled: Polled) -> Arrivals<N, C> {
         self.end_round(polled);
         let normals = self.batch.normals.drain(..).zip(self.batch.slots.drain(..));
@@ -144,11 +148,11 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
         &mut self.handler
     }
 
-    /// Refills the batch from the ready list, and blocks if there is no work at all. Returns `false` once the
-    /// router is shut down.
+    /// Refills the batch with FSMs that wait to be polled, and blocks if there is no work at all. Returns
+    /// `false` once the router is shut down.
     ///
-    /// This runs after every round, not only when the batch is empty, so that ready FSMs do not wait for hot
-    /// ones.
+    /// This runs after every pass over the batch, not only when it is empty. Otherwise the waiting FSMs would
+    /// starve behind FSMs that always have more work.
     fn fetch(&mut self) -> bool {
         if !self.top_up() {
             return false;
@@ -302,7 +306,10 @@ impl<N: Fsm, C: Fsm> Batch<N, C> {
 
     fn extend(&mut self, Arrivals { control, normals }: Arrivals<N, C>) {
         if control.is_some() {
-            assert!(self.control.is_none(), "the control FSM was scheduled twice");
+            assert!(
+                self.control.is_none(),
+                "the control FSM was scheduled twice: this poller's batch already holds it"
+            );
             self.control = control;
         }
         for Ready { fsm, mailbox } in normals {

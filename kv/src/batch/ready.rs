@@ -66,7 +66,10 @@ impl<N: Fsm, C: Fsm> ReadyList<N, C> {
             drop(waiting);
             return ready.discard();
         }
-        assert!(waiting.control.is_none(), "the control FSM was scheduled twice");
+        assert!(
+            waiting.control.is_none(),
+            "the control FSM was scheduled twice: it is already waiting for a poller"
+        );
         waiting.control = Some(ready);
         self.wake_one(waiting);
     }

@@ -8,17 +8,17 @@ use super::mailbox::{BasicMailbox, Capacity, SendError};
 use super::ready::{Ready, ReadyList};
 use crate::sync::{Mutex, RwLock, lock};
 
-/// Delivers messages to the mailboxes of FSMs, and puts the FSMs that they wake on the ready list. Clones
-/// share the same router.
+/// Delivers messages to the mailboxes of FSMs, and queues the FSMs that they wake for a polling thread.
+/// Clones share the same router.
 ///
 /// FSMs usually hold a router while the router holds them. [`Router::shutdown`] breaks this reference cycle,
-/// and both drivers call it when they end.
+/// and a batch system calls it when it ends, with or without threads.
 pub struct Router<N: Fsm, C: Fsm>(Arc<Shared<N, C>>);
 
 struct Shared<N: Fsm, C: Fsm> {
     normals: RwLock<Normals<N>>,
-    /// The addresses of the FSMs that are not known to hibernate, and so receive the next tick. One set is
-    /// enough, because every FSM that is awake needs every tick.
+    /// The addresses of the FSMs that receive the next tick: all except those that are known to hibernate.
+    /// Every FSM that is awake needs every tick, so no separate set is kept for each kind of timer.
     awake: Mutex<BTreeSet<u64>>,
     control: BasicMailbox<C>,
     ready: ReadyList<N, C>,

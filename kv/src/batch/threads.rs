@@ -15,7 +15,7 @@ pub struct Threads<N: Fsm, C: Fsm> {
 }
 
 impl<N: Fsm, C: Fsm> BatchSystem<N, C> {
-    /// Starts the thread driver: `threads` threads called `name-0`, `name-1`, …, each with a handler of its
+    /// Starts the batch system on `threads` threads called `name-0`, `name-1`, …, each with a handler of its
     /// own.
     ///
     /// # Errors

@@ -28,15 +28,20 @@ pub(super) fn describe(error: &KeyError) -> String {
     let name = |key: &Bytes| key.escape_ascii().to_string();
     match error {
         KeyError { locked: Some(lock), .. } => {
-            format!("{} is locked by the transaction that started at {}", name(&lock.key), lock.lock_version)
+            format!(
+                "key {} is locked by the transaction that started at timestamp {}",
+                name(&lock.key),
+                lock.lock_version
+            )
         }
         KeyError { conflict: Some(conflict), .. } => format!(
-            "{} was written by the transaction that started at {} and committed at {}",
+            "key {} was written by the transaction that started at timestamp {} and committed at timestamp \
+             {}",
             name(&conflict.key),
             conflict.conflict_ts,
             conflict.conflict_commit_ts
         ),
-        KeyError { already_exist: Some(found), .. } => format!("{} already exists", name(&found.key)),
+        KeyError { already_exist: Some(found), .. } => format!("key {} already exists", name(&found.key)),
         KeyError { retryable, abort, .. } => format!("{retryable}{abort}"),
     }
 }

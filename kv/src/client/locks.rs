@@ -1,4 +1,5 @@
-//! Resolves other transactions' locks: those that block a request, and those below the GC safe point.
+//! Commits or rolls back the locks that other transactions have left behind: those that block a request, and
+//! those that are old enough to block garbage collection.
 
 use bytes::Bytes;
 use proto::kvrpcpb::*;

@@ -36,7 +36,7 @@ pub struct Route {
 }
 
 impl Route {
-    /// Returns the context that addresses a request to this destination.
+    /// Returns the request context, the header that names this route's region and peer.
     pub fn context(&self) -> Context {
         let Region { id: region_id, region_epoch, .. } = self.region;
         Context { region_id, region_epoch, peer: Some(self.peer), ..Context::default() }
@@ -64,7 +64,8 @@ impl RegionCache {
         route_to(entry, turn).filter(|route| ends_after(&route.region, key))
     }
 
-    /// Like [`RegionCache::route`], but for the keys just below `key`, where a reverse scan starts.
+    /// Returns the route to the region that holds the keys just below `key`, where a reverse scan starts.
+    /// Otherwise works like [`RegionCache::route`].
     pub fn route_below(&self, key: &[u8], turn: u64) -> Option<Route> {
         let (_, entry) = self.regions.range::<[u8], _>((Unbounded, Excluded(key))).next_back()?;
         route_to(entry, turn).filter(|route| ends_after(&route.region, key) || route.region.end_key == key)

@@ -181,7 +181,8 @@ impl<'a, L: Link> Transaction<'a, L> {
     }
 }
 
-/// Takes the key errors out of a response: its own error, and those of its pairs.
+/// Removes and returns the per-key errors of a response, such as locks: the error of the whole response, and
+/// the errors of its key-value pairs.
 fn errors_of(error: &mut Option<KeyError>, pairs: &mut [KvPair]) -> Vec<KeyError> {
     error
         .take()

@@ -309,8 +309,9 @@ fn write_round(engine: &dyn Engine, writer: usize, round: usize) {
 /// the iteration that wrote it.
 fn first_and_last_round(read: &dyn Read, writer: usize) -> [usize; 2] {
     [(Cf::Default, 0), (Cf::Write, KEYS - 1)].map(|(cf, index)| {
-        let value = get(read, cf, &key_of(writer, index)).expect("round 0 wrote every key");
-        value.parse().expect("values are round numbers")
+        let value = get(read, cf, &key_of(writer, index))
+            .expect("every key exists, because the first write batch set all of them");
+        value.parse().expect("each value is the number of the batch that wrote it")
     })
 }
 
@@ -323,13 +324,17 @@ fn scanned_round(read: &dyn Read, cf: Cf, writer: usize) -> usize {
     let mut rounds: Vec<Bytes> = pairs.map(|pair| pair.expect("a healthy engine can be read").1).collect();
     assert_eq!(rounds.len(), KEYS, "a scan omitted or repeated keys");
     rounds.dedup();
-    assert_eq!(rounds.len(), 1, "a scan saw part of a batch: it returned values of the rounds {rounds:?}");
-    text(&rounds[0]).parse().expect("values are round numbers")
+    assert_eq!(
+        rounds.len(),
+        1,
+        "a scan saw part of a batch: it returned values from the batches numbered {rounds:?}"
+    );
+    text(&rounds[0]).parse().expect("each value is the number of the batch that wrote it")
 }
 
-/// Calls `read` repeatedly, on one thread per writer, while the writers run. `read` receives the writer's
-/// number and returns the number of the write batch that it saw, which must not be older than a batch that
-/// was already acknowledged or seen.
+/// Calls `read` repeatedly while writer threads overwrite their keys in numbered batches. Each writer has one
+/// reader thread. `read` receives the writer's number, and returns the number of the batch that it saw. That
+/// batch must not be older than one that was already acknowledged or seen.
 fn read_during_writes(rig: &dyn Rig, read: fn(&dyn Engine, usize) -> usize) {
     let engine = &*rig.engine();
     let visible = &[const { AtomicUsize::new(0) }; WRITERS];
@@ -348,7 +353,11 @@ fn read_during_writes(rig: &dyn Rig, read: fn(&dyn Engine, usize) -> usize) {
                     is_last_read = writing.is_finished();
                     let expected = visible.load(Ordering::SeqCst);
                     let seen = read(engine, writer);
-                    assert!(seen >= expected, "a read saw round {seen} after round {expected} was visible");
+                    assert!(
+                        seen >= expected,
+                        "a read returned the data of write batch {seen}, although the later batch {expected} \
+                         was already visible"
+                    );
                     visible.fetch_max(seen, Ordering::SeqCst);
                     thread::yield_now();
                 }
@@ -379,7 +388,11 @@ fn concurrent_snapshots_see_whole_batches(rig: &mut dyn Rig) {
         let snapshot = engine.snapshot();
         let [first, last] = first_and_last_round(&*snapshot, writer);
         assert_eq!(first, last, "a snapshot saw part of a batch");
-        assert_eq!(scanned_round(&*snapshot, Cf::Lock, writer), first, "a snapshot changed");
+        assert_eq!(
+            scanned_round(&*snapshot, Cf::Lock, writer),
+            first,
+            "a second read of the same snapshot returned the data of another write batch"
+        );
         first
     });
 }
@@ -387,7 +400,11 @@ fn concurrent_snapshots_see_whole_batches(rig: &mut dyn Rig) {
 fn concurrent_ranges_see_whole_batches(rig: &mut dyn Rig) {
     read_during_writes(rig, |engine, writer| {
         let rounds = Cf::DATA.map(|cf| scanned_round(engine, cf, writer));
-        assert!(rounds.is_sorted(), "successive scans saw the rounds {rounds:?}");
+        assert!(
+            rounds.is_sorted(),
+            "a later scan returned older data than an earlier one: the scans saw the write batches numbered \
+             {rounds:?}"
+        );
         rounds[2]
     });
 }
@@ -395,7 +412,11 @@ fn concurrent_ranges_see_whole_batches(rig: &mut dyn Rig) {
 fn concurrent_point_reads_see_whole_batches(rig: &mut dyn Rig) {
     read_during_writes(rig, |engine, writer| {
         let [first, last] = first_and_last_round(engine, writer);
-        assert!(last >= first, "a reader saw the first key of round {first}, then the last of round {last}");
+        assert!(
+            last >= first,
+            "a write batch was only partly visible: a reader saw batch {first} in the first key, and then \
+             the older batch {last} in the last key"
+        );
         last
     });
 }

@@ -6,8 +6,9 @@ use std::path::PathBuf;
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// Advice for the administrator of a store whose data is corrupt. It is appended to error messages.
-pub const AFTER_DAMAGE: &str = "keep its directory, and start a new store with an empty one: the other stores keep serving while they \
-    are a majority, and replicate the data to the new one. `tinykv-ctl inspect` shows what is left of this one";
+pub const AFTER_DAMAGE: &str = "to replace this store, keep its directory, and start a new store with an \
+    empty one. The other stores replicate the data to the new store, and keep serving as long as they are a \
+    majority. `tinykv-ctl inspect` shows what is left in the damaged directory";
 
 /// An engine error. All variants except [`Error::InvalidKey`] are fatal for the store.
 #[derive(Debug, thiserror::Error)]

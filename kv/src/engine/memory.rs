@@ -95,8 +95,8 @@ impl Read for Data {
     }
 }
 
-/// An iterator over the remaining part of a range. It owns its map and so cannot also borrow from it: each
-/// step seeks to its position again.
+/// An iterator over the remaining part of a key range. It owns the map, so it cannot also hold an iterator
+/// that borrows the map. Each step therefore seeks to its position again.
 struct Pairs {
     map: Arc<Map>,
     lower: Bound<Bytes>,

@@ -1,5 +1,6 @@
-//! The state of an apply FSM, and the writes and responses that one round of applying collects.
-//! [`super::operation`] implements the apply FSM's behavior.
+//! The state of an apply FSM, which applies a region's committed entries, and the writes and responses that
+//! are collected while a batch of regions is applied. [`super::operation`] implements the apply FSM's
+//! behavior.
 
 use std::sync::Arc;
 
@@ -47,12 +48,13 @@ pub struct Apply {
     /// Bytes that were added to write batches since the apply FSM last reported its progress to the peer FSM.
     written_bytes: u64,
     /// Whether the next progress report to the peer FSM must wake that FSM up. Otherwise the peer reads the
-    /// report when it is next polled, because waking it after every round would cost as much as the round
-    /// itself.
+    /// report when it is next polled, because waking it after every batch of entries would cost as much as
+    /// applying the batch.
     is_urgent: bool,
 }
 
-/// How far the latest apply state has got on its way to the write batch and then to the peer.
+/// The progress of the latest applied index: it is first added to a write batch, and then reported to the
+/// peer FSM.
 ///
 /// ```text
 ///              set_applied                 put_apply_state
@@ -224,9 +226,9 @@ impl Apply {
         self.written_bytes
     }
 
-    /// Adds the current apply state to the round's batch, if it has changed. This must precede every write of
-    /// the batch. Otherwise data would be stored without its applied index, and a restart would apply the
-    /// same entries again.
+    /// Adds the current apply state to the pending write batch, if it has changed. This must precede every
+    /// write of the batch. Otherwise data would be stored without its applied index, and a restart would
+    /// apply the same entries again.
     pub fn put_apply_state(&mut self, ctx: &mut ApplyContext) {
         if self.stage == Stage::Applied {
             ctx.batch.put_msg(Cf::Raft, keys::apply_state_key(self.region_id()), &self.apply_state);
@@ -281,11 +283,12 @@ impl Apply {
     }
 }
 
-/// The output of one round of an apply poller, for all regions in the round: one write batch, and the
-/// responses and reports that are sent after the batch is written.
+/// The output of one pass of an apply thread over a batch of regions. It consists of one write batch, and of
+/// the responses and progress reports that are sent after that batch is written.
 pub struct ApplyContext {
     pub(super) store: Arc<StoreContext>,
-    /// The round's writes to kvdb: user data, apply states and region states.
+    /// The pending writes to kvdb, for all regions that are applied together: user data, apply states and
+    /// region states.
     pub(super) batch: WriteBatch,
     /// Whether the batch changes a region's metadata, and must be fsynced before any response or report is
     /// sent.
@@ -371,7 +374,10 @@ impl ApplyContext {
                 mailboxes.leave_for_peer(region_id, message)
             };
             if told.is_err() {
-                log::debug!("[region {region_id}] applied entries, but its peer no longer exists");
+                log::debug!(
+                    "[region {region_id}] dropped a report from the apply FSM: the region's peer no longer \
+                     exists"
+                );
             }
         }
     }

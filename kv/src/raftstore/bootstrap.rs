@@ -44,11 +44,11 @@ pub fn check_store_ident(engines: &Engines) -> Result<Option<StoreIdent>> {
         ))),
         // The identity is written to raftdb first, so this store has since lost its votes and its log.
         (None, Some(kv)) => Err(Error::Corrupt(format!(
-            "kvdb belongs to {}, but raftdb is empty; {AFTER_DAMAGE}",
+            "kvdb (the data) belongs to {}, but raftdb is empty, so the Raft logs are lost; {AFTER_DAMAGE}",
             named(&kv)
         ))),
         (Some(raft), None) if has_more_than_ident(&*engines.raft)? => Err(Error::Corrupt(format!(
-            "raftdb belongs to {}, but kvdb is empty; {AFTER_DAMAGE}",
+            "raftdb (the Raft logs) belongs to {}, but kvdb is empty, so the data is lost; {AFTER_DAMAGE}",
             named(&raft)
         ))),
         // If only raftdb has the identity, the bootstrap was interrupted between its two writes.
@@ -163,7 +163,8 @@ fn load_ident(db: &dyn Engine, name: &str, cfs: &[Cf]) -> Result<Option<StoreIde
     }
 }
 
-/// Returns whether raftdb holds any key besides those that [`bootstrap_store`] writes.
+/// Returns whether raftdb holds any key besides the store's identity and format version, which
+/// [`bootstrap_store`] writes.
 fn has_more_than_ident(raftdb: &dyn Read) -> engine::Result<bool> {
     for pair in raftdb.range(Cf::Raft, Bound::Unbounded, Bound::Unbounded)? {
         if ![keys::store_ident_key(), keys::format_version_key()].contains(&pair?.0) {

@@ -50,8 +50,8 @@ impl CacheBudget {
         self.0.used.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Returns whether a cache of size `bytes` must evict entries. Those bytes must already be counted in the
-    /// shared budget.
+    /// Returns whether an entry cache that holds `bytes` bytes uses more than its share of the store's memory
+    /// budget, and so must evict entries. Those bytes must already be counted in the budget.
     pub(super) fn is_exceeded_by(&self, bytes: u64) -> bool {
         let (max, caches) = (self.0.bytes_max, self.0.caches.load(Ordering::Relaxed));
         if caches <= 1 {

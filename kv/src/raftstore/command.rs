@@ -102,7 +102,9 @@ impl Command {
         if region_id == 0 {
             return Err(Error::RegionNotFound(0));
         }
-        let peer = peer.ok_or_else(|| invalid("the command's header has no peer"))?;
+        let peer = peer.ok_or_else(|| {
+            invalid("the command's header has no peer: it must name the replica that the command is sent to")
+        })?;
         let epoch = match region_epoch {
             None if body.epoch_parts() != EpochParts::NONE => {
                 return Err(invalid("the request has no region epoch"));

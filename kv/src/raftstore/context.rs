@@ -91,8 +91,8 @@ pub trait Mailboxes: Send + Sync {
     fn force_send_store(&self, message: StoreMsg) -> Result<(), SendError<StoreMsg>> {
         self.send_store(message)
     }
-    /// Creates and starts a peer of `region` from its state on disk. While the store runs, only the store FSM
-    /// calls this, so that no peer is created twice.
+    /// Creates and starts a peer of `region` from its state on disk. After the store's startup, only the
+    /// store FSM calls this, so that no peer is created twice.
     ///
     /// # Errors
     /// The errors of [`super::peer::Peer::new`].
@@ -265,8 +265,8 @@ pub struct StoreStats {
 }
 
 impl StoreStats {
-    /// Counts one round of a raft poller, in which it handles and persists a batch of peers. `was_slow` means
-    /// that the round took at least an election timeout.
+    /// Counts one pass in which a polling thread has handled and persisted a batch of peers. `was_slow` means
+    /// that the pass took at least an election timeout.
     pub fn on_round(&self, was_slow: bool) {
         self.rounds.fetch_add(1, Ordering::Relaxed);
         if was_slow {

@@ -32,8 +32,8 @@ use proto::disk_usage::DiskUsage;
 use crate::engine::Engines;
 use crate::snap::SnapFiles;
 
-/// The number of times that the free disk space is measured while as many bytes are written as
-/// `disk_reserve_bytes` reserves.
+/// How often the free disk space is measured: once for every `disk_reserve_bytes / LOOKS_PER_RESERVE` bytes
+/// that the store writes.
 const LOOKS_PER_RESERVE: u64 = 32;
 
 /// Returns the usage level of a disk that has `free_bytes` left, for a store that reserves `reserve_bytes`.
@@ -121,8 +121,9 @@ impl Disk {
         self.reserve_bytes
     }
 
-    /// Records that `bytes` bytes were written, and measures the free space again if enough has accumulated.
-    /// A timer alone would react too late to a fast writer.
+    /// Records that `bytes` bytes were written, and measures the free space again once enough bytes have been
+    /// written since the last measurement. With periodic measurements alone, a fast writer could fill the
+    /// disk between two of them.
     pub fn on_written(&self, bytes: u64) {
         let unseen = self.unseen.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
         if unseen >= self.reserve_bytes / LOOKS_PER_RESERVE {

@@ -53,11 +53,15 @@ pub enum Error {
     /// Too few voters have disk space for a write. Holds the ids of the stores that are almost full. Reads
     /// are still served, and writes succeed again once space is freed.
     #[error(
-        "the disks of stores {0:?} are almost full (reserve_bytes): delete data, or free some space on them"
+        "the disks of stores {0:?} are almost full (less than the option reserve_bytes is free): delete \
+         data, or free some space on them"
     )]
     DiskFull(Vec<StoreId>),
     /// The command exceeds the maximum size of a log entry. The client should send several smaller commands.
-    #[error("a command of {bytes} bytes is too large for region {region_id}")]
+    #[error(
+        "a command of {bytes} bytes is too large for region {region_id}: split it into commands that are \
+         smaller than the option raft_entry_bytes_max"
+    )]
     RaftEntryTooLarge {
         /// Id of the requested region.
         region_id: RegionId,

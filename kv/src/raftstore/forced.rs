@@ -82,8 +82,8 @@ impl Replicas {
         })
     }
 
-    /// Returns the first index in `indexes` at which the region's log has a membership change that removes
-    /// `peer_id`.
+    /// Searches the log entries at `indexes` for a membership change that removes `peer_id` from the region,
+    /// and returns the index of the first one.
     fn find_removal(
         &self,
         region_id: u64,
@@ -187,7 +187,7 @@ impl Replicas {
         clear_prepare_bootstrap(&self.engines)?;
         let births = StoreMsg::Births(vec![Birth { region: Arc::new(region), campaigns: true }]);
         if self.store.router.force_send_store(births).is_err() {
-            log::debug!("the store is stopping: the new region will start at the next restart");
+            log::debug!("the recreated region will start at the next restart, because the store is stopping");
         }
         Ok(())
     }
@@ -205,7 +205,13 @@ fn entry_of(command: &Command) -> Result<Entry> {
             };
             (EntryType::EntryConfChange, change.encode_to_vec())
         }
-        _ => return Err(Error::Invalid("only membership changes and splits can be forced".to_owned())),
+        _ => {
+            return Err(Error::Invalid(
+                "a forced recovery can commit only membership changes and splits, and this command is \
+                 neither"
+                    .to_owned(),
+            ));
+        }
     };
     Ok(Entry { entry_type: entry_type.into(), data: data.into(), ..Entry::default() })
 }

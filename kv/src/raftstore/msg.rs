@@ -133,10 +133,11 @@ pub enum PeerMsg {
     SignificantMsg(SignificantMsg),
     /// A notification that can be dropped without harm.
     CasualMsg(CasualMsg),
-    /// A split has initialized this peer with the given region. A Raft message had already created the peer,
-    /// without a region.
+    /// A notice that a region split has given this peer its region, which the message holds. It is sent if a
+    /// Raft message had already created the peer, without a key range or members.
     Born(Arc<metapb::Region>),
-    /// The first message of every peer FSM.
+    /// The message that tells a newly created peer FSM to start its timers. It is always the first that the
+    /// FSM receives.
     Start,
     /// An empty message that causes the FSM to be polled.
     Noop,

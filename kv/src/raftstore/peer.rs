@@ -104,7 +104,7 @@ pub struct Peer {
     pub(super) snap_backoff: Backoff,
 
     // ---- commands ----
-    /// The callbacks of commands that were proposed in this round and are not sent to the apply FSM yet.
+    /// The callbacks of newly proposed commands that have not been sent to the apply FSM yet.
     pub(super) apply_proposals: Vec<Proposal>,
     /// Reads that wait for a quorum to confirm the leadership, or for the apply FSM to reach their read
     /// index.
@@ -124,7 +124,8 @@ pub struct Peer {
     pub(super) size: RegionSize,
     /// The checksums from consistency checks: this replica's own, and the one on which a majority agreed.
     pub(super) checksums: Checksums,
-    /// The latest consistency check that this peer started as the leader.
+    /// The checksums that the replicas have reported for the latest consistency check that this peer started
+    /// as the leader.
     pub(super) check_round: Option<Box<CheckRound>>,
     /// The log index of the consistency check that this replica has failed. It is set until the replica is
     /// durably marked as corrupt.
@@ -313,7 +314,7 @@ impl Peer {
         self.life.is_alive()
     }
 
-    /// Returns whether this peer is destroyed, or will be at the end of the current round.
+    /// Returns whether this peer is destroyed, or will be once the pending write batches are written.
     pub fn is_destroyed(&self) -> bool {
         self.life.is_destroyed()
     }
@@ -384,26 +385,27 @@ impl Peer {
         if !self.has_incoming_snapshot() {
             debug_assert!(
                 store.truncated_index() <= store.applied_index(),
-                "invariant 1: {} has truncated entries that are not applied",
+                "invariant 1 of Peer is violated: {} has truncated log entries that are not applied",
                 self.tag
             );
             debug_assert!(
                 store.applied_index() <= handed,
-                "invariant 1: {} has applied entries that it never sent to the apply FSM",
+                "invariant 1 of Peer is violated: {} has applied entries that it never sent to the apply FSM",
                 self.tag
             );
             let commit = self.raft_group.commit_index();
             debug_assert!(
                 handed <= commit,
-                "invariant 1: {} sent entries up to {handed} to the apply FSM, but the commit index is \
-                 {commit}",
+                "invariant 1 of Peer is violated: {} sent entries up to index {handed} to the apply FSM, but \
+                 the commit index is only {commit}",
                 self.tag
             );
         }
         let waits = self.work.is_installing();
         debug_assert!(
             waits || !store.is_applying_snapshot(),
-            "invariant 2: {} is installing a snapshot, but its ready state is {:?}",
+            "invariant 2 of Peer is violated: the storage of {} is installing a snapshot, but the peer's \
+             ReadyState is {:?} instead of Installing",
             self.tag,
             self.work
         );

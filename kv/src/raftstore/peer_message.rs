@@ -27,8 +27,8 @@ pub struct PeerMessage {
     /// The region epoch that the sender knew.
     pub epoch: RegionEpoch,
     /// The region's start key, which is set only if the receiving store may create a new peer for this
-    /// message. A [`PeerContent::WakeUp`] has no range, and may carry a replica's encoded checksum for a
-    /// consistency check (`ChecksumReport`) here instead.
+    /// message. A [`PeerContent::WakeUp`] message needs no key range, so a consistency check reuses this
+    /// field in it to send a replica's encoded checksum (`ChecksumReport`).
     pub start_key: Bytes,
     /// The region's end key, which is set only if the receiving store may create a new peer for this message.
     /// An empty key then means no upper bound.

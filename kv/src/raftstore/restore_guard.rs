@@ -40,8 +40,9 @@ use crate::engine::{Cf, Engine, Engines, WriteBatch};
 
 /// Advice for the administrator of a store that was restored from an old copy. It is appended to every error
 /// about such a store.
-pub const AFTER_RESTORE: &str = "A store that has lost acknowledged writes must not rejoin. Put its newest \
-    directory back, or leave it stopped and start a new store with an empty directory";
+pub const AFTER_RESTORE: &str = "A store that has lost acknowledged writes must not rejoin the cluster. \
+    Either put the newest copy of its data directory back, or leave it stopped and start a new store with an \
+    empty directory";
 
 /// The highest id that a scheduler may allocate.
 pub const ID_MAX: u64 = 1 << 52;
@@ -58,12 +59,12 @@ pub struct RestoreGuard {
 }
 
 impl RestoreGuard {
-    /// Loads the guard of a bootstrapped store, and checks that neither raftdb nor kvdb is an older copy than
-    /// the other. Writes nothing.
+    /// Loads a bootstrapped store's counters for detecting restored copies, and checks that neither raftdb
+    /// nor kvdb is an older copy than the other. Writes nothing.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if one database is an older copy than the other, or if the store was found outdated
-    /// before. Also fails if the storage engine fails.
+    /// [`Error::Corrupt`] if one database is an older copy than the other, or if the store has been marked as
+    /// restored from an old copy. Also fails if the storage engine fails.
     pub fn open(engines: &Engines) -> Result<RestoreGuard> {
         let ident = check_store_ident(engines)?;
         let ident = ident.ok_or_else(|| Error::Corrupt("the store has not been bootstrapped".to_owned()))?;
@@ -94,14 +95,20 @@ impl RestoreGuard {
             return differ(
                 "raftdb",
                 "kvdb",
-                format!("they were last written in runs {raft_run} and {kv_run} of the store"),
+                format!(
+                    "the counter of the store's starts and stops is {raft_run} in raftdb, but {kv_run} in \
+                     kvdb"
+                ),
             );
         }
         if kv_run < self.progress.kv_run_min {
             return differ(
                 "kvdb",
                 "raftdb",
-                format!("they were last written in runs {kv_run} and {raft_run} of the store"),
+                format!(
+                    "the counter of the store's starts and stops is {kv_run} in kvdb, but {raft_run} in \
+                     raftdb"
+                ),
             );
         }
         // Within one run, an older kvdb catches up from the logs, unless it lacks a whole region.
@@ -110,7 +117,13 @@ impl RestoreGuard {
             let raft_state = states::load_raft_state(&*self.engines.raft, region_id)?.unwrap_or_default();
             let has_entries = raft_state.last_index > RAFT_INIT_LOG_INDEX;
             if has_entries && states::load_region_state(&*self.engines.kv, region_id)?.is_none() {
-                return differ("kvdb", "raftdb", format!("only raftdb has state for region {region_id}"));
+                return differ(
+                    "kvdb",
+                    "raftdb",
+                    format!(
+                        "only raftdb has state for region {region_id}, and kvdb has no record of that region"
+                    ),
+                );
             }
             next = self.next_raft_region(region_id)?;
         }
@@ -181,7 +194,8 @@ impl RestoreGuard {
     pub fn on_response(&mut self, response: &ReportResponse) -> Result<()> {
         if let Some(highest) = response.outdated_by {
             return Err(Error::Corrupt(format!(
-                "this directory is an old copy: it is at generation {}, and the store had reached {highest}. \
+                "this directory is an old copy: its generation, a counter that grows as the store writes, is \
+                 {}, but the store has already reported generation {highest} to the scheduler. \
                  {AFTER_RESTORE}",
                 self.progress.generation
             )));
@@ -242,8 +256,9 @@ impl RestoreGuard {
         let ids = || split.cuts.iter().flat_map(|cut| cut.peer_ids.iter().copied().chain([cut.region_id]));
         if let Some(id) = ids().find(|id| *id <= seen_before) {
             return Err(Error::Invalid(format!(
-                "the split has the id {id}, but ids up to {seen_before} may be in use: the scheduler's state is \
-                 outdated. It catches up with this store's next heartbeat, so retry"
+                "the scheduler allocated the id {id} for a split, but ids up to {seen_before} may be in use, \
+                 so the scheduler's state is outdated. This store's next heartbeat updates that state, so \
+                 retry the split"
             )));
         }
         self.progress.highest_id = ids().fold(self.progress.highest_id, u64::max);

@@ -116,7 +116,10 @@ impl RaftRouter {
     pub fn report_gone(&self, region_id: RegionId, peer_id: u64, since: metapb::RegionEpoch) {
         let gone = PeerMsg::CasualMsg(CasualMsg::Gone { peer_id, since });
         if self.peers.send(region_id, gone).is_err() {
-            log::debug!("[region {region_id}] dropped a removal notice: the peer is destroyed or busy");
+            log::debug!(
+                "[region {region_id}] dropped the scheduler's notice that a peer was removed from the \
+                 region: that peer is already destroyed, or its mailbox is full"
+            );
         }
     }
 

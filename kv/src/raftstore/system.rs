@@ -209,7 +209,12 @@ impl StoreBuilder {
                 );
                 return Err(Error::Corrupt(what));
             }
-            None => return Err(Error::Corrupt("the store has not been bootstrapped".to_owned())),
+            None => {
+                return Err(Error::Corrupt(
+                    "the store has not been bootstrapped: its databases hold no store id and cluster id"
+                        .to_owned(),
+                ));
+            }
         }
         let applying = applying_snapshots(&*self.engines.kv)?;
         let snap_manager =
@@ -349,7 +354,9 @@ fn clear_stale_data(ctx: &StoreContext) {
     for (start_key, end_key) in gaps {
         let task = RegionTask::Destroy { region_id: 0, start_key, end_key };
         if ctx.schedulers.region.schedule(task).is_err() {
-            log::debug!("stale data is not deleted: the store is stopping");
+            log::debug!(
+                "skipped the deletion of data that belongs to no region, because the store is stopping"
+            );
         }
     }
 }
@@ -431,9 +438,9 @@ impl ManualStore {
         if self.apply.has_free() { self.apply.ready() } else { Vec::new() }
     }
 
-    /// Runs the first half of a raft or apply round, in which the FSMs handle their messages and fill the
-    /// round's write batches. Other steps may run before [`ManualStore::finish`] completes the round. If
-    /// `job` is a worker task instead, runs it completely and returns `None`.
+    /// Lets the FSMs in `job` handle their messages and fill their write batches, but does not write those
+    /// batches. Other steps may run before [`ManualStore::finish`] writes them. If `job` is a worker task
+    /// instead, runs it completely and returns `None`.
     pub fn begin(&mut self, job: &Job) -> Option<OpenRound> {
         match job {
             Job::Raft(choice) => Some(OpenRound::Raft(self.raft.begin(choice))),
@@ -445,8 +452,8 @@ impl ManualStore {
         }
     }
 
-    /// Completes a round that [`ManualStore::begin`] started: writes its batches, and runs the work that
-    /// waited for that write.
+    /// Completes a step that [`ManualStore::begin`] started: writes the batches that its FSMs have filled,
+    /// and runs the work that waited for that write.
     pub fn finish(&mut self, round: OpenRound) {
         match round {
             OpenRound::Raft(poller) => self.raft.finish(poller),
@@ -454,7 +461,8 @@ impl ManualStore {
         }
     }
 
-    /// Runs one step from [`ManualStore::jobs`] completely. A round may be restricted to some of its FSMs.
+    /// Runs one step from [`ManualStore::jobs`] completely. A step that lists several FSMs may be run with
+    /// only some of them.
     pub fn run(&mut self, job: &Job) {
         match job {
             Job::Raft(choice) => self.raft.poll(choice),

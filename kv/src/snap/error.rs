@@ -35,7 +35,7 @@ pub enum Error {
     NotFound(SnapKey),
     /// The region is installing a snapshot, or is already receiving this one or a newer one. The new transfer
     /// must be dropped.
-    #[error("the snapshot of {0} is in use")]
+    #[error("an incoming snapshot is rejected, because the snapshot of {0} is in use or was superseded")]
     InUse(SnapKey),
     /// The limit on concurrent transfers has been reached. Retry later.
     #[error("{0} snapshot transfers are already in progress, which is the limit: retry later")]
@@ -51,8 +51,8 @@ pub enum Error {
     /// The disk lacks the space to hold the snapshot both as a file and as installed data, on top of the
     /// reserve. Retry later.
     #[error(
-        "not enough disk space for a snapshot: {free} bytes are free, but snapshots and the reserve \
-         need {needed} bytes"
+        "not enough disk space for a snapshot: {free} bytes are free, but {needed} bytes are needed for the \
+         incoming snapshots and the space that the store must keep free"
     )]
     NoSpace {
         /// Bytes needed for all incoming snapshots, including the new one, plus the reserve.

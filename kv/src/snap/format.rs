@@ -173,7 +173,10 @@ impl SnapReader {
         }
         let cf = usize::from(kind);
         if cf < self.cf || cf >= Cf::DATA.len() {
-            return Err(self.corrupt(format!("a block of kind {kind} is unknown or out of order")));
+            return Err(self.corrupt(format!(
+                "a block has the kind {kind}, which stands for an unknown column family or one that is out \
+                 of order"
+            )));
         }
         self.cf = cf;
         self.totals.add(cf, &contents);
@@ -200,7 +203,9 @@ impl SnapReader {
     fn check_end(&mut self, contents: Bytes) -> Result<SnapshotMeta> {
         let meta = SnapshotMeta::decode(contents).map_err(|error| self.corrupt(error.to_string()))?;
         if meta != self.totals.meta() {
-            return Err(self.corrupt("the totals in the file's last block do not match its contents"));
+            return Err(self.corrupt(
+                "the file's total sizes and checksums in its last block do not match its contents",
+            ));
         }
         let read = self.file.read(&mut [0]).map_err(Error::io(&self.name))?;
         if read > 0 {

@@ -73,7 +73,8 @@ pub(super) struct FileState {
     pub(super) users: usize,
     /// The time at which the periodic cleanup first found the file without users.
     pub(super) idle_since: Option<Micros>,
-    /// Whether the file is being deleted. Lookups no longer find it, but its name cannot be reused yet.
+    /// Whether the file is being deleted. Lookups no longer find it, but no new file may take its name until
+    /// the deletion has finished.
     pub(super) is_doomed: bool,
     /// For a generated file, the region's metadata at the time of the snapshot.
     made_of: Option<Region>,
@@ -148,8 +149,9 @@ impl Registry {
         }
     }
 
-    /// Checks the limits and registers an incoming file. A region keeps only one incoming snapshot, even if
-    /// successive leaders each send one: the one that is being installed, or else the newest.
+    /// Checks the limits and registers an incoming file. Successive leaders may each send a snapshot of a
+    /// region, but the store keeps only one. It keeps the snapshot that is being installed if there is one,
+    /// and otherwise the newest.
     fn admit(&self, key: &SnapKey, bytes: u64) -> Result<()> {
         // A peer that needs a snapshot is not the leader, so the snapshots that it has generated are no
         // longer needed.

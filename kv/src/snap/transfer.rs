@@ -48,9 +48,11 @@ impl SnapManager {
     /// reported as failed.
     pub fn begin_receiving(&self, snapshot: &Snapshot) -> Result<SnapReceiver> {
         let (key, data) = SnapKey::with_data(snapshot)?;
-        let meta = data
-            .meta
-            .ok_or_else(|| Error::Malformed("the snapshot has no metadata for its file".to_owned()))?;
+        let meta = data.meta.ok_or_else(|| {
+            Error::Malformed(
+                "the snapshot has no metadata for its file (the expected sizes and checksums)".to_owned(),
+            )
+        })?;
         self.admit(&key, data.file_size)?.receive(meta)
     }
 }

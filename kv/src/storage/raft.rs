@@ -79,8 +79,9 @@ fn outcome(result: std::result::Result<CmdResult, Dropped>) -> Result<CmdResult>
 }
 
 fn reader(result: CmdResult) -> Result<Box<dyn Reader>> {
-    let snapshot =
-        result.snapshot.ok_or_else(|| Error::Invalid("the response has no snapshot".to_owned()))?;
+    let snapshot = result.snapshot.ok_or_else(|| {
+        Error::Invalid("the raftstore's response to a read has no snapshot of the region's data".to_owned())
+    })?;
     Ok(Box::new(RegionReader::new(snapshot)))
 }
 

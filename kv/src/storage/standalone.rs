@@ -128,7 +128,10 @@ fn check_guard(guard_term: u64) -> Result<()> {
         return Ok(());
     }
     Err(Error::Region(Box::new(errorpb::Error {
-        message: format!("the write depends on term {guard_term}, and standalone storage has none"),
+        message: format!(
+            "the write is valid only in Raft term {guard_term}, but standalone storage does not use Raft and \
+             has no terms"
+        ),
         stale_command: Some(errorpb::StaleCommand {}),
         ..errorpb::Error::default()
     })))

@@ -108,8 +108,8 @@ fn take_snapshot(
     Ok(())
 }
 
-/// Restarts from `disk`, and checks that the acknowledged state has survived. Then also interrupts that
-/// restart, recursively up to `deeper` levels.
+/// Restarts from `disk`, and checks that the acknowledged state has survived. Then repeats the check with a
+/// power loss during that restart, and during the next one, for up to `deeper` restarts in a row.
 fn check(disk: &Disk, promises: &Promises, deeper: usize) {
     let calls = disk.fuse.left();
     let mut node = Node::start(disk.clone()).unwrap_or_else(|error| panic!("{error}; {promises:?}"));

@@ -299,8 +299,8 @@ fn who_was_told_that_it_is_gone_tells_nobody_else() {
     assert!(!is_gone(&cluster, 4), "it is a member, and asks a store that is none for its vote");
 }
 
-/// Checks that a store creates a region's new peer even if its old peer got a tombstone message whose epoch
-/// already includes the new one.
+/// Checks that a store creates a region's new peer after its old peer was destroyed by a tombstone message.
+/// This must work even if that message's epoch is one in which the new peer is already a member.
 #[test]
 fn a_later_peer_comes_though_the_earlier_one_has_just_been_told_that_it_is_gone() {
     let mut cluster = four();
@@ -328,7 +328,8 @@ fn a_later_peer_comes_though_the_earlier_one_has_just_been_told_that_it_is_gone(
 }
 
 /// Checks that an uninitialized peer asks the scheduler whether it is still a member once its leader is
-/// silent. Like a learner, it never times out in Raft, so the raftstore must notice the silence.
+/// silent. Like a learner, such a peer has no election timeout in Raft, so the raftstore must notice that the
+/// leader's messages have stopped.
 #[test]
 fn a_peer_without_a_vote_asks_whether_it_is_a_member_when_its_leader_is_silent() {
     let patient = RaftStoreConfig { leader_missing_ticks: 60, ..config(ReadMode::Index) };

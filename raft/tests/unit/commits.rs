@@ -83,8 +83,8 @@ fn refusals_commit_what_is_held() {
 }
 
 /// Checks that a candidate becomes a follower when it learns that a membership change is committed, because
-/// it may be counting votes in a membership that is two changes old. It must not campaign again until it has
-/// applied the change.
+/// the voters that it is counting may be two membership changes out of date. It must not campaign again until
+/// it has applied the change.
 #[test]
 fn a_candidate_gives_up_over_a_change() {
     for pre_vote in [false, true] {

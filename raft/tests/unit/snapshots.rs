@@ -17,8 +17,9 @@ fn of_leader(kind: MessageType) -> Message {
     Message { to: 2, ..answer(kind, 1) }
 }
 
-/// Returns a follower and a committed but unapplied change that adds peer 4. After a `Ready` returned that
-/// change, the follower received a newer snapshot whose membership lacks peer 4.
+/// Returns a follower, and an outdated membership change that the follower has not applied yet. The change
+/// adds peer 4 and is committed. After a `Ready` returned it, the follower received a newer snapshot whose
+/// membership lacks peer 4.
 fn overtaken() -> (RawNode<MemStorage>, ConfChange) {
     let mut node = RawNode::new(&Config::new(2), MemStorage::new(&[1, 2, 3])).expect("a good configuration");
     let add = change(ConfChangeType::AddNode, 4);

@@ -13,8 +13,8 @@ pub(super) enum Order {
     Number(u32),
     /// Makes the test handler record this number, but does not wake an idle FSM.
     Patient(u32),
-    /// Makes the test handler record the first number, and keeps the FSM busy for as many further rounds as
-    /// the second one says.
+    /// Makes the test handler record the first number, and keeps the FSM busy for as many further polls as
+    /// the second number says.
     Busy(u32, usize),
     /// Leave this message and all later ones in the mailbox until another message arrives.
     Wait,
@@ -172,7 +172,7 @@ impl PollHandler<Puppet, Puppet> for Recorder {
     }
 }
 
-/// Creates a batch system of test FSMs with one poller, which the test runs round by round.
+/// Creates a batch system of test FSMs with one poller, which the test runs one batch of FSMs at a time.
 pub(super) fn single(batch_size_max: usize, messages_per_round: usize) -> (Router<Puppet, Puppet>, Stepper) {
     let config = BatchConfig {
         batch_size_max,
@@ -200,7 +200,7 @@ impl Stepper {
         polled.collect()
     }
 
-    /// Runs one round, and returns the addresses of the normal FSMs that were polled.
+    /// Polls one batch of FSMs, and returns their addresses, except that of the control FSM.
     pub(super) fn who(&mut self) -> Vec<u64> {
         let normals = self.step().into_iter().filter_map(|(address, _)| match address {
             Address::Normal(id) => Some(id),

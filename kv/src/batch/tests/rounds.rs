@@ -1,4 +1,5 @@
-//! Tests a poller's rounds: their order, and which FSMs are kept, released, rescheduled or dropped.
+//! Tests a poller's passes over its batch of FSMs: the order of the calls, and which FSMs are kept, released,
+//! rescheduled or dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -177,8 +177,8 @@ fn a_panic_goes_on_in_whoever_shuts_down() {
 struct Walker {
     steps_left: u32,
     state: u64,
-    /// The FSM that sent this message. The next field, `ticket`, is the number of messages that this FSM had
-    /// previously sent to the same receiver.
+    /// The address of the FSM that sent this message. The next field, `ticket`, is the message's sequence
+    /// number among all messages from that sender to the same receiver.
     from: u64,
     ticket: u64,
     done: Tally,

@@ -47,8 +47,8 @@ enum Layout {
 
 /// A test fixture that runs fjall in a temporary directory. A kill is simulated by reopening a copy of the
 /// directory. A power loss also truncates the copy's journal at some point after the last sync. A directory
-/// cannot be copied during a compaction, so with tables a kill is a clean restart. The `crash` module covers
-/// real crashes with tables.
+/// cannot be copied during a compaction, so if the data is in table files, a kill is simulated by a clean
+/// restart. The `crash` module tests real crashes with table files.
 struct OnDisk {
     root: tempfile::TempDir,
     engine: Watched,

@@ -16,7 +16,8 @@ use super::{journals, wait_until, written_length};
 
 /// Environment variable that holds the engine's directory. It is set only in the child process.
 const CHILD: &str = "TINYKV_ENGINE_CRASH_DIRECTORY";
-/// A value that fills a memtable in 8 batches, and a journal in about 1,000.
+/// The 64 KiB value with which the test pads its write batches, so that 8 batches fill a memtable, and about
+/// 1,000 fill a journal.
 static FILLER: [u8; 64 << 10] = [7; 64 << 10];
 
 fn child(test: &str, path: &Path) -> Command {
@@ -119,8 +120,9 @@ impl log::Log for SyncLog {
     fn flush(&self) {}
 }
 
-/// Makes the background thread flush a memtable that was sealed after that thread synced the journal. Then
-/// discards the part of the journal that was not synced when the flush started.
+/// Simulates a power loss after a memtable was flushed ahead of its journal. The background thread syncs the
+/// journal, another memtable is then sealed, and the thread flushes it. Afterwards the test discards the part
+/// of the journal that was not synced when the flush started.
 fn lose_power_after_a_late_flush(path: &Path) {
     let engine = open(path);
     let journal = SYNC_LOG.journal.get_or_init(|| journals(path).pop().unwrap());

@@ -94,15 +94,16 @@ impl AdminCommand {
     pub(super) fn check(&self) -> Result<()> {
         match self {
             AdminCommand::CompactLog(LogId { term: 0, index }) => Err(invalid(&format!(
-                "cannot compact the log up to index {index}: compact_term must not be 0"
+                "cannot compact the log up to index {index}: compact_term must not be 0, because it is the \
+                 term of the entry at that index"
             ))),
             AdminCommand::ChangePeer(ChangePeer { peer, .. }) if peer.id == 0 || peer.store_id == 0 => {
                 Err(invalid("a membership change needs a nonzero peer id and store id"))
             }
             AdminCommand::Split(split) => split.check(),
-            AdminCommand::VerifyHash { index: 0, .. } => {
-                Err(invalid("the index of a VerifyHash request must not be 0"))
-            }
+            AdminCommand::VerifyHash { index: 0, .. } => Err(invalid(
+                "the log index in a VerifyHash request (a step of a consistency check) must not be 0",
+            )),
             AdminCommand::CompactLog(_)
             | AdminCommand::TransferLeader { .. }
             | AdminCommand::ChangePeer(_)

@@ -1,5 +1,5 @@
-//! The poll handlers, which define one round of a raft poller and of an apply poller. The writes of all
-//! `Ready`s in a round are persisted here, together (group commit).
+//! The handlers that the polling threads run for each batch of FSMs: one for Raft, and one for applying
+//! entries. The writes of all `Ready`s in a batch are persisted here, together (group commit).
 
 use std::sync::Arc;
 
@@ -15,8 +15,8 @@ use crate::raftstore::context::StoreContext;
 use crate::raftstore::msg::{ApplyMsg, PeerMsg, StoreMsg};
 use crate::raftstore::peer_storage::RoundWrites;
 
-/// The poll handler for peer FSMs and the store FSM. It collects the `Ready`s of a round, persists them
-/// together, and then lets each peer finish its `Ready`.
+/// The handler with which a polling thread runs peer FSMs and the store FSM. It collects the `Ready`s of a
+/// batch of peers, persists them together, and then lets each peer finish its `Ready`.
 pub struct RaftPoller {
     ctx: Arc<StoreContext>,
     writes: RoundWrites,
@@ -31,7 +31,8 @@ impl RaftPoller {
         RaftPoller { ctx, writes: RoundWrites::default(), budget, began: Micros::default() }
     }
 
-    /// Writes the round's batches, and returns when they are as durable as Raft requires.
+    /// Writes the changes that a batch of peers has collected to both databases, with an fsync where Raft
+    /// requires one.
     ///
     /// First, kvdb is written and fsynced. It has writes only if a snapshot replaces a peer's state or a peer
     /// is destroyed, and then the same round deletes the old log from raftdb. After a crash between the two
@@ -93,8 +94,9 @@ impl PollHandler<PeerFsm, StoreFsm> for RaftPoller {
         Some(0)
     }
 
-    /// Handles a peer's messages and collects its `Ready`. If the round's byte budget is used up, the
-    /// remaining messages stay in the mailbox for the next round.
+    /// Handles a peer's messages and collects its `Ready`. The peers in a batch share a limit on the bytes
+    /// that they handle (`raft_round_bytes_max`). Once it is reached, the remaining messages stay in the
+    /// mailbox for the next batch.
     fn handle_normal(&mut self, fsm: &mut PeerFsm, messages: &mut Vec<PeerMsg>) -> Option<usize> {
         messages.reverse();
         let mut has_taken = false;
@@ -132,7 +134,8 @@ impl PollHandler<PeerFsm, StoreFsm> for RaftPoller {
     }
 }
 
-/// The poll handler for apply FSMs. It applies the committed entries of a round in one write batch.
+/// The handler with which a polling thread runs apply FSMs. It applies the committed entries of a batch of
+/// regions in one write batch.
 pub struct ApplyPoller {
     ctx: ApplyContext,
 }
@@ -155,7 +158,7 @@ impl PollHandler<ApplyFsm, ApplyControl> for ApplyPoller {
     }
 
     /// Handles an apply FSM's messages. Once the FSM has written `apply_round_bytes_max`, its remaining
-    /// messages wait for the next round, so that other regions are not starved.
+    /// messages wait until it is polled again, so that other regions are not starved.
     fn handle_normal(&mut self, fsm: &mut ApplyFsm, messages: &mut Vec<ApplyMsg>) -> Option<usize> {
         messages.reverse();
         let mut is_tired = false;

@@ -98,8 +98,8 @@ impl PeerFsm {
         }
     }
 
-    /// Runs after the peer has handled the round's messages. Adds the writes of its `Ready` to `writes`, and
-    /// sends the Raft messages that do not depend on those writes.
+    /// Adds the writes of the peer's `Ready` to `writes`, and sends the Raft messages that do not depend on
+    /// those writes. Called each time the peer has been polled and has handled its messages.
     pub fn collect_ready(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) {
         let peer = &mut self.peer;
         peer.advance_quorum_probe(ctx);
@@ -116,8 +116,8 @@ impl PeerFsm {
         }
     }
 
-    /// Runs after the round's writes are durable. Sends the remaining messages of the `Ready`, and passes its
-    /// committed entries to the apply FSM.
+    /// Sends the remaining messages of the peer's `Ready`, and passes its committed entries to the apply FSM.
+    /// Called once the writes of that `Ready` are durable.
     pub fn post_ready(&mut self, ctx: &StoreContext) {
         let peer = &mut self.peer;
         if peer.finish_end(ctx) {
@@ -157,8 +157,8 @@ fn check_log_is_complete(ctx: &StoreContext, peer: &Peer, message: &PeerMessage)
     if acknowledged > last && heartbeat.term >= peer.raft_group.term() {
         let region_id = message.region_id;
         ctx.observer.on_entries_lost(&format!(
-            "this store had acknowledged entry {acknowledged} of region {region_id}, but its log now ends \
-             at index {last}"
+            "this store had acknowledged entry {acknowledged} of region {region_id} to the leader, but its \
+             log now ends at index {last}"
         ));
     }
 }

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 
 use crate::raftstore::RegionId;
 
-/// The number of message bytes that all peers together may handle in one round. A round is written and
-/// fsynced as a whole, and its peers cannot respond in the meantime. So it must stay shorter than an election
-/// timeout, however long the backlog is.
+/// The number of message bytes that all peers together may handle in one round, that is, between two writes
+/// to the Raft log. A round is written and fsynced as a whole, and its peers cannot respond in the meantime.
+/// So it must stay shorter than an election timeout, however long the backlog is.
 ///
 /// A peer that finds the budget used up waits for a later round. The peer that has waited longest may always
 /// handle one message per round. So a round holds at most `bytes_max` plus two messages, and no peer starves.
@@ -18,16 +18,16 @@ pub struct RoundBudget {
     /// The peers that could not handle any commands or entries because a round's byte budget was used up,
     /// longest waiting first.
     waiting: VecDeque<RegionId>,
-    /// Whether the longest-waiting peer has been polled in the current round. If it is not, it loses its
-    /// place in the queue.
+    /// Whether the first peer in `waiting` has been polled since the last write to the Raft log. If it has
+    /// not been polled by the next write, it is removed from that queue.
     has_first_come: bool,
-    /// Whether the longest-waiting peer has handled the one message that it may handle in this round even if
-    /// the byte budget is used up.
+    /// Whether the first peer in `waiting` has used its exemption from the byte limit. It may handle one
+    /// message between two writes to the Raft log, even if the limit is reached.
     is_turn_over: bool,
 }
 
 impl RoundBudget {
-    /// Creates a budget of `bytes_max` bytes per round.
+    /// Creates a limit of `bytes_max` message bytes between two writes to the Raft log.
     pub fn new(bytes_max: u64) -> RoundBudget {
         RoundBudget {
             bytes_max,
@@ -38,13 +38,14 @@ impl RoundBudget {
         }
     }
 
-    /// Resets the budget at the start of a round.
+    /// Resets the count of handled bytes when the poller starts a new batch of peers.
     pub fn begin(&mut self) {
         (self.used, self.has_first_come, self.is_turn_over) = (0, false, false);
     }
 
-    /// Returns whether the region's peer may handle a message of `bytes` bytes in this round, and charges the
-    /// budget if so. `has_taken` says whether the peer has already handled data in this round.
+    /// Returns whether the region's peer may handle a message of `bytes` bytes before the next write to the
+    /// Raft log, and counts those bytes if so. `has_taken` says whether the peer has already handled data
+    /// since the last write.
     pub fn take(&mut self, region_id: RegionId, bytes: u64, has_taken: bool) -> bool {
         if bytes == 0 {
             return true;
@@ -64,8 +65,8 @@ impl RoundBudget {
         false
     }
 
-    /// Ends a round. If the longest-waiting peer was not polled in it, that peer is removed from the queue:
-    /// it has moved to another poller or was destroyed.
+    /// Ends a round (one pass over a batch of peers). If the longest-waiting peer was not polled in it, that
+    /// peer has moved to another poller or was destroyed, so it is removed from the queue.
     pub fn end(&mut self) {
         if !self.has_first_come {
             self.waiting.pop_front();

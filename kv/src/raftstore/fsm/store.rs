@@ -80,7 +80,7 @@ impl StoreFsm {
             let (now, keep_ms) = (ctx.clock.now(), ctx.config.snap_keep_ms);
             let task = SnapshotTask::DeleteStale { now, keep_ms };
             if ctx.schedulers.snapshot.schedule(task).is_err() {
-                log::debug!("stale snapshot files are not deleted: the store is stopping");
+                log::debug!("skipped the deletion of unused snapshot files, because the store is stopping");
             }
         }
         if self.ticker.is_on_tick(StoreTick::Sleepers) {
@@ -94,9 +94,9 @@ impl StoreFsm {
         }
     }
 
-    /// Starts the next queued consistency check if the store's rate limit for checks allows. Leaders queue
-    /// their own checks, but a hibernating leader gets no ticks, so with hibernation the store queues all
-    /// regions that it leads.
+    /// Starts the next queued consistency check if the store's rate limit for checks allows. Each leader
+    /// normally queues its own check on a tick, but a hibernating leader gets no ticks. So if hibernation is
+    /// enabled, this function queues all regions that the store leads.
     fn drive_consistency_checks(&self, ctx: &StoreContext) {
         let (config, now) = (&ctx.config, ctx.clock.now());
         let mut meta = ctx.lock_meta();
@@ -125,14 +125,17 @@ impl StoreFsm {
         for region_id in regions {
             let message = PeerMsg::CasualMsg(CasualMsg::AskInSleep);
             if ctx.mailboxes.force_send_peer(region_id, message).is_err() {
-                log::debug!("the peer of region {region_id} was just destroyed");
+                log::debug!(
+                    "region {region_id} skips its periodic membership check, because its peer was just \
+                     destroyed"
+                );
             }
         }
     }
 
     /// Notifies each peer whose region has a replica on `store_id` that this replica is unreachable, so that
-    /// Raft probes it before it sends many entries again. The transport reports every lost message, so this
-    /// runs at most once per election timeout for each store.
+    /// Raft sends it only one append at a time until it responds. The transport reports every lost message,
+    /// so this runs at most once per election timeout for each store.
     fn on_store_unreachable(&mut self, ctx: &StoreContext, store_id: StoreId) {
         let now = ctx.clock.now();
         let pause = u64::from(ctx.config.raft_election_timeout_ticks) * ctx.config.raft_base_tick_ms;
@@ -149,7 +152,10 @@ impl StoreFsm {
         for (region_id, to_peer_id) in mates {
             let message = PeerMsg::SignificantMsg(SignificantMsg::Unreachable { to_peer_id });
             if ctx.mailboxes.force_send_peer(region_id, message).is_err() {
-                log::debug!("the peer of region {region_id} was just destroyed");
+                log::debug!(
+                    "dropped a report of an unreachable store, because the peer of region {region_id} was \
+                     just destroyed"
+                );
             }
         }
     }

@@ -15,15 +15,15 @@ use std::collections::{BTreeMap, VecDeque};
 use crate::clock::Micros;
 use crate::raftstore::RegionId;
 
-/// The fixed cost of a consistency check in bytes, in addition to its scan. It accounts for one log entry, a
-/// few messages, and waking a hibernating region.
+/// The number of bytes that each consistency check counts towards the rate limit, in addition to the bytes
+/// that it reads. It accounts for one log entry, a few messages, and waking a hibernating region.
 const FIXED_COST_BYTES: u64 = 1 << 20;
-/// The minimum number of bytes that is charged for each microsecond of a checksum scan. Tiny pairs,
-/// tombstones and slow machines take more time per byte. At the default rate, this minimum limits scanning to
-/// 0.5 % of the time in those cases too.
+/// The minimum number of bytes that each microsecond of a checksum scan counts towards the rate limit. It
+/// matters for scans that take long but read few bytes, because of tiny pairs, tombstones or a slow machine.
+/// At the default rate limit, even such scans then run for at most 0.5 % of the time.
 const COST_BYTES_PER_MICROSECOND: u64 = 210;
-/// The number of bytes by which a store may be ahead of its rate limit before it skips the consistency checks
-/// that other stores start.
+/// The burst size of the rate limit for consistency checks. A store that has exceeded the limit by more than
+/// this many bytes skips the checks that other stores start.
 const BURST_BYTES: u64 = 256 << 20;
 /// Maximum number of checksums that are queued or being computed. Each one pins an engine snapshot.
 const IN_PROGRESS_MAX: usize = 4;
@@ -34,8 +34,8 @@ const IN_PROGRESS_MAX: usize = 4;
 pub struct CheckBudget {
     /// The rate limit in bytes per second, or 0 for no limit.
     bytes_per_second: u64,
-    /// The time until which the store has used up its rate limit for consistency checks, given the checksums
-    /// computed so far.
+    /// The time at which the checksums computed so far are paid off at the rate limit. Until then, the store
+    /// starts no consistency check.
     debt_until: Micros,
     /// The earliest time at which this store may start another consistency check. It keeps a second check
     /// from starting while the previous one is being committed, and its cost is not counted yet.

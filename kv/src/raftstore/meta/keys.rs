@@ -27,8 +27,8 @@ use crate::raftstore::RegionId;
 
 /// The prefix byte of every key that the raftstore writes for its own state.
 const LOCAL: u8 = 0x01;
-/// Second byte of the keys for a region's Raft group. With nothing after it, it forms the key that holds the
-/// cluster's first region during bootstrap.
+/// The second byte of the database keys for a region's Raft log and states. The two-byte key that ends with
+/// this byte has another use: it holds the cluster's first region during bootstrap.
 const REGION_RAFT: u8 = 0x02;
 /// Second byte of the keys for region states.
 const REGION_META: u8 = 0x03;
@@ -135,7 +135,8 @@ pub fn decode_region_state_key(key: &[u8]) -> Option<RegionId> {
     (suffix == [REGION_STATE_SUFFIX]).then_some(region_id)
 }
 
-/// Returns the region of a key in some [`region_raft_range`], or `None` for any other key.
+/// Returns the region id in the key of a region's log entry, Raft state or apply state
+/// ([`region_raft_range`]), or `None` for any other key.
 pub fn decode_region_raft_key(key: &[u8]) -> Option<RegionId> {
     Some(split_u64(key.strip_prefix(&PREPARE_BOOTSTRAP)?)?.0)
 }

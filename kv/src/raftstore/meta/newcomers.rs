@@ -55,8 +55,9 @@ impl Newcomers {
         self.peers.contains_key(&region_id)
     }
 
-    /// Reserves `peer_id` for a split that is about to create it. Returns `false` if the split must skip the
-    /// peer, because a newer peer of the region exists on this store or the peer is being destroyed.
+    /// Reserves the uninitialized peer `peer_id` for a region split that is about to create the same peer, so
+    /// that it is not destroyed meanwhile. Returns `false` if the split must skip the peer, because a newer
+    /// peer of the region exists on this store or the peer is being destroyed.
     pub fn begin_birth(&mut self, region_id: RegionId, peer_id: u64) -> bool {
         match self.peers.get_mut(&region_id) {
             None => true,
@@ -74,8 +75,8 @@ impl Newcomers {
         self.peers.get(&region_id).is_some_and(|known| known.stage == Stage::IsBorn)
     }
 
-    /// Marks the region's peer as being destroyed. Returns `false` if it must be kept, because a split has
-    /// reserved it.
+    /// Marks the region's uninitialized peer as being destroyed. Returns `false` if the peer must be kept,
+    /// because a region split is about to give it its range and data.
     pub fn begin_end(&mut self, region_id: RegionId) -> bool {
         let Some(known) = self.peers.get_mut(&region_id) else { return true };
         if known.stage == Stage::IsBorn {

@@ -43,8 +43,9 @@ pub fn check_key_in_region_exclusive(key: &[u8], region: &Region) -> Result<()> 
     Err(key_not_in_region(key, region))
 }
 
-/// Returns `a == b`, but faster. It skips the byte comparison of empty bounds, which most regions of a small
-/// cluster have. With `==`, that comparison took 5 % of the time of a simulated run.
+/// Returns whether two regions are equal, like `a == b` but faster. It skips the byte comparison of empty
+/// start and end keys, which most regions of a small cluster have. With `==`, comparing those keys took 5 %
+/// of the time of a simulated run.
 pub fn is_same_region(a: &Region, b: &Region) -> bool {
     let is_same_key = |a: &[u8], b: &[u8]| a.len() == b.len() && (a.is_empty() || a == b);
     let Region { id, start_key, end_key, region_epoch, peers } = a;

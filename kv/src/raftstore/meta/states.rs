@@ -59,7 +59,7 @@ pub fn load_region_states(kvdb: &dyn Read) -> Result<Vec<RegionLocalState>> {
         let (key, value) = pair?;
         let Some(region_id) = keys::decode_region_state_key(&key) else {
             return Err(corrupt(
-                format!("the key {:?} in the range of region state keys", key),
+                format!("the database key {:?}, which is among the keys that hold region metadata", key),
                 "the key is not a valid region state key",
             ));
         };
@@ -71,7 +71,7 @@ pub fn load_region_states(kvdb: &dyn Read) -> Result<Vec<RegionLocalState>> {
 /// Loads from kvdb the Raft state that was saved when a region began to install a snapshot. Returns `None` if
 /// there is none.
 pub fn load_snapshot_raft_state(kvdb: &dyn Read, region_id: RegionId) -> Result<Option<RaftLocalState>> {
-    let what = || format!("raft state of the snapshot of region {region_id}");
+    let what = || format!("Raft state that was saved for the snapshot installation of region {region_id}");
     load(kvdb, &keys::snapshot_raft_state_key(region_id), what)
 }
 
@@ -83,7 +83,9 @@ pub fn load_store_ident(db: &dyn Read) -> Result<Option<StoreIdent>> {
 /// Loads the cluster's first region from kvdb. Returns `None` unless a bootstrap is waiting for the cluster
 /// to accept that region.
 pub fn load_prepare_bootstrap(kvdb: &dyn Read) -> Result<Option<Region>> {
-    load(kvdb, &keys::prepare_bootstrap_key(), || "region of an unfinished bootstrap".to_owned())
+    load(kvdb, &keys::prepare_bootstrap_key(), || {
+        "record of the cluster's first region, which is kept until the bootstrap completes".to_owned()
+    })
 }
 
 /// Loads the database's format version. Returns `None` if no version has been written.
@@ -106,9 +108,10 @@ pub fn load_raft_gc_index(raftdb: &dyn Read, region_id: RegionId) -> Result<u64>
     let Some(value) = raftdb.get(Cf::Raft, &keys::raft_gc_key(region_id))? else { return Ok(0) };
     match <[u8; 8]>::try_from(value.as_ref()) {
         Ok(bytes) => Ok(u64::from_be_bytes(bytes)),
-        Err(_) => {
-            Err(corrupt(format!("deleted index of region {region_id}"), "the value is not eight bytes long"))
-        }
+        Err(_) => Err(corrupt(
+            format!("index of the last deleted log entry of region {region_id}"),
+            "the value is not eight bytes long",
+        )),
     }
 }
 
@@ -135,16 +138,19 @@ pub fn encode_entry(entry: &Entry) -> Bytes {
 pub fn decode_entry(region_id: RegionId, index: u64, value: Bytes) -> Result<Entry> {
     let bad = |what: &str| corrupt(format!("raft log of region {region_id}, entry {index}"), what);
     let Some(crc) = value.first_chunk::<CRC_BYTES>() else {
-        return Err(bad("the stored entry is too short"));
+        return Err(bad("the stored entry is too short to hold its checksum"));
     };
     let crc = u32::from_be_bytes(*crc);
     let message = value.slice(CRC_BYTES..);
     if crc32fast::hash(&message) != crc {
-        return Err(bad("the chunk's checksum does not match"));
+        return Err(bad("the stored entry's checksum does not match its contents"));
     }
     let entry = Entry::decode(message).map_err(|error| bad(&error.to_string()))?;
     if entry.index != index {
-        return Err(bad(&format!("the stored entry has the index {}", entry.index)));
+        return Err(bad(&format!(
+            "the stored entry has the index {}, which differs from the index in its key",
+            entry.index
+        )));
     }
     Ok(entry)
 }

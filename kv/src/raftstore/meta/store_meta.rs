@@ -49,8 +49,8 @@ pub struct StoreMeta {
     pub newcomers: Newcomers,
     /// The store's rate limiter for consistency checks, with the queue of regions that wait for one.
     pub(crate) checks: CheckBudget,
-    /// The ranges that are reserved for snapshots which were accepted but are not installed yet, by the
-    /// number of their reservation.
+    /// The key ranges that are reserved for snapshots which were accepted but are not installed yet. Each is
+    /// stored under a number that identifies the reservation.
     claims: BTreeMap<u64, Arc<Region>>,
     last_claim: u64,
 }
@@ -109,9 +109,9 @@ impl StoreMeta {
         self.put_region(region);
     }
 
-    /// Replaces a region that was split with `parts`, one of which keeps the original id. If the split
-    /// initializes an uninitialized peer, that peer stays in `newcomers` until it has handled the
-    /// notification.
+    /// Replaces a region that was split with `parts`, one of which keeps the original id. A Raft message may
+    /// already have created the peer of a new region. That peer stays listed as uninitialized (`newcomers`)
+    /// until it has been notified of the split.
     pub fn split_region(&mut self, parts: &[Arc<Region>]) {
         parts.iter().for_each(|part| self.remove_range(part.id));
         parts.iter().for_each(|part| self.put_region(Arc::clone(part)));
@@ -271,8 +271,9 @@ impl StoreMeta {
     }
 
     /// Returns the regions for an `EpochNotMatch` error to a client that knows `epoch`: `region` itself, and
-    /// its neighbors on this store that may have been split off since. The difference of the versions bounds
-    /// their number, because a split raises the version by the number of new regions.
+    /// its neighbors on this store that may have been split off since. A split raises the epoch's version by
+    /// the number of new regions, so the difference between the client's version and the current one limits
+    /// how many neighbors are listed.
     pub fn regions_since(&self, epoch: RegionEpoch, region: &Region) -> Vec<Region> {
         let version = region.region_epoch.unwrap_or_default().version;
         let splits = usize::try_from(version.saturating_sub(epoch.version)).unwrap_or(usize::MAX);

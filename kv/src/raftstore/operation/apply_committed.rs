@@ -151,14 +151,14 @@ fn request_of(entry: &Entry) -> std::result::Result<RaftCmdRequest, prost::Decod
     }
 }
 
-/// Checks that the command is a membership change exactly if the entry has that type. Raft relies on the
-/// entry type to allow only one change at a time.
+/// Checks that `entry` has the type `EntryConfChange` if and only if its command is a membership change. Raft
+/// relies on the entry type to allow only one change at a time.
 fn check_entry_type(command: Command, entry: &Entry) -> Result<Command> {
     let changes_members = matches!(command.body(), CommandBody::Admin(AdminCommand::ChangePeer(_)));
     if changes_members == (entry.entry_type() == EntryType::EntryConfChange) {
         return Ok(command);
     }
-    Err(Error::Invalid("the entry type does not match the command".to_owned()))
+    Err(Error::Invalid("the entry must be an EntryConfChange exactly if it changes the members".to_owned()))
 }
 
 impl Peer {
@@ -186,8 +186,8 @@ impl Peer {
         self.serve_reads(ctx);
     }
 
-    /// Handles the results of admin commands in order, except for log compactions. Returns those, each as the
-    /// previous first index and the new truncated index.
+    /// Handles the results of applied admin commands in order, except for log compactions. Returns the
+    /// compactions to the caller, each as the log's previous first index and its new truncated index.
     fn follow_changes(&mut self, ctx: &StoreContext, results: Vec<ExecResult>) -> Vec<(u64, u64)> {
         let mut compactions = Vec::new();
         for result in results {
@@ -208,8 +208,9 @@ impl Peer {
         compactions
     }
 
-    /// Asks the apply FSM to report its progress immediately if something is waiting for the applied index.
-    /// Otherwise the peer reads those reports only when it has other work.
+    /// Asks the apply FSM to report its applied index immediately if this peer is waiting for that index to
+    /// advance. Without this request, a report does not wake the peer, which reads it only when it has other
+    /// work.
     pub fn ask_for_report(&mut self, ctx: &StoreContext) {
         if self.pending_reads.wait_for_apply() {
             self.handed.want_report();

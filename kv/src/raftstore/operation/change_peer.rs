@@ -130,8 +130,8 @@ impl Peer {
         {
             self.raft_group.transfer_leader(heir);
             return Err(Error::ServerIsBusy(format!(
-                "the leader is transferring leadership to peer {heir} before it is removed: retry at the \
-                 new leader"
+                "the leader cannot remove itself yet, and is first transferring leadership to peer {heir}: \
+                 retry at the new leader"
             )));
         }
         let is_promoted = change.change_type == ConfChangeType::AddNode
@@ -152,8 +152,8 @@ impl Peer {
             return Ok(());
         }
         Err(Error::ServerIsBusy(format!(
-            "only {keep_up} of {} voters would be up to date after the membership change: retry when they \
-             have caught up",
+            "only {keep_up} of {} voters would be up to date after the membership change, which is not a \
+             majority: retry when the others have caught up",
             voters.len()
         )))
     }

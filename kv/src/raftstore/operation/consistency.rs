@@ -76,8 +76,8 @@ impl Peer {
     /// Rejects a `VerifyHash` command that was sent to this peer. Only the leader itself may propose one,
     /// because a wrong checksum in it would halt healthy replicas.
     pub(crate) fn reject_verify_hash(&self, command: RaftCommand) {
-        let why =
-            "only a region's leader may propose VerifyHash: send ComputeHash to start a consistency check";
+        let why = "only a region's leader may propose VerifyHash, because it is an internal step of a \
+            consistency check. To start such a check, send ComputeHash";
         self.refuse(command.callback, &Error::Invalid(why.to_owned()));
     }
 
@@ -184,8 +184,9 @@ impl Peer {
                 );
             }
             (None, false) => log::warn!(
-                "{tag} consistency check at entry {index} is inconclusive, because too few voters reported: \
-                 {checksums}. Their stores are down, over their budget, or run an older version"
+                "{tag} consistency check at entry {index} is inconclusive, because too few voters reported a \
+                 checksum: {checksums}. The other voters' stores are down, have reached their rate limit for \
+                 these checks, or run an older version"
             ),
         }
     }
@@ -198,7 +199,8 @@ impl Peer {
         self.raft_group.last_index() > last_index
     }
 
-    /// Compares this replica's checksum at `index` with `hash`, on which a majority of the voters agrees.
+    /// Compares this replica's checksum of its data at log index `index` with `hash`, on which a majority of
+    /// the voters agrees. The replica halts if they differ.
     pub fn on_verify_hash(&mut self, ctx: &StoreContext, index: u64, hash: Bytes) {
         let compared = self.checksums.set_expected(index, hash);
         self.halt_if_different(ctx, compared);
@@ -241,7 +243,10 @@ impl Apply {
             store.mailboxes.force_send_peer(region.id, PeerMsg::CasualMsg(skipped)).is_ok()
         };
         if !is_sent {
-            log::debug!("{} skips computing its checksum: the store is stopping", self.tag());
+            log::debug!(
+                "{} skips computing its checksum for a consistency check, because the store is stopping",
+                self.tag()
+            );
         }
         Ok(cmd_resp::empty_admin(AdminCmdType::ComputeHash))
     }

@@ -82,11 +82,18 @@ pub fn create_by_message(ctx: &StoreContext, message: Box<PeerMessage>) -> Resul
     {
         let mut meta = ctx.lock_meta();
         if meta.region(region_id).is_some() {
-            log::debug!("region {region_id} was just created by a split: dropped a message for it");
+            log::debug!(
+                "dropped a message that would have created a peer of region {region_id}, because a split has \
+                 just created that peer"
+            );
             return Ok(());
         }
         if let Some(other) = meta.overlapping(&range) {
-            log::debug!("region {} overlaps region {region_id}: its peer cannot be created yet", other.id);
+            log::debug!(
+                "region {} on this store overlaps the key range of region {region_id}, so the peer of region \
+                 {region_id} cannot be created yet",
+                other.id
+            );
             if is_vote_msg(content) {
                 // Most likely, this store has not yet applied the split that separates the two regions.
                 meta.newcomers.keep_vote(message);
@@ -123,7 +130,10 @@ pub fn bring_to_life(ctx: &StoreContext, births: Vec<Birth>) -> Result<()> {
         let campaign = campaigns.then_some(PeerMsg::CasualMsg(CasualMsg::Campaign));
         for message in campaign.into_iter().chain(votes) {
             if ctx.mailboxes.force_send_peer(region_id, message).is_err() {
-                log::debug!("the peer of region {region_id} was just destroyed");
+                log::debug!(
+                    "dropped a message for region {region_id}, because the peer that a split created was \
+                     just destroyed"
+                );
             }
         }
     }
@@ -194,15 +204,15 @@ impl Peer {
     /// Initializes this peer with the `region` that a split has created. The peer is reloaded from disk, so
     /// it keeps any vote that it has persisted.
     ///
-    /// Raft state that has changed since the last round is discarded. That is safe, because no message that
-    /// depends on it has been sent.
+    /// Raft state that has changed since the peer last persisted a `Ready` is discarded. That is safe,
+    /// because no message that depends on it has been sent.
     pub fn on_born(&mut self, ctx: &StoreContext, region: &Region) {
         let reborn = Peer::find_own(region, ctx.store_id).and_then(|own| Peer::new(ctx, region.clone(), own));
         match reborn {
             Ok(peer) => *self = peer,
             Err(error) => {
                 return ctx.fatal.stop(format!(
-                    "{} cannot initialize itself from the region that a split created: {error}",
+                    "{} cannot load its state after a split created its region: {error}",
                     self.tag()
                 ));
             }

@@ -54,8 +54,8 @@ impl Peer {
         self.wake(ctx);
     }
 
-    /// Stops serving: revokes the lease and rejects the pending reads. Passes new proposals to the apply FSM,
-    /// which completes them when it stops.
+    /// Stops this peer from serving requests: revokes its lease and rejects its pending reads. Also passes
+    /// the callbacks of newly proposed commands to the apply FSM, which completes them when it stops.
     pub(super) fn fall_silent(&mut self, ctx: &StoreContext) {
         self.lease.revoke(ctx, self.region_id());
         let gone = Error::RegionNotFound(self.region_id());
@@ -84,8 +84,8 @@ impl Peer {
 
     /// Continues to destroy this peer after its apply FSM was asked to stop. Once neither the apply FSM nor
     /// the region worker can touch the data, adds the deletion of the peer's states and its tombstone to
-    /// `writes`. Returns `true` if the peer is halted or being destroyed, in which case it must skip the rest
-    /// of the round.
+    /// `writes`. Returns `true` if the peer is halted or being destroyed, in which case the caller must not
+    /// process its `Ready`.
     ///
     /// # Crash
     /// kvdb is fsynced first. After a crash before raftdb is written, the next start finds the tombstone and
@@ -111,8 +111,8 @@ impl Peer {
         true
     }
 
-    /// Adds the deletion of the peer's states to `writes`, but keeps its term and vote. Returns the index and
-    /// term of the last applied entry.
+    /// Adds the deletion of the peer's log and persisted states to `writes`, but keeps its term and vote.
+    /// Returns the index and term of the last applied entry.
     fn forget_states(
         &self,
         ctx: &StoreContext,
@@ -124,8 +124,8 @@ impl Peer {
     }
 
     /// Completes the destruction after the tombstone is durable: schedules the deletion of the data, and then
-    /// releases the key range. Returns `true` if the peer is halted or being destroyed, in which case it must
-    /// skip the rest of the round.
+    /// releases the key range. Returns `true` if the peer is halted or being destroyed, in which case the
+    /// caller must not process its `Ready`.
     pub fn finish_end(&mut self, ctx: &StoreContext) -> bool {
         if self.life.speaks() {
             return false;

@@ -36,8 +36,8 @@ use crate::raftstore::peer::hibernation::Hibernation;
 
 impl Peer {
     /// Advances the hibernation state by one tick. A leader that has been idle for long enough asks the other
-    /// peers to hibernate. Returns whether Raft should be ticked. It must not be while the leader waits for
-    /// their responses, because heartbeats would wake them.
+    /// peers to hibernate. Returns whether Raft should be ticked. The result is `false` while the leader
+    /// waits for their responses, because a tick could send heartbeats, which would wake them.
     pub fn maybe_hibernate(&mut self, ctx: &StoreContext) -> bool {
         if ctx.config.hibernate_ticks == 0 {
             return true;

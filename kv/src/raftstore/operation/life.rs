@@ -36,8 +36,8 @@ impl Peer {
     }
 
     /// Handles a base tick, and runs the periodic jobs that are due. No job runs while a snapshot is being
-    /// installed: Raft's log then starts after the snapshot, whose data is not in place yet, so the peer must
-    /// not campaign.
+    /// installed. The snapshot has then replaced the log, but its data is not in place yet, so the peer must
+    /// not start an election.
     pub fn on_base_tick(&mut self, ctx: &StoreContext) {
         if self.life.is_halted() {
             // A halted peer takes no part in Raft, so it learns of its removal only from the scheduler.

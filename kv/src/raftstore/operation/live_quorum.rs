@@ -45,11 +45,14 @@ enum Unfit {
 }
 
 impl Peer {
-    /// Handles a membership change from a client or the scheduler. If it changes the voters, first probes
-    /// whether a quorum of the new voters is alive. Otherwise proposes the change at once.
+    /// Handles a membership change from a client or the scheduler. If it changes the voters, first sends
+    /// heartbeats to check that a quorum of the new voters is alive. Any other change is proposed at once.
     pub(crate) fn admit_change_peer(&mut self, ctx: &StoreContext, command: RaftCommand, change: ChangePeer) {
         if self.quorum_probes.pending.is_some() {
-            let why = format!("region {} is checking another membership change: retry", self.region_id());
+            let why = format!(
+                "region {} is checking another membership change, and handles only one at a time: retry",
+                self.region_id()
+            );
             return self.refuse(command.callback, &Error::ServerIsBusy(why));
         }
         let Some(voters) = self.voters_to_probe(ctx, &command.command.header, change) else {
@@ -117,8 +120,8 @@ impl Peer {
 
     /// Checks the responses to the heartbeats (probes) that test whether the voters after a pending
     /// membership change are alive. Proposes the change once a majority of them is, and rejects it at the
-    /// deadline. Until then, repeats the probe heartbeats once per tick. Called after the messages of each
-    /// round.
+    /// deadline. Until then, repeats the probe heartbeats once per tick. Called each time the peer has
+    /// handled a batch of messages.
     pub(crate) fn advance_quorum_probe(&mut self, ctx: &StoreContext) {
         let Some(mut probe) = self.quorum_probes.pending.take() else { return };
         if !self.is_alive() || !self.is_leader() {
@@ -169,9 +172,9 @@ impl Peer {
     /// Returns whether the leader may send a heartbeat to the voter that is being added, to check that it is
     /// alive. `live` is the number of voters that are known to be live so far.
     ///
-    /// That heartbeat destroys any older peer of the region on the new voter's store, so the leader must be
-    /// sure that no member of the region is on that store. It is sure once a majority has confirmed its
-    /// leadership, and it has applied all earlier membership changes.
+    /// A store that receives a message for a newer peer of a region destroys its older peer. So the leader
+    /// must be sure that the new voter's store holds no current member of the region. It is sure once a
+    /// majority has confirmed its leadership, and it has applied all earlier membership changes.
     fn may_probe_new_peer(&self, probe: &QuorumProbe, live: usize) -> bool {
         let storage = self.get_store();
         is_majority(live, voters_of(self.region()).len())
@@ -213,14 +216,14 @@ fn is_majority(count: usize, voter_count: usize) -> bool {
 fn rejection(region_id: u64, voter_count: usize, live: usize, unfit: &[(metapb::Peer, Unfit)]) -> Error {
     let needed = voter_count / 2 + 1;
     let mut message = format!(
-        "the change would leave region {region_id} without a live quorum ({live} of {voter_count} voters, \
-         {needed} needed)"
+        "the change would leave region {region_id} without a live quorum ({live} of {voter_count} voters are \
+         responding and up to date, {needed} needed)"
     );
     for (metapb::Peer { id, store_id, .. }, why) in unfit {
         message += &match why {
             Unfit::Silent => format!(
-                "; store {store_id} does not respond for peer {id}: start that store, or, if it holds a \
-                 lost replica, remove that one first (`tinykv-ctl region remove-peer {region_id} {store_id}`)"
+                "; store {store_id} does not respond for peer {id}: start that store. If its replica is \
+                 lost, remove that replica first with `tinykv-ctl region remove-peer {region_id} {store_id}`"
             ),
             Unfit::Lagging => format!("; peer {id} on store {store_id} is still catching up: wait for it"),
             Unfit::DiskFull => format!("; the disk of store {store_id} is almost full: choose another store"),

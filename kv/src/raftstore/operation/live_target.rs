@@ -40,7 +40,10 @@ impl Peer {
             return self.propose_raft_command(ctx, command);
         };
         if self.quorum_probes.transfer.is_some() {
-            let why = format!("region {} is checking another leader transfer: retry", self.region_id());
+            let why = format!(
+                "region {} is checking another leader transfer, and handles only one at a time: retry",
+                self.region_id()
+            );
             return self.refuse(command.callback, &Error::ServerIsBusy(why));
         }
         let deadline = self.ticker.now() + u64::from(ctx.config.change_peer_probe_ticks);
@@ -89,7 +92,7 @@ impl Peer {
 
     /// Starts the pending leader transfer once a target has shown that it is alive and up to date, and
     /// rejects the transfer at its deadline. Until then, repeats the heartbeats that check the targets once
-    /// per tick. Called after the messages of each round.
+    /// per tick. Called each time the peer has handled a batch of messages.
     pub(crate) fn advance_transfer_probe(&mut self, ctx: &StoreContext) {
         let Some(mut probe) = self.quorum_probes.transfer.take() else { return };
         if !self.is_alive() || !self.is_leader() || self.term() != probe.term {
@@ -150,8 +153,8 @@ impl Peer {
     }
 
     /// Returns whether `message` is a heartbeat that checks whether this peer can take over the leadership,
-    /// and this peer must ignore it. That is the case if its store is stopping, if it has not applied its own
-    /// promotion to a voter, or if it has not applied entries that it has known to be committed for a while.
+    /// and this peer must ignore it. The peer ignores it if its store is stopping, or if it has not applied
+    /// its own promotion to a voter. It also ignores it if it lags in applying committed entries.
     pub(crate) fn declines_transfer(&self, ctx: &StoreContext, message: &PeerMessage) -> bool {
         let PeerContent::Raft(heartbeat) = &message.content else { return false };
         let lags = || self.get_store().applied_index() < self.quorum_probes.commits[0];

@@ -134,8 +134,8 @@ impl Peer {
         callback.respond(cmd_resp::new_error(error, self.term()));
     }
 
-    /// Sends this round's proposals to the apply FSM. This runs before the round's committed entries are
-    /// sent, so that each callback arrives before its entry.
+    /// Sends the callbacks of newly proposed commands to the apply FSM. This runs before committed entries
+    /// are sent to that FSM, so that each callback arrives before its entry.
     pub fn send_proposals(&mut self, ctx: &StoreContext) {
         if self.apply_proposals.is_empty() {
             return;

@@ -78,8 +78,9 @@ fn serve_one(read: &ReadOp, data: &dyn Read) -> Result<Response> {
 }
 
 impl Peer {
-    /// Requests one read index for all collected reads, unless a request from the current tick is still in
-    /// flight. If this peer has lost its leadership, fails all pending reads instead.
+    /// Asks Raft for one read index, which confirms the leadership for all queued reads. Does nothing if such
+    /// a request from the current tick is still in flight. If this peer has lost its leadership, fails all
+    /// pending reads instead.
     pub fn ask_read_index(&mut self, ctx: &StoreContext) {
         if !self.is_leader() || !self.knows_all() {
             // The reads belong to a leadership that has ended. Raft has dropped them, and would not confirm

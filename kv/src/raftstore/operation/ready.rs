@@ -72,8 +72,8 @@ impl Peer {
     }
 
     /// Returns whether all of Raft's reads from the log have succeeded, and stops the store if one has
-    /// failed. Otherwise a leader with an unreadable log would stay in office, and its followers would wait
-    /// forever for entries.
+    /// failed. Otherwise a leader with an unreadable log would remain the leader, and its followers would
+    /// wait forever for entries.
     pub fn can_read_log(&self, ctx: &StoreContext) -> bool {
         let Some(why) = self.get_store().take_unreadable() else { return true };
         ctx.fatal.stop(format!("{} cannot read its Raft log: {why}", self.tag()));
@@ -179,7 +179,11 @@ impl Peer {
     fn raft_message(&self, ctx: &StoreContext, message: Message) -> Option<RaftMessage> {
         let region = self.region();
         let Some(to_peer) = self.get_peer_from_cache(message.to) else {
-            log::debug!("{} drops a message for peer {}, whose store is unknown", self.tag(), message.to);
+            log::debug!(
+                "{} drops a message for peer {}, because it does not know which store that peer is on",
+                self.tag(),
+                message.to
+            );
             return None;
         };
         let mut envelope = RaftMessage {

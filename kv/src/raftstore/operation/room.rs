@@ -119,9 +119,9 @@ impl Peer {
         self.get_store().wants_snapshot() && self.snapshot_receivers(ctx).reduce(|a, b| a && b) == Some(true)
     }
 
-    /// Returns whether the follower's response in `message` must be withheld from Raft. That is the case if
-    /// Raft would react by sending the generated snapshot to a follower with a full disk, while another
-    /// follower needs it.
+    /// Returns whether the follower's response in `message` must be withheld from Raft. The response would
+    /// make Raft send that follower the generated snapshot. It is withheld if the follower's disk is too full
+    /// to accept the snapshot, and another follower needs that snapshot.
     pub(crate) fn would_waste_snapshot(&self, ctx: &StoreContext, message: &PeerMessage) -> bool {
         let PeerContent::Raft(response) = &message.content else { return false };
         message.disk_usage == DiskUsage::AlreadyFull

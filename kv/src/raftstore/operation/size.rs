@@ -48,7 +48,7 @@ impl Peer {
         let (region, snapshot) = (self.region().clone(), ctx.engines.kv.snapshot());
         let task = SnapshotTask::MeasureRegion { region, snapshot, bytes_max, split_bytes };
         if ctx.schedulers.snapshot.schedule(task).is_err() {
-            log::debug!("{} skips a split check: the store is stopping", self.tag());
+            log::debug!("{} skips measuring its region's size, because the store is stopping", self.tag());
         }
         true
     }

@@ -44,12 +44,15 @@ impl Peer {
         }
     }
 
-    /// Schedules the deletion of the snapshot files whose index is below `truncated_index`. The log no longer
-    /// continues from them, and each is as large as the region.
+    /// Schedules the deletion of the snapshot files whose index is below `truncated_index`. They are useless,
+    /// because the log entries that follow them were compacted, and each takes as much space as the region.
     pub fn forget_snapshots(&self, ctx: &StoreContext, truncated_index: u64) {
         let task = SnapshotTask::DeleteCutOff { region_id: self.region_id(), truncated_index };
         if ctx.schedulers.snapshot.schedule(task).is_err() {
-            log::debug!("{} does not delete its old snapshot files: the store is stopping", self.tag());
+            log::debug!(
+                "{} skips deleting its old snapshot files, because the store is stopping",
+                self.tag()
+            );
         }
     }
 
@@ -109,13 +112,13 @@ impl Peer {
             .map_err(|other| format!("the snapshot's key range overlaps region {other}"))?;
         // Check this only after the claim, which keeps a concurrent split from initializing the peer later.
         if ctx.lock_meta().newcomers.is_born(region_id) {
-            return Err("a split has just initialized this peer".to_owned());
+            return Err("a region split has just given this peer its key range and data".to_owned());
         }
         Ok(claim)
     }
 
-    /// Keeps `snapshot` for installation if Raft has accepted it, which shows as a new first index. Otherwise
-    /// releases its range and deletes its file.
+    /// Keeps a received `snapshot` for installation if Raft has accepted it, which is the case if the log's
+    /// first index has changed. If Raft has ignored it, releases its reserved key range and deletes its file.
     pub fn on_snapshot_stepped(&mut self, snapshot: Admitted, first_index_before: u64) {
         if self.raft_group.first_index() != first_index_before {
             // Keep a list: Raft may accept a newer snapshot before this one is installed, whether or not it

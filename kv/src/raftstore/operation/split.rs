@@ -157,7 +157,11 @@ impl Peer {
         let campaigns = self.is_leader();
         let births = regions.into_iter().map(|region| Birth { region, campaigns }).collect();
         if ctx.mailboxes.force_send_store(StoreMsg::Births(births)).is_err() {
-            log::debug!("{} does not create the peers of its split: the store is stopping", self.tag());
+            log::debug!(
+                "{} skips starting the peers of the regions that its split created, because the store is \
+                 stopping",
+                self.tag()
+            );
         }
     }
 }
@@ -225,9 +229,9 @@ impl Apply {
     }
 }
 
-/// Checks that `stored`, which has the same id as the new region `part`, is a later state of that region.
-/// Otherwise the id was allocated twice. Every store would then assume that `part` has its peers elsewhere,
-/// and would delete its data.
+/// Checks that `stored`, a region on disk with the same id as the new region `part`, is a later state of
+/// `part`. If it is not, the scheduler has allocated the id twice. Without this check, every store would then
+/// skip creating its peer of `part`, and would delete that region's data.
 ///
 /// # Errors
 /// An engine error, because engine errors stop the store before the entry counts as applied.

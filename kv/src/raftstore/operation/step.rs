@@ -119,9 +119,9 @@ impl Peer {
         }
     }
 
-    /// Returns whether a removal notice with the epoch `since` is current. Its `conf_ver` must be higher than
-    /// this peer's own, and higher than any at which another peer addressed this one while it was
-    /// uninitialized.
+    /// Returns whether a notice that this peer is not a member at the epoch `since` is recent enough to act
+    /// on. The epoch's `conf_ver` must be higher than this peer's own. It must also be higher than that of
+    /// every message that this peer received while it was uninitialized.
     fn may_be_gone(&self, since: RegionEpoch) -> bool {
         let own_epoch = self.region().region_epoch.unwrap_or_default();
         since.conf_ver > own_epoch.conf_ver.max(self.contact.counted_at())

@@ -18,8 +18,8 @@ pub struct ApplyProgress {
     /// An upper bound on the size of the uncompacted entries, in bytes. The estimate in `bytes` assumes that
     /// all entries are equally large, so it is too low if a compaction leaves the largest ones.
     bytes_at_most: u64,
-    /// The log's last index when the leader last checked whether the region is idle, and the base tick at
-    /// which it first saw that index.
+    /// The log's last index at the leader's latest check for an idle region, and the base tick at which the
+    /// leader first saw that index. They show for how long the log has not grown.
     idle: (u64, u64),
     /// The index of the latest log compaction that this peer proposed, and its term as the leader at that
     /// time.
@@ -84,7 +84,7 @@ impl ApplyProgress {
     }
 
     /// Notes that the peer is waiting for the applied index to advance, so that it requests a report from the
-    /// apply FSM at the end of the round.
+    /// apply FSM after it has handled its current messages.
     pub fn want_report(&mut self) {
         self.wants_report = true;
     }

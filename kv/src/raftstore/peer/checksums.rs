@@ -75,8 +75,8 @@ pub struct CheckRound {
     reports: BTreeMap<u64, Bytes>,
 }
 
-/// The result of comparing the checksums in a [`CheckRound`]: the majority's checksum, and whether any differ
-/// or are missing.
+/// The result of comparing the checksums that the replicas have reported in one consistency check
+/// ([`CheckRound`]): the majority's checksum, and whether any differ or are missing.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Tally {
     /// The checksum that more than half of all voters reported, if there is one.

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 /// Number of periodic liveness checks that may pass without a message from the leader before a hibernating
-/// follower wakes up. A hibernating leader sends a message at each check of its own store. The stores' timers
-/// are independent, so the follower's store may run two checks between two such messages.
+/// follower wakes up. Every store runs these checks on its own timer, and a hibernating leader sends a
+/// message at each one. So even with a healthy leader, the follower's store may run two checks between two
+/// messages.
 const SILENT_ROLL_CALLS_MAX: u32 = 2;
 
 /// Whether a peer is awake or hibernating. A hibernating peer receives no ticks. Not persisted: peers start
@@ -39,7 +40,8 @@ pub enum Hibernation {
     },
     /// The peer hibernates and receives no ticks.
     Asleep {
-        /// Number of the store's periodic liveness checks since the leader's last hibernate request.
+        /// The number of periodic checks for a live leader that this store has run since the leader last told
+        /// this peer to hibernate.
         roll_calls: u32,
     },
 }

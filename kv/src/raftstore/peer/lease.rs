@@ -67,8 +67,9 @@ impl Lease {
         Some(Micros(sent_after.0.saturating_add(self.length_micros)))
     }
 
-    /// Returns whether a lease of `age` ticks has expired by the clock, although Raft still trusts it because
-    /// few ticks have passed. In that case, Raft's confirmation of a read must not be used.
+    /// Returns whether a lease that is `age` ticks old has expired by the clock, although Raft still trusts
+    /// it. That happens if ticks were delayed, as in a paused process. Raft's confirmation of a read must
+    /// then not be used.
     pub fn is_overrun(&self, age: Option<Ticks>, now: Micros) -> bool {
         self.until(age).is_some_and(|until| until <= now)
     }
@@ -166,13 +167,13 @@ mod tests {
         gaps: Vec<u64>,
         /// Number of the leader's ticks since it sent the heartbeat.
         age: usize,
-        /// Time from the leader's preceding tick until it sends the heartbeat, in thousandths of the interval
-        /// to its next tick.
+        /// The time at which the leader sends the heartbeat, as a position between two of its ticks: 0 is the
+        /// earlier tick, and 1000 is the later one.
         sent: u64,
         /// Network delay of the heartbeat, in microseconds.
         under_way: u64,
-        /// Microseconds until the voter's next tick. `longer` holds the delay of each later tick beyond the
-        /// shortest allowed interval.
+        /// Microseconds from the heartbeat's arrival until the voter's next tick. The next field, `longer`,
+        /// holds the time by which each later tick interval exceeds the shortest allowed one.
         first: u64,
         longer: Vec<u64>,
     }

@@ -70,8 +70,8 @@ impl Lifecycle {
         self.advance(Stage::Ended, Stage::Fading);
     }
 
-    /// Records that a round's writes are durable. Returns `true` exactly once, if they completed the peer's
-    /// destruction.
+    /// Records that the pending write batches are durable. Returns `true` exactly once, if they held the
+    /// deletion of the peer's state and so completed its destruction.
     pub fn maybe_finish(&mut self) -> bool {
         self.advance(Stage::Fading, Stage::Destroyed)
     }
@@ -113,7 +113,7 @@ impl Lifecycle {
         self.0 == Stage::Ended
     }
 
-    /// Returns whether the peer is destroyed, or will be at the end of the current round.
+    /// Returns whether the peer is destroyed, or will be once the pending write batches are written.
     pub fn is_destroyed(self) -> bool {
         matches!(self.0, Stage::Fading | Stage::Destroyed)
     }
@@ -135,7 +135,8 @@ pub struct LeaderContact {
     /// The base tick at which the peer last was the leader, heard from the leader, or asked the scheduler
     /// about its membership.
     at: u64,
-    /// For an uninitialized peer, the highest `conf_ver` at which another peer has addressed it as a member.
+    /// For an uninitialized peer, the highest membership version (`conf_ver`) in the messages that it has
+    /// received. The peer was a member at that version, so a notice of its removal must have a higher one.
     counted_at: u64,
 }
 
@@ -150,13 +151,14 @@ impl LeaderContact {
         now - self.at
     }
 
-    /// Records that a peer whose epoch has `conf_ver` has addressed this peer as a member.
+    /// Records that this uninitialized peer has received a message whose sender counts it as a member at the
+    /// membership version `conf_ver`.
     pub fn on_counted(&mut self, conf_ver: u64) {
         self.counted_at = self.counted_at.max(conf_ver);
     }
 
-    /// Returns the highest `conf_ver` at which another peer has addressed this peer as a member, or 0 if none
-    /// has.
+    /// Returns the highest membership version (`conf_ver`) at which the sender of a message has counted this
+    /// peer as a member, or 0 if no sender has.
     pub fn counted_at(&self) -> u64 {
         self.counted_at
     }

@@ -101,24 +101,30 @@ pub(in crate::raftstore) struct TransferProbe {
     pub targets: Vec<metapb::Peer>,
     /// The leader's term when the transfer was requested.
     pub term: u64,
-    /// The base tick from which the leader starts no new check of the transfer's targets.
+    /// The base tick after which the leader stops retrying, if no target of the transfer has shown that it is
+    /// alive and up to date.
     pub deadline: u64,
-    /// The current round of heartbeats that asks the `targets` whether they can become the leader.
+    /// The leader's current attempt to find out, with heartbeats, whether one of the `targets` can become the
+    /// leader.
     pub attempt: Attempt,
 }
 
-/// A short period in which the target of a leader transfer must both respond and catch up.
+/// One attempt of a leader to check the target of a leader transfer. Within a short time, the target must
+/// respond to a heartbeat and catch up with the leader's commit index.
 #[derive(Debug, Default)]
 pub(in crate::raftstore) struct Attempt {
-    /// The leader's commit index when this check began. The target of the transfer must have the log up to
-    /// it.
+    /// The leader's commit index when it began this attempt to check the target of a leader transfer. The
+    /// target must have the log up to this index.
     pub commit: u64,
-    /// The context that identifies the heartbeats of this check, and their responses.
+    /// The unique value in the heartbeats of this attempt to check the target of a leader transfer. The
+    /// responses repeat it.
     pub context: Bytes,
-    /// The base tick at which this check fails if no target has responded and caught up.
+    /// The base tick at which this attempt fails if no target of the leader transfer has responded and caught
+    /// up.
     pub ends_at: u64,
     /// The base tick at which the leader last sent heartbeats to the voters that have not responded yet.
     pub sent_at: Option<u64>,
-    /// The disk usage of each voter that has responded to a heartbeat of this check, by Raft id.
+    /// The voters that have responded to a heartbeat of this attempt, by Raft id, each with the disk usage
+    /// that it reported.
     pub responses: BTreeMap<u64, DiskUsage>,
 }

@@ -85,8 +85,8 @@ impl PendingReads {
         Some(number)
     }
 
-    /// Records that Raft has confirmed request `number` with the read index `index`. This also confirms all
-    /// earlier requests.
+    /// Records that Raft has confirmed the leadership for the `ReadIndex` request with the sequence number
+    /// `number`. Its reads may be served once `index` is applied. This also confirms all earlier requests.
     pub fn confirm(&mut self, number: u64, index: u64) {
         while let Some(asked) = self.asked.pop_front_if(|asked| asked.number <= number) {
             self.confirmed.push_back((index, asked.reads));

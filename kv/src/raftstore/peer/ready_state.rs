@@ -58,20 +58,19 @@ pub struct Held {
 
 impl ReadyState {
     /// Returns the state of a starting peer. `is_installing` means that it resumes a snapshot installation
-    /// that a crash interrupted. Losing the deferred parts in the crash is harmless: Raft tolerates lost
-    /// messages, and the entries are still in the log.
+    /// that a crash interrupted. The crash has lost the messages and committed entries that waited for the
+    /// installation, which is harmless: Raft tolerates lost messages, and the entries are still in the log.
     pub fn at_start(is_installing: bool) -> ReadyState {
         ReadyState(if is_installing { State::Installing(Held::default()) } else { State::Idle })
     }
 
-    /// Stores a `Ready` whose writes have been added to the round's batches. Panics if another `Ready` is in
-    /// progress.
+    /// Stores a `Ready` whose writes have been added to the pending write batches. Panics if another `Ready`
+    /// is in progress.
     pub fn begin(&mut self, writing: Writing) {
         self.leave_idle(State::Writing(writing));
     }
 
-    /// Takes the `Ready` that [`ReadyState::begin`] stored, if there is one, after the round's batches were
-    /// written.
+    /// Takes the `Ready` that [`ReadyState::begin`] stored, if there is one, once its writes are durable.
     pub fn finish(&mut self) -> Option<Writing> {
         match std::mem::take(&mut self.0) {
             State::Writing(writing) => Some(writing),
@@ -82,7 +81,8 @@ impl ReadyState {
         }
     }
 
-    /// Returns the `Ready` whose writes are in the round's batches, if there is one.
+    /// Returns the `Ready` whose writes are in the pending write batches and are not durable yet, if there is
+    /// one.
     pub fn writing_mut(&mut self) -> Option<&mut Writing> {
         match &mut self.0 {
             State::Writing(writing) => Some(writing),
@@ -133,7 +133,8 @@ impl ReadyState {
     fn leave_idle(&mut self, next: State) {
         assert!(
             matches!(self.0, State::Idle),
-            "cannot enter the ready state {:?}: the current state is {:?} instead of Idle",
+            "a peer must finish one Ready before it takes the next: its ReadyState cannot become {:?}, \
+             because the current state is {:?} instead of Idle",
             next,
             self.0
         );

@@ -84,11 +84,15 @@ impl PeerStorage {
         }
     }
 
-    /// Sends a task to the region worker. This fails only during shutdown, and the next startup then makes up
-    /// for the task.
+    /// Sends a task to the worker that installs snapshots and deletes key ranges. This fails only during
+    /// shutdown, and the store then does the task's work at its next startup.
     pub fn schedule(&self, task: RegionTask) {
         if let Err(stopped) = self.region_scheduler.schedule(task) {
-            log::info!("{} drops the task {:?}: the store is stopping", self.tag, stopped.0);
+            log::info!(
+                "{} drops the background task {:?}, because the store is stopping",
+                self.tag,
+                stopped.0
+            );
         }
     }
 }

@@ -72,7 +72,8 @@ struct Found {
     terms: LogTerms,
 }
 
-/// The values that are computed by scanning the log at startup.
+/// The values that are computed by scanning a peer's log at startup: the terms of its applied and last
+/// entries, and the size of its applied entries.
 struct LogTerms {
     /// Term of the entry applied last.
     applied: u64,
@@ -167,7 +168,8 @@ fn check_states(region: &Region, raft: &RaftLocalState, apply: &RaftApplyState) 
     let complain = |what: String| Err(Error::Corrupt(format!("region {}: {what}", region.id)));
     if region.peers.is_empty() && last > 0 {
         return complain(format!(
-            "the Raft log has entries up to index {last}, but kvdb has no state for the region"
+            "the Raft log has entries up to index {last}, but kvdb has no state for the region (its key \
+             range and peers)"
         ));
     }
     if truncated > applied {

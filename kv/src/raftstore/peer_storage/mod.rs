@@ -215,7 +215,8 @@ impl PeerStorage {
         self.unreadable.take()
     }
 
-    /// Returns `read` unchanged, and records its error if the storage failed.
+    /// Returns `read`, the result of reading the log, unchanged. If it is a storage failure, also records the
+    /// error, so that the peer can find it and stop the store.
     fn noted<T>(&self, read: raft::Result<T>) -> raft::Result<T> {
         read.inspect_err(|error| {
             if let raft::Error::Storage(StorageError::Failed(why)) = error {

@@ -1,5 +1,5 @@
-//! Adds the writes of one `Ready` to a round's batches, and updates the in-memory states once they are
-//! durable.
+//! Adds the writes of one `Ready` to the write batches that all polled peers share, and updates the in-memory
+//! states once those writes are durable.
 
 use std::sync::Arc;
 

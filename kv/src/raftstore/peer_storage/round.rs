@@ -1,5 +1,5 @@
-//! The write batches that a raft poller collects in one round, and the in-memory states that take effect once
-//! those batches are durable.
+//! The write batches that a polling thread collects from a batch of peers, and the in-memory states that take
+//! effect once those writes are durable.
 
 use std::sync::Arc;
 
@@ -14,7 +14,8 @@ use crate::engine::{Cf, WriteBatch};
 use crate::raftstore::RegionId;
 use crate::raftstore::meta::keys;
 
-/// The writes of all peers in one round. The owner must proceed in this order:
+/// The writes of all peers that a thread has polled together (one *round*). The caller must proceed in this
+/// order:
 /// 1. Write and fsync `kv`, if it is not empty.
 /// 2. Write `raft`, and fsync it if `sync_raft` is set.
 /// 3. Only then send the messages and apply the entries that depend on these writes.

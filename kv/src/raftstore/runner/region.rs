@@ -156,7 +156,8 @@ impl Runnable for RegionRunner {
 enum Installed {
     /// The data is installed and durable.
     Now(SnapKey),
-    /// There was nothing to install, because the region is not in the *Applying* state.
+    /// There was nothing to install, because the region's stored state is not *Applying*, the state that
+    /// marks a snapshot installation in progress.
     Before,
     /// The installation was cancelled.
     Cancelled,

@@ -61,7 +61,9 @@ impl SnapshotRunner {
                 drop(meta);
                 wake(&*self.mailboxes, region.id, CasualMsg::HashComputed { index, hash });
             }
-            Err(error) => self.fatal.stop(format!("cannot read region {}: {error}", region.id)),
+            Err(error) => {
+                self.fatal.stop(format!("cannot read region {} to compute its checksum: {error}", region.id))
+            }
         }
     }
 
@@ -72,7 +74,9 @@ impl SnapshotRunner {
                 let found = Some(SizeFound { version, bytes, split_keys });
                 wake(&*self.mailboxes, region.id, CasualMsg::SizeFound(found));
             }
-            Err(error) => self.fatal.stop(format!("cannot read region {}: {error}", region.id)),
+            Err(error) => {
+                self.fatal.stop(format!("cannot read region {} to measure its size: {error}", region.id))
+            }
         }
     }
 

@@ -14,8 +14,8 @@ pub struct GarbageMax {
     pub looks: usize,
     /// Number of deletions at which one garbage collection scan stops.
     pub removals: usize,
-    /// Size of the deletions in a Raft entry ([`Modify::bytes`]) at which one garbage collection scan stops.
-    /// The first deletion is allowed regardless of its size.
+    /// The total size of the deletions, in bytes ([`Modify::bytes`]), at which one garbage collection scan
+    /// stops, so that they fit into a Raft entry. The first deletion is allowed regardless of its size.
     pub bytes: u64,
 }
 

@@ -109,7 +109,7 @@ impl<'a> MvccReader<'a> {
 /// Returns the error for a stored `key` that is not in the format that transactions write.
 pub(in crate::txn) fn not_of_a_transaction(key: &[u8]) -> Error {
     Error::Invalid(format!(
-        "{} was not written by a transaction: raw requests and transactions cannot share a column family",
+        "key {} was not written by a transaction: raw requests and transactions cannot share a column family",
         key.escape_ascii()
     ))
 }

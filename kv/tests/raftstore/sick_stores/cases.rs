@@ -36,7 +36,8 @@ pub enum Condition {
     Full,
 }
 
-/// The time at which the store's fault begins, relative to the scheduling action under test.
+/// The time at which the store's fault begins, relative to the moment when the test makes the scheduler move
+/// leaders or replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Onset {
     /// The fault begins so long before the scheduling action that the scheduler has noticed it.
@@ -47,8 +48,8 @@ pub enum Onset {
     During,
 }
 
-/// One test case: a scheduling action, a fault, the store that has the fault, and the time at which it
-/// begins.
+/// One test case: what the scheduler must do (such as spreading the leaders), a fault, the store that has the
+/// fault, and the time at which the fault begins.
 #[derive(Clone, Copy, Debug)]
 pub struct Case {
     pub decision: Decision,

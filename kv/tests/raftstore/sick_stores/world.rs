@@ -25,9 +25,10 @@ pub const REGIONS: u64 = 6;
 const TICK_MS: u64 = 100;
 /// The ticks between two heartbeats to the scheduler, from a store or from a region that has not changed.
 const HEARTBEAT_TICKS: u64 = 5;
-/// The ticks from the start of a store's fault to the scheduling action, in [`Onset::LongBefore`] cases.
+/// The ticks by which a store's fault precedes the scheduler's task of moving leaders or replicas, in
+/// [`Onset::LongBefore`] cases.
 const LONG_BEFORE_TICKS: u64 = 35;
-/// The ticks for which a test case keeps running after it has triggered the scheduling action.
+/// The ticks for which a test case keeps running after it has told the scheduler to move leaders or replicas.
 const RUN_TICKS: u64 = 170;
 /// The ticks for which a store that is [`Condition::CatchingUp`] applies nothing.
 pub const CATCH_UP_TICKS: u64 = 60;
