@@ -1,10 +1,11 @@
 //! Generates keys and values, and loads and counts them in bulk.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use progress::Progress;
 use proto::kvrpcpb::{KvPair, RawScanRequest};
@@ -53,10 +54,15 @@ pub fn value(seed: u64, bytes: usize) -> Bytes {
     value.into()
 }
 
-/// Writes `count` keys that start with `prefix`, each with a value of `bytes` bytes.
+/// Writes `count` keys that start with `prefix`, each with a value of `bytes` bytes. Follows the leader if the
+/// balancer moves it.
 pub async fn fill(cluster: &Cluster, prefix: &'static str, count: u64, bytes: usize) -> Result<()> {
-    let direct = cluster.direct_to_leader().await?;
-    fill_through(&direct, &cluster.progress, prefix, count, bytes).await
+    let mut first = 0;
+    while first < count {
+        let direct = cluster.direct_to_leader().await?;
+        first = fill_from(&direct, &cluster.progress, prefix, first..count, bytes).await?;
+    }
+    Ok(())
 }
 
 /// Writes keys like `fill`, over an existing connection to the leader.
@@ -67,38 +73,52 @@ pub async fn fill_through(
     count: u64,
     bytes: usize,
 ) -> Result<()> {
-    let total = megabytes(count * bytes as u64);
+    let written = fill_from(direct, progress, prefix, 0..count, bytes).await?;
+    ensure!(written == count, "cannot load the data, because the store is no longer the leader");
+    Ok(())
+}
+
+/// Writes the keys with the given `numbers` until the store is no longer the leader. Returns the number below
+/// which all are written.
+async fn fill_from(
+    direct: &Direct,
+    progress: &Progress,
+    prefix: &'static str,
+    numbers: Range<u64>,
+    bytes: usize,
+) -> Result<u64> {
+    let (count, total) = (numbers.end, megabytes(numbers.end * bytes as u64));
     progress.step(format!("writing {count} keys of {bytes} bytes, {total:.0} MB"));
     let per_batch = (BATCH_BYTES / bytes as u64).max(1);
-    let next = Arc::new(AtomicU64::new(0));
-    let mut fillers: JoinSet<Result<()>> = JoinSet::new();
+    let next = Arc::new(AtomicU64::new(numbers.start));
+    let mut fillers: JoinSet<Result<u64>> = JoinSet::new();
     for _ in 0..FILLERS {
         let (mut direct, next, progress) = (direct.clone(), next.clone(), progress.clone());
         fillers.spawn(async move {
             loop {
                 let from = next.fetch_add(per_batch, Ordering::Relaxed);
                 if from >= count {
-                    return Ok(());
+                    return Ok(count);
                 }
                 let numbers = from..count.min(from + per_batch);
                 let pair = |n| KvPair { key: key(prefix, n), value: value(n, bytes), error: None };
-                put_patiently(&mut direct, numbers.map(pair).collect()).await?;
+                if !put_patiently(&mut direct, numbers.map(pair).collect()).await? {
+                    return Ok(from);
+                }
                 progress.detail(format!("{:.0} MB", megabytes(from * bytes as u64)));
             }
         });
     }
-    while let Some(done) = fillers.join_next().await {
-        done??;
-    }
-    Ok(())
+    fillers.join_all().await.into_iter().try_fold(count, |least, written| Ok(least.min(written?)))
 }
 
-/// Writes `pairs`, retrying failures. The write is idempotent. A change of leader is not handled.
-async fn put_patiently(direct: &mut Direct, pairs: Vec<KvPair>) -> Result<()> {
+/// Writes `pairs`, retrying failures. The write is idempotent. Returns `false` if the store is not the leader.
+async fn put_patiently(direct: &mut Direct, pairs: Vec<KvPair>) -> Result<bool> {
     let began = Instant::now();
     loop {
         match direct.batch_put(pairs.clone(), TIMEOUT).await {
-            Ok(()) => return Ok(()),
+            Ok(()) => return Ok(true),
+            Err(Failure::Region(error)) if error.not_leader.is_some() => return Ok(false),
             Err(why) if began.elapsed() > GIVE_UP => bail!("cannot load the data into the store: {why}"),
             Err(_) => tokio::time::sleep(PAUSE).await,
         }
