@@ -84,6 +84,7 @@ async fn in_transaction(
             }
             ("commit", []) => {
                 match txn.commit().await {
+                    Ok(committed) if committed.commit_ts == 0 => writeln!(out, "committed, without writes")?,
                     Ok(committed) => writeln!(out, "committed at {}", committed.commit_ts)?,
                     Err(error) => writeln!(out, "{error}")?,
                 }
