@@ -1,6 +1,9 @@
 //! Compiles the services in the `.proto` files of `tinykv-proto`. The messages of that package are reused.
 
 use std::error::Error;
+use std::path::Path;
+
+use tonic_prost_build::Builder;
 
 /// The protobuf packages whose message types `tinykv-proto` already generates.
 const PACKAGES: [&str; 9] = [
@@ -18,14 +21,27 @@ const PACKAGES: [&str; 9] = [
 fn main() -> Result<(), Box<dyn Error>> {
     // Cargo also reruns this script after that of `tinykv-proto`, which watches the `.proto` files.
     println!("cargo:rerun-if-changed=build.rs");
-    let descriptors = protox::compile(
-        ["tikvpb.proto", "pdpb.proto", "controlpb.proto", "recoverypb.proto", "etcd.proto"],
-        [std::env::var("DEP_TINYKV_PROTO_INCLUDE")?],
-    )?;
-    let config = tonic_prost_build::configure().emit_rerun_if_changed(false);
-    let config = PACKAGES.iter().fold(config, |config, package| {
-        config.extern_path(format!(".{package}"), format!("::proto::{package}"))
-    });
-    config.compile_fds(descriptors)?;
-    Ok(())
+    let include = [std::env::var("DEP_TINYKV_PROTO_INCLUDE")?];
+    let files = ["tikvpb.proto", "pdpb.proto", "controlpb.proto", "recoverypb.proto", "etcd.proto"];
+    builder().compile_fds(protox::compile(files, &include)?)?;
+
+    // The module `checked` has the store's service again, with the requests of clients wrapped in `Checked`.
+    let descriptors = protox::compile(["tikvpb.proto"], &include)?;
+    let services = descriptors.file.iter().flat_map(|file| &file.service);
+    let inputs = services.flat_map(|service| &service.method).map(|method| method.input_type());
+    let out_dir = Path::new(&std::env::var("OUT_DIR")?).join("checked");
+    std::fs::create_dir_all(&out_dir)?;
+    let mut checked = builder().build_client(false).out_dir(out_dir);
+    for input in inputs.filter(|input| input.ends_with("Request")) {
+        let path = input.replace('.', "::").replace("CAS", "Cas");
+        checked = checked.extern_path(input, format!("crate::fields::Checked<::proto{path}>"));
+    }
+    Ok(checked.compile_fds(descriptors)?)
+}
+
+fn builder() -> Builder {
+    let builder = tonic_prost_build::configure().emit_rerun_if_changed(false);
+    PACKAGES.iter().fold(builder, |builder, package| {
+        builder.extern_path(format!(".{package}"), format!("::proto::{package}"))
+    })
 }

@@ -1,6 +1,7 @@
 //! The client for the scheduler (PD), used by stores, clients and `tinykv-ctl`. With several schedulers, it
 //! sends requests to their leader.
 
+mod deadlocks;
 mod error;
 mod leader;
 mod monitoring;

@@ -8,6 +8,7 @@
 //! | [`connections`], [`descriptors`] | limits on connections and file descriptors |
 //! | [`tls`] | opens and accepts connections, with or without mutual TLS |
 //! | [`disk`] | the subdirectories of a store, and disk usage |
+//! | [`deadlocks`] | the graph of the transactions that wait for locks |
 //! | [`metrics`] | the response to `/metrics`, and the metrics of the process |
 //! | [`page`] | the frame, style and formatting of status pages |
 //! | [`units`], [`advice`] | option values with units; suggestions and warnings for likely mistakes |
@@ -16,6 +17,7 @@
 pub mod address;
 pub mod advice;
 pub mod connections;
+pub mod deadlocks;
 pub mod descriptors;
 pub mod disk;
 pub mod hosts;

@@ -66,9 +66,9 @@ pub struct ServerConfig {
     /// The memory for all requests that are still being received. Further requests are rejected with the gRPC
     /// status `ResourceExhausted`, have no effect, and can be retried.
     pub requests_bytes_max: u64,
-    /// The maximum size of the keys and values in one response to a scan or a batch get, which also holds at
-    /// most 32,768 pairs. One pair always fits. A larger response is rejected with the gRPC status
-    /// `OutOfRange`, which says how many pairs fit: retry with that limit, or ask for keys only.
+    /// The maximum size of the keys and values in one response to a scan or a batch get. One pair always fits.
+    /// A larger response is rejected with an error that says how many pairs fit. TiKV's clients have fixed
+    /// page sizes, so the default is all of `answers_bytes_max`.
     pub answer_bytes_max: u64,
     /// The memory for the pairs of all responses, until their last byte is sent. Encoding briefly takes up to
     /// twice as much. Further requests are rejected with `ServerIsBusy`.
@@ -188,7 +188,7 @@ impl Config {
     fn memory_problems(&self) -> Vec<String> {
         let (server, entry) = (&self.server, self.raftstore.raft_entry_bytes_max);
         // A response may always hold one pair, however large, and needs some memory beyond the pair's bytes.
-        let answer = server.answer_bytes_max.max(entry).saturating_add(ANSWER_OVERHEAD_BYTES);
+        let answer = entry.saturating_add(ANSWER_OVERHEAD_BYTES);
         let mut problems = Vec::new();
         if server.requests_bytes_max < server.request_bytes_max as u64 {
             problems.push(format!(
@@ -200,7 +200,7 @@ impl Config {
         if server.answers_bytes_max < answer {
             problems.push(format!(
                 "answers_bytes_max is {}, too small for one response: set it to at least {answer}, or lower \
-                 answer_bytes_max and raft_entry_bytes_max",
+                 raft_entry_bytes_max",
                 server.answers_bytes_max
             ));
         }

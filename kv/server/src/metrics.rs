@@ -158,7 +158,7 @@ pub struct Databases {
 }
 
 /// The names of the RPC methods for which the store keeps request metrics.
-const KINDS: [&str; 20] = [
+const KINDS: [&str; 24] = [
     "RawGet",
     "RawPut",
     "RawDelete",
@@ -179,6 +179,10 @@ const KINDS: [&str; 20] = [
     "KvScanLock",
     "KvTxnHeartBeat",
     "KvCleanup",
+    "KvPessimisticLock",
+    "KvPessimisticRollback",
+    "KvDeleteRange",
+    "RawBatchScan",
 ];
 
 /// All counters and histograms of a store.

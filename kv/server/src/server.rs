@@ -16,17 +16,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
+use axum::http::Uri;
 use kv::service::KvService;
+use rpc::checked::tikv_server::TikvServer;
 use rpc::controlpb::control_server::ControlServer;
 use rpc::controlpb::maintenance_server::MaintenanceServer;
 use rpc::recoverypb::store_recovery_server::StoreRecoveryServer;
-use rpc::tikvpb::tikv_server::TikvServer;
 use runtime::address;
 use runtime::connections::Seats;
 use runtime::hosts::AllowedHosts;
 use runtime::tls::Security;
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
+use tonic::codec::CompressionEncoding;
+use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::Router;
 
@@ -218,7 +221,8 @@ impl Parts {
         health.set_serving::<TikvServer<Service>>().await;
         let (end, ended) = stopping::channel();
         let service = self.service(&backend, &requests, &work, ended.clone());
-        let router = self.server().add_service(service).add_service(health_service);
+        let router =
+            self.server().add_routes(unsupported_routes()).add_service(service).add_service(health_service);
         let router = router.add_optional_service(backend.control().map(ControlServer::from_arc));
         let router = router.add_optional_service(backend.recovery().map(StoreRecoveryServer::from_arc));
         let router =
@@ -304,7 +308,8 @@ impl Parts {
             Service::new(ways, backend.streams(), backend.control(), self.metrics.clone(), timeout, commands);
         let service = TikvServer::new(service.with_admission(admission))
             .max_decoding_message_size(self.config.server.request_bytes_max)
-            .max_encoding_message_size(usize::MAX);
+            .max_encoding_message_size(usize::MAX)
+            .accept_compressed(CompressionEncoding::Gzip);
         // A request gets one `timeout` to arrive, and another to be executed.
         let service = RequestMemoryLayer::new(service, self.config.server.requests_bytes_max);
         Gate::new(ResponseMemoryLayer(service), work.clone(), timeout * 2)
@@ -321,6 +326,12 @@ impl Parts {
         let incoming = self.security.incoming(listener, Seats::new(seats));
         router.serve_with_incoming_shutdown(incoming, async move { ended.wait().await })
     }
+}
+
+/// Returns the routes of a server without services. It responds to every call with what is not supported.
+fn unsupported_routes() -> Routes {
+    let respond = async |uri: Uri| rpc::unsupported::status(uri.path()).into_http::<axum::body::Body>();
+    axum::Router::new().fallback(respond).into()
 }
 
 fn cannot_go_on(reason: &str) -> anyhow::Error {

@@ -121,6 +121,7 @@ async fn the_numbers_of_official_clients_are_accepted() {
         caller_start_ts: u64::MAX,
         current_ts: u64::MAX,
         rollback_if_not_exist: true,
+        ..Default::default()
     };
     let status = store.kv_check_txn_status(force).await.unwrap().into_inner();
     assert_eq!(status.action(), Action::TtlExpireRollback);

@@ -65,7 +65,8 @@ impl Stream {
             assert_eq!(message.responses.len(), message.request_ids.len());
             for (id, answer) in message.request_ids.into_iter().zip(message.responses) {
                 let refusal = answer.refusal.map(|refusal| Code::from_i32(refusal.code));
-                let answer = answer.cmd.ok_or_else(|| refusal.expect("neither answered nor refused"));
+                let answer =
+                    refusal.map_or_else(|| Ok(answer.cmd.expect("neither answered nor refused")), Err);
                 assert!(answered.insert(id, answer).is_none(), "{id} is answered twice");
             }
         }

@@ -135,3 +135,55 @@ async fn old_versions_go_and_old_transactions_are_told() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pessimistic_increments_wait_for_each_other_and_never_conflict() {
+    let cluster = Cluster::start(1).await;
+    let mut tasks = tokio::task::JoinSet::new();
+    for _ in 0..4 {
+        let mut client = cluster.client().await;
+        tasks.spawn(async move {
+            for _ in 0..10 {
+                let mut txn = Transaction::begin(&mut client).await.unwrap();
+                txn.set_lock_ttl(600_000);
+                let count = txn.get_for_update(b"counter").await.unwrap().unwrap_or_default();
+                txn.put("counter", [&count[..], b"1"].concat());
+                txn.commit().await.unwrap();
+            }
+        });
+    }
+    tasks.join_all().await;
+    let count = Transaction::begin(&mut cluster.client().await).await.unwrap().get(b"counter").await.unwrap();
+    assert_eq!(count.unwrap().len(), 40);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deadlock_across_stores_aborts_one_transaction_before_any_lock_expires() {
+    let cluster = Cluster::start(3).await;
+    let (mut one, mut other) = (cluster.client().await, cluster.client().await);
+    let mut regions = Regions::new(one.pd().clone(), Duration::from_secs(60));
+    regions.split(&[encode_key(b"m").into()]).await.unwrap();
+    for (key, peer) in [(b"a", 0), (b"z", 1)] {
+        let region = regions.at(&encode_key(key)).await.unwrap().region;
+        regions.transfer_leader(region.id, region.peers[peer].store_id).await.unwrap();
+    }
+    let both_locked = tokio::sync::Barrier::new(2);
+    let cross = async |client: &mut client::Client, first: &'static str, second: &'static str| {
+        let mut txn = Transaction::begin(client).await.unwrap();
+        txn.set_lock_ttl(600_000);
+        txn.get_for_update(first.as_bytes()).await.unwrap();
+        both_locked.wait().await;
+        if let Err(error) = txn.get_for_update(second.as_bytes()).await {
+            txn.rollback().await;
+            return error.to_string();
+        }
+        txn.put(second, first);
+        txn.commit().await.map_or_else(|error| error.to_string(), |_| "committed".to_owned())
+    };
+    let mut outcomes: [String; 2] =
+        tokio::join!(cross(&mut one, "a", "z"), cross(&mut other, "z", "a")).into();
+    outcomes.sort();
+    assert!(outcomes[0] == "committed" && outcomes[1].contains("deadlock"), "{outcomes:?}");
+    cluster.stop().await;
+}

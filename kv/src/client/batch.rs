@@ -12,12 +12,13 @@ const REQUEST_BYTES_MAX: usize = 1 << 20;
 pub(super) const REQUEST_KEYS_MAX: usize = 4096;
 
 /// Returns how many leading `keys` (at least one) fit into one request to the region that ends at `end`.
-/// `more` returns the number of bytes that the request carries for a key in addition to the key itself.
+/// `more` returns the number of bytes that the request carries for a key in addition to the key itself. A key
+/// that is less than the first may be in an earlier region, so it ends the group.
 pub(super) fn group(keys: &[Bytes], end: &[u8], more: impl Fn(&Bytes) -> usize) -> usize {
     let mut bytes = 0;
     let fits = |key: &&Bytes| {
         bytes += key.len() + more(key);
-        bytes <= REQUEST_BYTES_MAX && (end.is_empty() || encode_key(key)[..] < *end)
+        bytes <= REQUEST_BYTES_MAX && **key >= keys[0] && (end.is_empty() || encode_key(key)[..] < *end)
     };
     keys.iter().take(REQUEST_KEYS_MAX).take_while(fits).count().max(1)
 }

@@ -100,5 +100,8 @@ calls! {
     CommitRequest CommitResponse kv_commit "KvCommit" false true Commit;
     BatchRollbackRequest BatchRollbackResponse kv_batch_rollback "KvBatchRollback" false true BatchRollback;
     CheckTxnStatusRequest CheckTxnStatusResponse kv_check_txn_status "KvCheckTxnStatus" false true CheckTxnStatus;
+    PessimisticLockRequest PessimisticLockResponse kv_pessimistic_lock "KvPessimisticLock" false true;
+    PessimisticRollbackRequest PessimisticRollbackResponse kv_pessimistic_rollback "KVPessimisticRollback" false true;
+    DeleteRangeRequest DeleteRangeResponse kv_delete_range "KvDeleteRange" false true;
     ResolveLockRequest ResolveLockResponse kv_resolve_lock "KvResolveLock" false true ResolveLock;
 }

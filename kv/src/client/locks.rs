@@ -64,6 +64,7 @@ pub(super) async fn send_once<C: Call>(
 /// transaction that the lock blocks.
 async fn resolve(link: &mut impl Link, lock: &LockInfo, caller_ts: u64) -> std::result::Result<bool, Lost> {
     let current_ts = link.timestamp().await?;
+    let is_pessimistic = lock.lock_type() == Op::PessimisticLock;
     let request = CheckTxnStatusRequest {
         primary_key: lock.primary_lock.clone(),
         lock_ts: lock.lock_version,
@@ -72,11 +73,22 @@ async fn resolve(link: &mut impl Link, lock: &LockInfo, caller_ts: u64) -> std::
         // The lock's owner may not have prewritten its primary key yet.
         rollback_if_not_exist: physical_ms(current_ts)
             >= physical_ms(lock.lock_version).saturating_add(lock.lock_ttl),
+        resolving_pessimistic_lock: is_pessimistic,
         ..CheckTxnStatusRequest::default()
     };
     let status = link.send(&encode_key(&lock.primary_lock), request).await?;
     if status.lock_ttl > 0 || status.error.is_some() {
         return Ok(false);
+    }
+    if is_pessimistic {
+        // The lock holds no change, so it is removed whatever the outcome is.
+        let request = PessimisticRollbackRequest {
+            start_version: lock.lock_version,
+            for_update_ts: u64::MAX,
+            keys: vec![lock.key.clone()],
+            ..PessimisticRollbackRequest::default()
+        };
+        return link.send(&encode_key(&lock.key), request).await.map(|response| response.errors.is_empty());
     }
     let request = ResolveLockRequest {
         start_version: lock.lock_version,

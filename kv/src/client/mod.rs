@@ -7,6 +7,7 @@
 //! | `region_cache.rs`, `failure.rs` | routing a request to a leader, and learning from a failed attempt |
 //! | `retry.rs` | when to retry, and the backoff |
 //! | `transaction.rs`, `transaction/commit.rs` | a transaction's reads and writes, and its two-phase commit |
+//! | `transaction/pessimistic.rs` | locking keys before the commit |
 //! | `batch.rs`, `locks.rs`, `error.rs` | grouping keys into requests, resolving locks, and the errors |
 //!
 //! The same code runs over gRPC (`tinykv-client`) and in the simulator, where every step can fail.

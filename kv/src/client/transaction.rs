@@ -2,6 +2,7 @@
 //! protocol.
 
 mod commit;
+mod pessimistic;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,9 +24,11 @@ const LOCK_TTL_MS: u64 = 3_000;
 /// Maximum number of pairs that one scan request asks for.
 const SCAN_LIMIT: usize = 1_024;
 
-/// An optimistic transaction with snapshot isolation. It reads the data as of its start timestamp, plus its
-/// own writes. Its writes become visible to others atomically when it commits. The commit fails if another
-/// transaction has written one of the same keys since the start.
+/// A transaction with snapshot isolation. It reads the data as of its start timestamp, plus its own writes.
+/// Its writes become visible to others atomically when it commits.
+///
+/// It is optimistic: the commit fails if another transaction has written one of the same keys since the start.
+/// [`Transaction::get_for_update`] avoids that for a key by locking it early.
 pub struct Transaction<'a, L> {
     link: &'a mut L,
     start_ts: u64,
@@ -33,6 +36,12 @@ pub struct Transaction<'a, L> {
     lock_ttl_ms: u64,
     /// The buffered writes: the new value of each key, or `None` for a deletion.
     writes: BTreeMap<Bytes, Option<Bytes>>,
+    /// The keys on which the transaction holds pessimistic locks.
+    locked: BTreeSet<Bytes>,
+    /// The first key that was locked. Without one, the least written key becomes the primary key.
+    primary: Option<Bytes>,
+    /// The timestamp of the latest attempt to take a pessimistic lock, or 0 if there was none.
+    for_update_ts: u64,
 }
 
 impl<'a, L: Link> Transaction<'a, L> {
@@ -42,7 +51,16 @@ impl<'a, L: Link> Transaction<'a, L> {
     /// [`Error::Timeout`] if the scheduler does not respond.
     pub async fn begin(link: &'a mut L) -> Result<Transaction<'a, L>> {
         let (began_ms, start_ts) = (link.now_ms(), timestamp(link).await?);
-        Ok(Transaction { link, start_ts, began_ms, lock_ttl_ms: LOCK_TTL_MS, writes: BTreeMap::new() })
+        Ok(Transaction {
+            link,
+            start_ts,
+            began_ms,
+            lock_ttl_ms: LOCK_TTL_MS,
+            writes: BTreeMap::new(),
+            locked: BTreeSet::new(),
+            primary: None,
+            for_update_ts: 0,
+        })
     }
 
     /// Returns the transaction's start timestamp.
@@ -50,7 +68,7 @@ impl<'a, L: Link> Transaction<'a, L> {
         self.start_ts
     }
 
-    /// Sets the TTL of the transaction's locks, in milliseconds from the start of the commit. After it
+    /// Sets the TTL of the transaction's locks, in milliseconds from when they are taken. After it
     /// expires, other clients may roll the transaction back.
     pub fn set_lock_ttl(&mut self, lock_ttl_ms: u64) {
         // The age of the transaction is added later, which must not overflow.
@@ -175,9 +193,24 @@ impl<'a, L: Link> Transaction<'a, L> {
         let Some(first) = keys.first() else { return Ok(0) };
         let end = region_end(self.link, &encode_key(first)).await?;
         // Every lock stores a copy of the primary key.
-        let primary = self.writes.first_key_value().map_or(0, |(key, _)| key.len());
-        let more = |value: &Option<Bytes>| primary + value.as_ref().map_or(0, Bytes::len);
-        Ok(group(keys, &end, |key| self.writes.get(key).map_or(0, more)))
+        let primary = self.primary_key().map_or(0, Bytes::len);
+        let more = |key: &Bytes| match self.writes.get(key) {
+            Some(value) => primary + value.as_ref().map_or(0, Bytes::len),
+            None if self.locked.contains(key) => primary,
+            None => 0,
+        };
+        Ok(group(keys, &end, more))
+    }
+
+    /// Returns the key that would decide the outcome of a commit now, or `None` if there is nothing to commit.
+    pub fn primary_key(&self) -> Option<&Bytes> {
+        self.primary.as_ref().or(self.writes.keys().next())
+    }
+
+    /// Returns the TTL for a lock that is taken now. A TTL counts from the start timestamp, so it includes
+    /// the transaction's age.
+    fn lock_ttl(&self) -> u64 {
+        self.lock_ttl_ms + self.link.now_ms().saturating_sub(self.began_ms)
     }
 }
 

@@ -119,9 +119,17 @@ impl Meter {
         let bytes = bytes as u64;
         let (all_bytes, all_pairs) = (tally.bytes + bytes, tally.pairs + 1);
         let is_too_large = all_bytes > self.limits.bytes_max || all_pairs > self.limits.pairs_max;
+        let (memory, budget) = (bytes + size_of::<KvPair>() as u64, self.charge.budget_bytes());
         let outcome = if is_too_large && tally.pairs > 0 {
             Err(self.too_large(tally.pairs))
-        } else if self.charge.grow(bytes + size_of::<KvPair>() as u64) {
+        } else if self.charge.bytes() + memory > budget {
+            // Waiting for other responses would not help.
+            Err(Error::TooLarge(format!(
+                "the response would exceed the store's memory for responses, which is {budget} bytes: raise \
+                 its option answers_bytes_max, or ask for {} or fewer per request",
+                tally.pairs
+            )))
+        } else if self.charge.grow(memory) {
             Ok(())
         } else {
             Err(busy("responses in flight have used up the memory budget (answers_bytes_max)"))
@@ -140,7 +148,8 @@ impl Meter {
     fn too_large(&self, fit: u64) -> Error {
         let AnswerLimits { bytes_max, pairs_max } = self.limits;
         Error::TooLarge(format!(
-            "the response would exceed {bytes_max} bytes or {pairs_max} pairs: ask for {fit} or fewer per request"
+            "the response would exceed {bytes_max} bytes or {pairs_max} pairs: raise the store's options \
+             answer_bytes_max and answers_bytes_max, or ask for {fit} or fewer per request"
         ))
     }
 

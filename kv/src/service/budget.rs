@@ -62,6 +62,11 @@ impl Charge {
         self.bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns the size of the whole budget, in bytes.
+    pub fn budget_bytes(&self) -> u64 {
+        self.budget.bytes_max()
+    }
+
     /// Returns all reserved bytes to the budget.
     pub fn clear(&self) {
         self.budget.0.used.fetch_sub(self.bytes.swap(0, Ordering::Relaxed), Ordering::Relaxed);

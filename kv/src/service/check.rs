@@ -4,7 +4,7 @@
 use crate::engine::{Cf, KEY_BYTES_MAX};
 use crate::storage::{Error, Result};
 
-/// Maximum number of pairs that one scan may request.
+/// Maximum number of pairs that one raw scan may request.
 pub const SCAN_LIMIT_MAX: u32 = 10_240;
 
 /// Parses the column family name in a request. An empty name means `default`.

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use super::pieces::{Find, Piece, PieceMax};
+use crate::codec::encode_key;
 use crate::engine::Cf;
 use crate::storage::{Modify, Reader, Result};
 
@@ -15,6 +16,22 @@ pub(super) fn deletions(cf: Cf, mut start: Bytes, end: Bytes, max: PieceMax) -> 
         let is_last = next.is_none();
         start = next.unwrap_or_default();
         Ok(Piece { modifies, is_last })
+    })
+}
+
+/// Returns a function that yields the next batch of deletions for the transactional keys in `start..end`.
+/// Long values go last, so that no remaining record refers to a deleted value.
+pub(super) fn all_versions(start: &[u8], end: &[u8], max: PieceMax) -> Find {
+    let encode = |key: &[u8]| if key.is_empty() { Bytes::new() } else { encode_key(key).into() };
+    let mut left = Vec::from(
+        [Cf::Lock, Cf::Write, Cf::Default].map(|cf| deletions(cf, encode(start), encode(end), max)),
+    );
+    Box::new(move |reader| {
+        let Piece { modifies, is_last } = left[0](reader)?;
+        if is_last {
+            drop(left.remove(0));
+        }
+        Ok(Piece { modifies, is_last: left.is_empty() })
     })
 }
 

@@ -52,6 +52,15 @@ impl SafePoint {
             "start timestamp {ts} is too old: the GC safe point is {safe_point}. Start a new transaction"
         )))
     }
+
+    /// Checks that a snapshot at `ts` is still complete. Unlike a lock, a read may be exactly at the safe
+    /// point, because garbage collection keeps the versions that it sees.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if `ts` is before the safe point.
+    pub fn check_read(&self, ts: u64) -> Result<()> {
+        if ts == self.0.load(Ordering::SeqCst) { Ok(()) } else { self.check(ts) }
+    }
 }
 
 impl KvService {

@@ -18,7 +18,7 @@ pub struct ServiceLimits {
 impl Default for ServiceLimits {
     fn default() -> ServiceLimits {
         ServiceLimits {
-            answer: AnswerLimits { bytes_max: 8 << 20, pairs_max: 32_768 },
+            answer: AnswerLimits { bytes_max: 64 << 20, pairs_max: 1 << 20 },
             answers_bytes_max: 64 << 20,
             write_bytes_max: 8 << 20,
             writes: LatchLimits { waiting_max: 4096, bytes_max: 64 << 20 },

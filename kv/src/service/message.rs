@@ -94,7 +94,7 @@ macro_rules! responses {
 }
 
 /// Implements [`Response`] and [`TxnResponse`] for transactional responses. Each entry names the field that
-/// holds the key error, and the function that wraps the error for it (`PrewriteResponse` has a list).
+/// holds the key error, and the function that wraps the error for it (some responses have a list).
 macro_rules! txn_responses {
     ($($name:ident { $field:ident: $told:path $(, $pairs:ident: $as_pair:path)? })*) => {$(
         impl Response for $name {
@@ -117,15 +117,17 @@ macro_rules! txn_responses {
 
 requests! {
     RawGetRequest RawPutRequest RawDeleteRequest RawScanRequest RawBatchGetRequest RawBatchPutRequest
-    RawBatchDeleteRequest RawDeleteRangeRequest RawCasRequest
+    RawBatchDeleteRequest RawDeleteRangeRequest RawCasRequest RawBatchScanRequest
     GetRequest BatchGetRequest ScanRequest PrewriteRequest CommitRequest BatchRollbackRequest CheckTxnStatusRequest
-    ResolveLockRequest ScanLockRequest TxnHeartBeatRequest CleanupRequest
+    ResolveLockRequest ScanLockRequest TxnHeartBeatRequest CleanupRequest DeleteRangeRequest
+    PessimisticLockRequest PessimisticRollbackRequest
 }
 responses! { with error:
     RawGetResponse RawPutResponse RawDeleteResponse RawBatchPutResponse RawBatchDeleteResponse
-    RawDeleteRangeResponse RawCasResponse
+    RawDeleteRangeResponse RawCasResponse DeleteRangeResponse UnsafeDestroyRangeResponse
 }
-responses! { without error: RawScanResponse RawBatchGetResponse }
+responses! { without error: RawScanResponse RawBatchGetResponse RawBatchScanResponse }
+
 /// Wraps a key error in a one-element list of pairs. The official clients look for errors only in the pairs,
 /// and would otherwise treat the response as an empty result.
 fn as_pair(error: &KeyError) -> Vec<KvPair> {
@@ -141,6 +143,8 @@ txn_responses! {
     BatchGetResponse { error: Some, pairs: as_pair }
     ScanResponse { error: Some, pairs: as_pair }
     PrewriteResponse { errors: only }
+    PessimisticLockResponse { errors: only }
+    PessimisticRollbackResponse { errors: only }
     CommitResponse { error: Some }
     BatchRollbackResponse { error: Some }
     CheckTxnStatusResponse { error: Some }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `raw.rs`, `raw_batch.rs` | raw requests, as pure functions that use a reader or return a list of changes |
 //! | `txn.rs` | transactional requests, which run the pure functions in [`crate::txn`] |
+//! | `txn_requests.rs` | the keys and the validation of each transactional write |
 //! | `garbage.rs` | the GC safe point, and deletion of old versions |
 //! | `check.rs` | validation of request fields |
 //! | `write.rs` | admission checks for writes, and the latches that each write needs |
@@ -32,6 +33,7 @@ mod pieces;
 pub mod raw;
 pub mod raw_batch;
 mod txn;
+mod txn_requests;
 mod write;
 
 pub use bounded::{AnswerLimits, BoundedReader, Kept, Meter};
@@ -45,9 +47,9 @@ use std::sync::Arc;
 
 use proto::kvrpcpb::{
     Context, RawBatchDeleteRequest, RawBatchDeleteResponse, RawBatchGetRequest, RawBatchGetResponse,
-    RawBatchPutRequest, RawBatchPutResponse, RawCasRequest, RawCasResponse, RawDeleteRangeRequest,
-    RawDeleteRangeResponse, RawDeleteRequest, RawDeleteResponse, RawGetRequest, RawGetResponse,
-    RawPutRequest, RawPutResponse, RawScanRequest, RawScanResponse,
+    RawBatchPutRequest, RawBatchPutResponse, RawBatchScanRequest, RawBatchScanResponse, RawCasRequest,
+    RawCasResponse, RawDeleteRangeRequest, RawDeleteRangeResponse, RawDeleteRequest, RawDeleteResponse,
+    RawGetRequest, RawGetResponse, RawPutRequest, RawPutResponse, RawScanRequest, RawScanResponse,
 };
 
 use crate::storage::{Callback, Modify, Reader, Result, Storage};
@@ -144,6 +146,15 @@ impl KvService {
     pub fn raw_batch_get(&self, request: RawBatchGetRequest, answer: Callback<RawBatchGetResponse>) {
         match self.limits.answer.check_keys(request.keys.len()) {
             Ok(()) => self.read(request, Kept::Pairs, raw_batch::raw_batch_get, answer),
+            Err(error) => answer(Err(error)),
+        }
+    }
+
+    /// Scans several ranges of raw keys. See [`raw_batch::raw_batch_scan`].
+    pub fn raw_batch_scan(&self, request: RawBatchScanRequest, answer: Callback<RawBatchScanResponse>) {
+        let kept = if request.key_only { Kept::Keys } else { Kept::Pairs };
+        match self.limits.answer.check_keys(request.ranges.len()) {
+            Ok(()) => self.read(request, kept, raw_batch::raw_batch_scan, answer),
             Err(error) => answer(Err(error)),
         }
     }

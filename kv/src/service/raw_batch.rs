@@ -2,10 +2,12 @@
 
 use proto::kvrpcpb::{
     KvPair, RawBatchDeleteRequest, RawBatchGetRequest, RawBatchGetResponse, RawBatchPutRequest,
-    RawCasRequest, RawCasResponse, RawDeleteRangeRequest,
+    RawBatchScanRequest, RawBatchScanResponse, RawCasRequest, RawCasResponse, RawDeleteRangeRequest,
+    RawScanRequest,
 };
 
 use super::check::{check_key, check_scan_key, column_family};
+use super::raw::raw_scan;
 use crate::storage::{Modify, Reader, Result};
 
 /// Reads several keys from one snapshot. Keys that do not exist are omitted from the response.
@@ -23,6 +25,26 @@ pub fn raw_batch_get(reader: &dyn Reader, request: &RawBatchGetRequest) -> Resul
         }
     }
     Ok(RawBatchGetResponse { pairs, ..RawBatchGetResponse::default() })
+}
+
+/// Scans several ranges of one snapshot, and returns the first `each_limit` pairs of each. A range without an
+/// end key ends where the next one starts.
+pub fn raw_batch_scan(reader: &dyn Reader, request: &RawBatchScanRequest) -> Result<RawBatchScanResponse> {
+    let mut kvs = Vec::new();
+    for (index, range) in request.ranges.iter().enumerate() {
+        let next = request.ranges.get(index + 1).filter(|_| range.end_key.is_empty());
+        let scan = RawScanRequest {
+            context: None,
+            start_key: range.start_key.clone(),
+            end_key: next.map_or(&range.end_key, |next| &next.start_key).clone(),
+            limit: request.each_limit,
+            key_only: request.key_only,
+            cf: request.cf.clone(),
+            reverse: request.reverse,
+        };
+        kvs.extend(raw_scan(reader, &scan)?.kvs);
+    }
+    Ok(RawBatchScanResponse { kvs, ..RawBatchScanResponse::default() })
 }
 
 /// Returns the changes that write several pairs. If a key occurs twice, its last value wins.

@@ -11,18 +11,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use proto::kvrpcpb::*;
 
-use super::check::{check_limit, check_txn_key, check_txn_scan_key};
-use super::message::{Request, TxnResponse, settle, settle_txn};
+use super::check::{check_txn_key, check_txn_scan_key};
+use super::delete_range::all_versions;
+use super::message::{Request, Response, TxnResponse, settle, settle_txn};
 use super::pieces::{Find, Piece, PieceMax, Pieces};
+use super::txn_requests::{TxnWrite, check_resolve, ended};
 use super::write::{self, Admitted};
 use super::{Kept, KvService, Meter, read_then_write, still_waits, when_done};
 use crate::codec::encode_key;
+use crate::engine::Cf;
 use crate::storage::{Callback, Error, Modify, Reader, Result};
 use crate::txn;
-use crate::txn::commands;
-use crate::txn::mvcc::{Direction, MvccReader, MvccTxn, Scanner};
+use crate::txn::mvcc::{Direction, Lock, MvccReader, MvccTxn, Scanner};
+use crate::txn::{commands, pessimistic};
 
-/// Maximum number of locks that one batch of a region-wide `ResolveLock` examines. Other requests queue
+/// Maximum number of locks that one batch of a region-wide request examines. Other requests queue
 /// behind the batch.
 const LOOKS_MAX: usize = 16_384;
 
@@ -66,7 +69,6 @@ impl KvService {
     pub fn kv_scan(&self, request: ScanRequest, answer: Callback<ScanResponse>) {
         let kept = if request.key_only { Kept::Keys } else { Kept::Pairs };
         self.txn_read(request.version, request, kept, answer, move |reader, meter, request| {
-            let limit = check_limit(request.limit)?;
             let (start, end) = (&request.start_key[..], &request.end_key[..]);
             check_txn_scan_key(start)?;
             check_txn_scan_key(end)?;
@@ -76,22 +78,23 @@ impl KvService {
                 ((start, end), Direction::Forward)
             };
             let scanner = Scanner::new(reader, range, direction, request.version)?;
-            let pairs = collect(scanner.take(limit), meter, kept)?;
+            let pairs = collect(scanner.take(request.limit as usize), meter, kept)?;
             Ok(ScanResponse { pairs, ..ScanResponse::default() })
         });
     }
 
-    /// Returns up to `limit` locks in a key range whose transactions started at or before `max_version`.
+    /// Returns up to `limit` locks in a key range whose transactions started at or before `max_version`. A
+    /// limit of 0 means all locks.
     pub fn kv_scan_lock(&self, request: ScanLockRequest, answer: Callback<ScanLockResponse>) {
         self.txn_read(u64::MAX, request, Kept::Pairs, answer, |reader, meter, request| {
-            let limit = check_limit(request.limit)?;
+            let limit = if request.limit == 0 { usize::MAX } else { request.limit as usize };
             check_txn_scan_key(&request.start_key)?;
             check_txn_scan_key(&request.end_key)?;
             let mut locks = Vec::new();
             for found in commands::scan_lock(reader, &request.start_key, &request.end_key)? {
                 let (key, lock) = found?;
                 if lock.ts <= request.max_version {
-                    meter.count(&key, &lock.primary)?;
+                    meter.count_bytes(key.len() + lock.primary.len() + size_of::<LockInfo>())?;
                     locks.push(lock.info(&key));
                 }
                 if locks.len() == limit {
@@ -102,14 +105,63 @@ impl KvService {
         });
     }
 
-    /// Runs the first phase of two-phase commit. See [`commands::prewrite`].
+    /// Runs the first phase of two-phase commit. See [`commands::prewrite`] and [`pessimistic::prewrite`].
     pub fn kv_prewrite(&self, request: PrewriteRequest, answer: Callback<PrewriteResponse>) {
-        self.txn_write(request, commands::prewrite, answer);
+        if request.for_update_ts == 0 {
+            self.txn_write_with(request, optimistic_prewrite, answer);
+        } else {
+            self.txn_write(request, pessimistic::prewrite, answer);
+        }
     }
 
     /// Runs the second phase of two-phase commit. See [`commands::commit`].
     pub fn kv_commit(&self, request: CommitRequest, answer: Callback<CommitResponse>) {
-        self.txn_write(request, commands::commit, answer);
+        self.txn_write(request, commit, answer);
+    }
+
+    /// Locks keys before the prewrite, without waiting for other locks. See [`pessimistic::lock`].
+    pub fn kv_pessimistic_lock(
+        &self,
+        request: PessimisticLockRequest,
+        answer: Callback<PessimisticLockResponse>,
+    ) {
+        let meter = self.meter(Kept::Pairs);
+        let lock = move |txn: &mut MvccTxn<'_>, request: &PessimisticLockRequest| {
+            pessimistic::lock(txn, request, &|bytes| meter.count_bytes(bytes))
+        };
+        self.txn_write(request, lock, answer);
+    }
+
+    /// Releases pessimistic locks. See [`pessimistic::rollback`]. If the request lists no keys, releases
+    /// those that its transaction holds in the region, in batches.
+    pub fn kv_pessimistic_rollback(
+        &self,
+        request: PessimisticRollbackRequest,
+        answer: Callback<PessimisticRollbackResponse>,
+    ) {
+        if !request.keys.is_empty() {
+            return self.txn_write(request, pessimistic::rollback, answer);
+        }
+        let (context, checked) = (request.context(), request.check());
+        let release = move |txn: &mut MvccTxn<'_>, key: Bytes, lock: &Lock| {
+            if lock.ts == request.start_version {
+                pessimistic::release(txn, &key, lock, request.for_update_ts);
+            }
+            Ok(())
+        };
+        self.in_batches(context, checked, |max| each_lock(release, max), answer);
+    }
+
+    /// Deletes all locks and versions of the keys from `start_key` (inclusive) to `end_key` (exclusive) that
+    /// are in the region. The deletion is not atomic and ignores snapshots, so no transaction may use the
+    /// range any more.
+    pub fn kv_delete_range(&self, request: DeleteRangeRequest, answer: Callback<DeleteRangeResponse>) {
+        let (context, start, end) = (request.context(), request.start_key, request.end_key);
+        if request.notify_only || (!end.is_empty() && start >= end) {
+            return answer(Ok(DeleteRangeResponse::default()));
+        }
+        let checked = check_txn_scan_key(&start).and(check_txn_scan_key(&end));
+        self.in_batches(context, checked, |max| all_versions(&start, &end, max), answer);
     }
 
     /// Rolls back a transaction on several keys. See [`commands::batch_rollback`].
@@ -117,13 +169,14 @@ impl KvService {
         self.txn_write(request, commands::batch_rollback, answer);
     }
 
-    /// Determines a transaction's status from its primary key. See [`commands::check_txn_status`].
+    /// Determines a transaction's status from its primary key. See [`commands::check_txn_status`] and
+    /// [`pessimistic::check_txn_status`].
     pub fn kv_check_txn_status(
         &self,
         request: CheckTxnStatusRequest,
         answer: Callback<CheckTxnStatusResponse>,
     ) {
-        self.txn_write(request, commands::check_txn_status, answer);
+        self.txn_write(request, pessimistic::check_txn_status, answer);
     }
 
     /// Rolls back an expired transaction for an older client. See [`commands::cleanup`].
@@ -142,23 +195,36 @@ impl KvService {
         if !request.keys.is_empty() {
             return self.txn_write(request, resolve_keys, answer);
         }
-        let context = request.context();
-        let admitted = check_resolve(&request).and_then(|()| write::admit_region(&*self.storage, &context));
-        let admitted = match admitted {
+        let ended: BTreeMap<u64, u64> = ended(&request).into_iter().collect();
+        let resolve = move |txn: &mut MvccTxn<'_>, key: Bytes, lock: &Lock| {
+            ended.get(&lock.ts).map_or(Ok(()), |commit_ts| commands::resolve_lock(txn, &[key], *commit_ts))
+        };
+        self.in_batches(request.context(), check_resolve(&request), |max| each_lock(resolve, max), answer);
+    }
+
+    /// Writes the batches that `batches` yields, while no other transactional write runs in the region.
+    /// `checked` is the result of validating the request.
+    fn in_batches<A: Response>(
+        &self,
+        context: Context,
+        checked: Result<()>,
+        batches: impl FnOnce(PieceMax) -> Find,
+        answer: Callback<A>,
+    ) {
+        let admitted = match checked.and_then(|()| write::admit_region(&*self.storage, &context)) {
             Ok(admitted) => admitted,
             Err(error) => return answer(settle(Err(error))),
         };
         let (storage, caller) = (self.storage.clone(), self.caller.clone());
-        let max = PieceMax::within(self.limits.write_bytes_max);
+        let find = batches(PieceMax::within(self.limits.write_bytes_max));
         self.queue(admitted, answer, move |_, held, answer| {
-            let find = resolutions(ended(&request), max);
             let (held, done, go_on) = (Some(held), when_done(answer), still_waits(caller));
             Pieces { storage, context, find, held, done, go_on }.run();
         });
     }
 
     /// Runs the read-only command `find` on a snapshot. Rejects the request if `ts`, the start timestamp of
-    /// the reading transaction, is at or before the GC safe point.
+    /// the reading transaction, is before the GC safe point.
     fn txn_read<Q: Request, A: TxnResponse>(
         &self,
         ts: u64,
@@ -169,15 +235,26 @@ impl KvService {
     ) {
         let (meter, safe_point) = (self.meter(kept), self.safe_point.clone());
         self.look(&request.context(), answer, move |reader| {
-            safe_point.check(ts)?;
+            safe_point.check_read(ts)?;
             settle_txn(find(MvccReader::new(&*reader), &meter, &request))
         });
     }
 
+    /// Runs `command` under the latches of the request's keys, and writes what it buffers.
     fn txn_write<Q: TxnWrite, A: TxnResponse>(
         &self,
         request: Q,
-        command: fn(&mut MvccTxn<'_>, &Q) -> txn::Result<A>,
+        command: impl FnOnce(&mut MvccTxn<'_>, &Q) -> txn::Result<A> + Send + 'static,
+        answer: Callback<A>,
+    ) {
+        self.txn_write_with(request, |reader, request| run(reader, request, command), answer);
+    }
+
+    /// Works like `txn_write`, for a `command` that returns its changes.
+    fn txn_write_with<Q: TxnWrite, A: TxnResponse>(
+        &self,
+        request: Q,
+        command: impl FnOnce(MvccReader<'_>, &Q) -> txn::Result<(A, Vec<Modify>)> + Send + 'static,
         answer: Callback<A>,
     ) {
         let context = request.context();
@@ -195,7 +272,7 @@ impl KvService {
                 if Q::LOCKS {
                     safe_point.check(request.start_ts())?;
                 }
-                let answered = run(&*reader, &request, command);
+                let answered = command(MvccReader::new(&*reader), &request);
                 let is_forgotten = Q::ENDS && safe_point.check(request.start_ts()).is_err();
                 answered.or_else(|error| match error {
                     txn::Error::Key(_) if is_forgotten => Err(Error::Undetermined(
@@ -211,13 +288,45 @@ impl KvService {
 
 /// Runs `command` on a snapshot, and returns its response and the changes to write.
 fn run<Q: TxnWrite, A: TxnResponse>(
-    reader: &dyn Reader,
+    reader: MvccReader<'_>,
     request: &Q,
-    command: fn(&mut MvccTxn<'_>, &Q) -> txn::Result<A>,
+    command: impl FnOnce(&mut MvccTxn<'_>, &Q) -> txn::Result<A>,
 ) -> txn::Result<(A, Vec<Modify>)> {
-    let mut txn = MvccTxn::new(MvccReader::new(reader), request.start_ts());
+    let mut txn = MvccTxn::new(reader, request.start_ts());
     let answer = command(&mut txn, request)?;
     Ok((answer, txn.into_modifies()))
+}
+
+/// Runs [`commands::prewrite`], which takes a lock of the same transaction for the result of an earlier
+/// attempt, and writes nothing for its key. If that lock is a pessimistic one, the mutation would be lost.
+fn optimistic_prewrite(
+    reader: MvccReader<'_>,
+    request: &PrewriteRequest,
+) -> txn::Result<(PrewriteResponse, Vec<Modify>)> {
+    let (response, modifies) = run(reader, request, commands::prewrite)?;
+    let locks = modifies.iter().filter(|modify| matches!(modify, Modify::Put { cf: Cf::Lock, .. })).count();
+    if response.errors.is_empty() && locks < request.mutations.len() {
+        for key in request.keys() {
+            if reader.get_lock(key)?.is_some_and(|lock| lock.for_update_ts().is_some()) {
+                return Err(txn::Error::abort(format!(
+                    "the transaction holds a pessimistic lock on key {}: set for_update_ts in its prewrite",
+                    key.escape_ascii()
+                )));
+            }
+        }
+    }
+    Ok((response, modifies))
+}
+
+/// Runs [`commands::commit`], and reports a missing lock as TiKV does. Programs look for the word
+/// `TxnLockNotFound`, and then run the transaction again.
+fn commit(txn: &mut MvccTxn<'_>, request: &CommitRequest) -> txn::Result<CommitResponse> {
+    commands::commit(txn, request).map_err(|error| match error {
+        txn::Error::Key(error) => {
+            txn::Error::retry(format!("TxnLockNotFound: {}{}", error.retryable, error.abort))
+        }
+        error => error,
+    })
 }
 
 /// Collects the pairs of a response, and fails if they exceed the response size limits that `meter` enforces.
@@ -250,207 +359,17 @@ fn collect(
     Ok(pairs)
 }
 
-/// A request that modifies the locks or write records of some keys on behalf of one transaction.
-trait TxnWrite: Request {
-    /// Whether the request creates locks. Such a request is rejected if its transaction started at or before
-    /// the GC safe point.
-    const LOCKS: bool = false;
-    /// Whether the client takes a key error from this request to mean that the transaction was rolled back.
-    /// If the transaction started at or before the GC safe point, its records may have been deleted, so such
-    /// a request reports an undetermined outcome instead of the key error.
-    const ENDS: bool = false;
-
-    /// Returns the transaction's start timestamp.
-    fn start_ts(&self) -> u64;
-
-    /// Returns the keys that the request touches, possibly with duplicates.
-    fn keys(&self) -> impl Iterator<Item = &Bytes>;
-
-    /// Returns the number of bytes that the request writes in addition to its keys.
-    fn value_bytes(&self) -> u64 {
-        0
-    }
-
-    /// Validates the request's timestamps and keys.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if a field is invalid.
-    fn check(&self) -> Result<()> {
-        check_start(self.start_ts())?;
-        self.keys().try_for_each(|key| check_txn_key(key))
-    }
-}
-
-fn invalid<T>(why: impl Into<String>) -> Result<T> {
-    Err(Error::Invalid(why.into()))
-}
-
-fn check_start(start_ts: u64) -> Result<()> {
-    match start_ts {
-        0 | u64::MAX => {
-            invalid(format!("{start_ts} is not a valid start timestamp: ask the scheduler for one"))
-        }
-        _ => Ok(()),
-    }
-}
-
-fn check_commit(start_ts: u64, commit_ts: u64) -> Result<()> {
-    if commit_ts > start_ts && commit_ts < u64::MAX {
-        return Ok(());
-    }
-    invalid(format!(
-        "a transaction that started at {start_ts} cannot commit at {commit_ts}: ask for a later timestamp"
-    ))
-}
-
-impl TxnWrite for PrewriteRequest {
-    const LOCKS: bool = true;
-
-    fn start_ts(&self) -> u64 {
-        self.start_version
-    }
-
-    fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        self.mutations.iter().map(|mutation| &mutation.key)
-    }
-
-    fn value_bytes(&self) -> u64 {
-        // Every lock stores a copy of the primary key.
-        let primaries = self.mutations.len() * self.primary_lock.len();
-        primaries as u64 + self.mutations.iter().map(|mutation| mutation.value.len() as u64).sum::<u64>()
-    }
-
-    fn check(&self) -> Result<()> {
-        if self.use_async_commit || self.try_one_pc {
-            return invalid("async commit and 1PC are not supported: use two-phase commit");
-        }
-        if self.for_update_ts != 0 {
-            return invalid("pessimistic transactions are not supported: begin an optimistic one");
-        }
-        check_start(self.start_version)?;
-        check_txn_key(&self.primary_lock)?;
-        // Check the raw value, because the generated getter treats an unknown operation as a put.
-        if let Some(unknown) = self.mutations.iter().find(|mutation| Op::try_from(mutation.op).is_err()) {
-            return invalid(format!(
-                "operation {} is not supported: use put, delete, lock or insert",
-                unknown.op
-            ));
-        }
-        let mut seen = BTreeSet::new();
-        for key in self.keys() {
-            check_txn_key(key)?;
-            if !seen.insert(key) {
-                return invalid(format!(
-                    "key {} occurs twice in the prewrite: send one mutation per key",
-                    key.escape_ascii()
-                ));
-            }
-        }
-        Ok(())
-    }
-}
-
-impl TxnWrite for CommitRequest {
-    const ENDS: bool = true;
-
-    fn start_ts(&self) -> u64 {
-        self.start_version
-    }
-
-    fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        self.keys.iter()
-    }
-
-    fn check(&self) -> Result<()> {
-        check_start(self.start_version)?;
-        check_commit(self.start_version, self.commit_version)?;
-        self.keys.iter().try_for_each(|key| check_txn_key(key))
-    }
-}
-
-impl TxnWrite for BatchRollbackRequest {
-    fn start_ts(&self) -> u64 {
-        self.start_version
-    }
-
-    fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        self.keys.iter()
-    }
-}
-
-impl TxnWrite for CheckTxnStatusRequest {
-    fn start_ts(&self) -> u64 {
-        self.lock_ts
-    }
-
-    fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        std::iter::once(&self.primary_key)
-    }
-}
-
-impl TxnWrite for CleanupRequest {
-    fn start_ts(&self) -> u64 {
-        self.start_version
-    }
-
-    fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        std::iter::once(&self.key)
-    }
-}
-
-impl TxnWrite for TxnHeartBeatRequest {
-    fn start_ts(&self) -> u64 {
-        self.start_version
-    }
-
-    fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        std::iter::once(&self.primary_lock)
-    }
-}
-
-impl TxnWrite for ResolveLockRequest {
-    fn start_ts(&self) -> u64 {
-        self.start_version
-    }
-
-    fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        self.keys.iter()
-    }
-
-    fn check(&self) -> Result<()> {
-        if !self.txn_infos.is_empty() {
-            return invalid("keys cannot be combined with txn_infos: name one transaction in start_version");
-        }
-        check_resolve(self)?;
-        self.keys.iter().try_for_each(|key| check_txn_key(key))
-    }
-}
-
-/// Returns the finished transactions that `request` names, as (start timestamp, commit timestamp). A commit
-/// timestamp of 0 means rolled back.
-fn ended(request: &ResolveLockRequest) -> Vec<(u64, u64)> {
-    if request.txn_infos.is_empty() {
-        return vec![(request.start_version, request.commit_version)];
-    }
-    request.txn_infos.iter().map(|info| (info.txn, info.status)).collect()
-}
-
-fn check_resolve(request: &ResolveLockRequest) -> Result<()> {
-    ended(request).into_iter().try_for_each(|(start_ts, commit_ts)| {
-        check_start(start_ts)?;
-        if commit_ts == 0 { Ok(()) } else { check_commit(start_ts, commit_ts) }
-    })
-}
-
 fn resolve_keys(txn: &mut MvccTxn<'_>, request: &ResolveLockRequest) -> txn::Result<ResolveLockResponse> {
     commands::resolve_lock(txn, &request.keys, request.commit_version)?;
     Ok(ResolveLockResponse::default())
 }
 
-/// Returns a function that yields, batch by batch, the changes that resolve the locks of the `ended`
-/// transactions in a region. One pass is enough, because the region-wide latch prevents new locks.
-fn resolutions(ended: Vec<(u64, u64)>, max: PieceMax) -> Find {
-    let ended: BTreeMap<u64, u64> = ended.into_iter().collect();
+/// Returns a function that yields, batch by batch, the changes that `change` makes for each locked key of a
+/// region. One pass is enough, because the region-wide latch prevents new locks.
+fn each_lock(
+    change: impl Fn(&mut MvccTxn<'_>, Bytes, &Lock) -> txn::Result<()> + Send + 'static,
+    max: PieceMax,
+) -> Find {
     let mut start = Bytes::new();
     Box::new(move |reader| {
         let reader = MvccReader::new(reader);
@@ -461,9 +380,8 @@ fn resolutions(ended: Vec<(u64, u64)>, max: PieceMax) -> Find {
                 start = key;
                 return Ok(Piece { modifies, is_last: false });
             }
-            let Some(commit_ts) = ended.get(&lock.ts) else { continue };
             let mut txn = MvccTxn::new(reader, lock.ts);
-            storage_error(commands::resolve_lock(&mut txn, &[key], *commit_ts))?;
+            storage_error(change(&mut txn, key, &lock))?;
             let changes = txn.into_modifies();
             bytes += changes.iter().map(Modify::bytes).sum::<u64>();
             modifies.extend(changes);

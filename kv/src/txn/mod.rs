@@ -31,16 +31,17 @@
 //! |---|---|
 //! | `mvcc/` | access to locks, write records and values: [`mvcc::MvccReader`], [`mvcc::MvccTxn`], [`mvcc::Scanner`] |
 //! | `commands/` | one file per request: a pure function from a snapshot to a response and a list of writes |
+//! | `pessimistic.rs` | the commands of pessimistic transactions, which lock keys before the prewrite |
 //! | `error.rs` | the errors of the commands |
 //!
 //! [`crate::service`] acquires a command's latches and snapshot, and proposes its writes to the Raft log.
 //!
-//! **Not supported:** pessimistic transactions, async commit and one-phase commit (1PC). Requests for them
-//! are rejected.
+//! Async commit and one-phase commit (1PC) are not built, so every transaction commits in two phases.
 
 pub mod commands;
 mod error;
 pub mod mvcc;
+pub mod pessimistic;
 pub mod time;
 
 pub use error::{Error, Result};

@@ -7,18 +7,22 @@
 //! | [`controlpb`] | `Control`: admin commands from `tinykv-ctl` to a region's peer | every store |
 //! | [`controlpb`] | `Placement`: decommissioning, operators and scheduling options | the scheduler |
 //! | [`controlpb`] | `Monitoring`: the health of the cluster | the scheduler |
+//! | [`controlpb`] | `Deadlocks`: the transactions that wait for locks | the scheduler |
 //! | [`recoverypb`] | `SchedulerRecovery`: reports of stores, lost stores, holds on the GC safe point | the scheduler |
 //! | [`recoverypb`] | `StoreRecovery`: forced recovery of replicas | every store |
 //! | [`pdpb`] | `PD`: members, timestamps, ids, stores and regions | the scheduler |
-//! | [`etcdserverpb`] | `KV` and `Lease`: shared state and leader election for schedulers | etcd |
+//! | [`etcdserverpb`] | `KV` and `Lease`: shared state and leader election for schedulers | etcd, and partly the scheduler |
 //!
-//! [`streams`] has the metadata that the streams between stores carry.
+//! [`streams`] has the metadata that the streams between stores carry. [`fields`] and [`unsupported`] say what
+//! happens to the parts of kvproto that are left out.
 //!
 //! The names match kvproto, so that the official TiKV clients find the services. `tinykvpb` and
 //! `schedulerpb`, which the handouts use, are aliases.
 
+pub mod fields;
 mod released;
 pub mod streams;
+pub mod unsupported;
 
 #[doc(hidden)]
 pub use released::{numbers, page};
@@ -29,6 +33,12 @@ pub use runtime::{address, connections, descriptors, hosts, program, text};
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]
 pub mod tikvpb {
     include!(concat!(env!("OUT_DIR"), "/tikvpb.rs"));
+}
+
+/// The server side of `Tikv` once more, with each request decoded as a [`fields::Checked`] message.
+#[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]
+pub mod checked {
+    include!(concat!(env!("OUT_DIR"), "/checked/tikvpb.rs"));
 }
 
 /// The administration services: `Control` on a store, and `Placement` and `Monitoring` on the scheduler.

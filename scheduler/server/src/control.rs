@@ -13,6 +13,10 @@ use crate::clock::now_ms;
 /// The maximum number of running operators, and of ended operators, in one response.
 const TOLD_MAX: usize = 100;
 
+/// The version that the scheduler reports for every store. Clients choose their requests by it, so it is a
+/// version of TiKV and not of TinyKV.
+pub(crate) const STORE_VERSION: &str = "6.5.0";
+
 /// Lists the running and the recently ended operators.
 pub fn tell_all(cluster: &Cluster) -> ListOperatorsResponse {
     let placement = cluster.placement();
@@ -70,5 +74,5 @@ pub fn heard(cluster: &Cluster, store: &Store, now: u64) -> Store {
 /// Works like [`heard`], but takes the current wall-clock time as `time_ms`, in milliseconds since 1970.
 pub(crate) fn heard_at(cluster: &Cluster, store: &Store, now: u64, time_ms: u64) -> Store {
     let heard_ms = time_ms.saturating_sub(cluster.silent_ms(store.id, now));
-    Store { last_heartbeat: 1_000_000 * heard_ms as i64, ..store.clone() }
+    Store { last_heartbeat: 1_000_000 * heard_ms as i64, version: STORE_VERSION.to_owned(), ..store.clone() }
 }

@@ -16,7 +16,8 @@ pub(crate) async fn guard(State(hosts): State<AllowedHosts>, request: Request, n
     let is_grpc =
         text(&request, header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("application/grpc"));
     if request.version() == Version::HTTP_2 && request.method() == Method::POST && is_grpc {
-        return next.run(request).await;
+        let uri = request.uri().clone();
+        return rpc::unsupported::explain(uri.path(), next.run(request).await);
     }
     // The path of a gRPC method has two parts, and that of a page has one.
     let is_page = request.uri().path().matches('/').count() == 1;

@@ -7,8 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
+use rpc::controlpb::deadlocks_server::DeadlocksServer;
 use rpc::controlpb::monitoring_server::MonitoringServer;
 use rpc::controlpb::placement_server::PlacementServer;
+use rpc::etcdserverpb::cluster_server::ClusterServer;
+use rpc::etcdserverpb::kv_server::KvServer;
 use rpc::pdpb::pd_server::PdServer;
 use rpc::recoverypb::scheduler_recovery_server::SchedulerRecoveryServer;
 use runtime::connections::Seats;
@@ -19,6 +22,7 @@ use scheduler::cluster::ClusterConfig;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
+use tonic::codec::CompressionEncoding;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 
@@ -186,7 +190,9 @@ async fn serve(
     let (end, ended) = oneshot::channel::<()>();
     let (health, health_service) = tonic_health::server::health_reporter();
     health.set_serving::<PdServer<Service>>().await;
-    let pd = PdServer::new(service.clone()).max_decoding_message_size(REQUEST_BYTES_MAX);
+    let pd = PdServer::new(service.clone())
+        .max_decoding_message_size(REQUEST_BYTES_MAX)
+        .accept_compressed(CompressionEncoding::Gzip);
     let connections = descriptors::limit().saturating_sub(OTHER_DESCRIPTORS);
     let seats = Seats::new(connections.clamp(CONNECTIONS_MIN, CONNECTIONS_MAX));
     let recovery = SchedulerRecoveryServer::new(service.clone());
@@ -195,6 +201,9 @@ async fn serve(
         .add_service(InterceptedService::new(pd, take_seat))
         .add_service(InterceptedService::new(PlacementServer::new(service.clone()), take_seat))
         .add_service(InterceptedService::new(MonitoringServer::new(service.clone()), take_seat))
+        .add_service(InterceptedService::new(DeadlocksServer::new(service.clone()), take_seat))
+        .add_service(InterceptedService::new(KvServer::new(service.clone()), take_seat))
+        .add_service(InterceptedService::new(ClusterServer::new(service.clone()), take_seat))
         .add_service(InterceptedService::new(recovery, take_seat));
     let routes = routes.into_axum_router().layer(axum::middleware::from_fn_with_state(hosts, guard));
     let server = Server::builder()

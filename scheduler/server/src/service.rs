@@ -1,19 +1,23 @@
 //! The state shared by all gRPC handlers. A request reaches the core if this scheduler is the leader, and is
 //! otherwise rejected with the leader's address.
 
+mod deadlocks;
+mod etcd_api;
 mod monitoring;
 mod pd;
 mod placement;
 mod recovery;
+mod safe_point;
 mod streams;
 
 use std::fmt::{Arguments, Display};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
 use proto::pdpb::*;
 use runtime::connections::Seat;
+use runtime::deadlocks::WaitGraph;
 use scheduler::Cluster;
 use tonic::{Request, Status};
 
@@ -53,6 +57,8 @@ struct Inner {
     /// Whether the system clock lagged behind the scheduler's timestamps at the last check. It is remembered
     /// so that only the start and the end of a lag are logged.
     is_clock_behind: AtomicBool,
+    /// The transactions that wait for locks on the stores.
+    waits: Mutex<WaitGraph>,
 }
 
 #[derive(Default)]
@@ -76,7 +82,16 @@ impl Service {
         let role = Role { why: "this scheduler has just been started".to_owned(), ..Role::default() };
         let store_dead_after_ms = store_dead_after.as_millis() as u64;
         let (role, is_clock_behind) = (RwLock::new(role), AtomicBool::new(false));
-        Service { inner: Arc::new(Inner { role, address, scheme, store_dead_after_ms, is_clock_behind }) }
+        Service {
+            inner: Arc::new(Inner {
+                role,
+                address,
+                scheme,
+                store_dead_after_ms,
+                is_clock_behind,
+                waits: Mutex::default(),
+            }),
+        }
     }
 
     /// Makes this scheduler the permanent leader of `cluster`, whose state is on `disk`. Use this when there

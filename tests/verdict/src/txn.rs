@@ -38,4 +38,11 @@ pub struct TxnAct {
     /// virtual milliseconds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub collects: bool,
+    /// The set of keys on which the transaction takes pessimistic locks after its reads.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub locks: u64,
+}
+
+fn is_zero(set: &u64) -> bool {
+    *set == 0
 }

@@ -62,8 +62,12 @@ impl Admission {
             Access::Harmless => return Ok(()),
             Access::RawWrite(cf) => return self.formats.admit_raw_write(cf).await,
             Access::Read => return self.formats.admit_transactional_read().await,
-            Access::Lock { start_ts, ttl_ms } => self.check_lock(start_ts, ttl_ms).await?,
-            Access::Finish { latest_ts } => self.check_timestamp(latest_ts).await?,
+            Access::Lock { start_ts, for_update_ts, ttl_ms } => {
+                self.check_lock(start_ts, ttl_ms).await?;
+                self.check_timestamp(for_update_ts).await?;
+            }
+            Access::Finish { start_ts, commit_ts } => self.check_timestamp(start_ts.max(commit_ts)).await?,
+            Access::Erase => {}
             Access::Resolve(request) => self.check_resolve(request).await?,
         }
         self.formats.admit_transactional_write().await
@@ -119,16 +123,27 @@ pub(super) enum Access<'a> {
     /// A transactional read. The store does not persist the read's timestamp, so any timestamp is allowed.
     Read,
     /// A request that stores a lock.
-    Lock { start_ts: u64, ttl_ms: u64 },
-    /// A request that may store a transaction's commit or rollback record, with a timestamp of at most
-    /// `latest_ts`.
-    Finish { latest_ts: u64 },
+    Lock { start_ts: u64, for_update_ts: u64, ttl_ms: u64 },
+    /// A request that may release a transaction's locks, and store its commit or rollback records.
+    /// `commit_ts` is 0 unless the request commits.
+    Finish { start_ts: u64, commit_ts: u64 },
+    /// A request that deletes the records of transactions.
+    Erase,
     /// A `ResolveLock` request, which stores commit or rollback records for the locks of finished
     /// transactions.
     Resolve(&'a ResolveLockRequest),
 }
 
 impl Access<'_> {
+    /// Returns the start timestamp of the transaction whose locks the request may release, if it names one.
+    pub(super) fn finishing(self) -> Option<u64> {
+        match self {
+            Access::Finish { start_ts, .. } => Some(start_ts),
+            Access::Resolve(request) => Some(request.start_version),
+            _ => None,
+        }
+    }
+
     pub(super) fn is_transactional(self) -> bool {
         !matches!(self, Access::Harmless | Access::RawWrite(_))
     }
@@ -162,26 +177,33 @@ macro_rules! accesses {
 }
 
 accesses! {
-    RawGetRequest | RawBatchGetRequest | RawScanRequest => |_| Access::Harmless;
+    RawGetRequest | RawBatchGetRequest | RawScanRequest | RawBatchScanRequest => |_| Access::Harmless;
     RawPutRequest | RawDeleteRequest | RawCasRequest => |request| {
         raw_write(&request.cf, [&request.key].into_iter())
     };
     RawBatchPutRequest => |request| raw_write(&request.cf, request.pairs.iter().map(|pair| &pair.key));
     RawBatchDeleteRequest => |request| raw_write(&request.cf, request.keys.iter());
-    // In `default`, `Service::delete_range` skips the values of transactions.
+    // In `default`, `Service::delete_raw_range` skips the values of transactions.
     RawDeleteRangeRequest => |request| {
         Cf::of_client(&request.cf).filter(|cf| *cf != Cf::Default).map_or(Access::Harmless, Access::RawWrite)
     };
     GetRequest | BatchGetRequest | ScanRequest | ScanLockRequest => |_| Access::Read;
-    PrewriteRequest => |request| Access::Lock { start_ts: request.start_version, ttl_ms: request.lock_ttl };
+    PrewriteRequest | PessimisticLockRequest => |request| Access::Lock {
+        start_ts: request.start_version,
+        for_update_ts: request.for_update_ts,
+        ttl_ms: request.lock_ttl,
+    };
     TxnHeartBeatRequest => |request| {
-        Access::Lock { start_ts: request.start_version, ttl_ms: request.advise_lock_ttl }
+        Access::Lock { start_ts: request.start_version, for_update_ts: 0, ttl_ms: request.advise_lock_ttl }
     };
     CommitRequest => |request| {
-        Access::Finish { latest_ts: request.start_version.max(request.commit_version) }
+        Access::Finish { start_ts: request.start_version, commit_ts: request.commit_version }
     };
-    // `current_ts` is only compared. Official clients send `u64::MAX` to force a rollback.
-    BatchRollbackRequest | CleanupRequest => |request| Access::Finish { latest_ts: request.start_version };
-    CheckTxnStatusRequest => |request| Access::Finish { latest_ts: request.lock_ts };
+    // Their other timestamps are only compared. Official clients send `u64::MAX` to force a rollback.
+    BatchRollbackRequest | CleanupRequest | PessimisticRollbackRequest => |request| {
+        Access::Finish { start_ts: request.start_version, commit_ts: 0 }
+    };
+    CheckTxnStatusRequest => |request| Access::Finish { start_ts: request.lock_ts, commit_ts: 0 };
+    DeleteRangeRequest => |_| Access::Erase;
     ResolveLockRequest => |request| Access::Resolve(request);
 }

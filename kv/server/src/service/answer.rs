@@ -33,7 +33,7 @@ pub(super) async fn answer<R: Admit, A: Answer>(
     let (metrics, timeout) = (&service.metrics, service.timeout);
     let began = Instant::now();
     let (sender, receiver) = oneshot::channel();
-    let caller = way.kv.caller();
+    let (caller, finishing) = (way.kv.caller(), request.access().finishing());
     let answered = async {
         let access = request.access();
         if let Some(admission) = &service.admission
@@ -62,6 +62,7 @@ pub(super) async fn answer<R: Admit, A: Answer>(
             timeout.as_millis()
         ))),
     };
+    finishing.into_iter().for_each(|start_ts| service.lock_waits.wake(start_ts));
     let requests = metrics.of(name);
     requests.took.observe(began.elapsed());
     match &answer {
@@ -148,6 +149,8 @@ answers! {
     RawBatchDeleteResponse, error;
     RawDeleteRangeResponse, error;
     RawCasResponse, error;
+    RawBatchScanResponse;
+    DeleteRangeResponse, error;
 }
 
 txn_answers! {
@@ -155,6 +158,8 @@ txn_answers! {
     BatchGetResponse, |answer| answer.error.iter().chain(answer.pairs.iter().filter_map(|pair| pair.error.as_deref()));
     ScanResponse, |answer| answer.error.iter().chain(answer.pairs.iter().filter_map(|pair| pair.error.as_deref()));
     PrewriteResponse, |answer| answer.errors.iter();
+    PessimisticLockResponse, |answer| answer.errors.iter();
+    PessimisticRollbackResponse, |answer| answer.errors.iter();
     CommitResponse, |answer| answer.error.iter();
     BatchRollbackResponse, |answer| answer.error.iter();
     ScanLockResponse, |answer| answer.error.iter();
@@ -168,7 +173,10 @@ impl Answer for CheckTxnStatusResponse {
     }
 
     fn is_refusal(&self, txn: &TxnCounters) -> bool {
-        txn.expired.add(u64::from(self.action() == Action::TtlExpireRollback));
+        txn.expired.add(u64::from(matches!(
+            self.action(),
+            Action::TtlExpireRollback | Action::TtlExpirePessimisticRollback
+        )));
         self.error.is_some()
     }
 }

@@ -4,19 +4,22 @@
 //! For most requests, a separate gRPC call costs more than executing them. On a stream, one message carries
 //! all requests that have accumulated, and one message carries all responses that are ready.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use futures_util::stream::FuturesUnordered;
+use futures_util::stream::{BoxStream, FuturesUnordered};
 use kv::service::Charge;
+use proto::errorpb;
 use proto::tikvpb::batch_commands_request::Request as Command;
-use proto::tikvpb::batch_commands_response::Response as Answer;
+use proto::tikvpb::batch_commands_response::{Response as Answer, response::Cmd};
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse, Refusal};
+use rpc::fields::Checked;
 use tokio_stream::Stream;
-use tonic::{Request, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::Service;
 use super::gate::{Counting, Open};
@@ -32,7 +35,7 @@ const TOGETHER_MAX: usize = 128;
 /// The responses to the requests of one stream, in order of completion.
 pub struct Commands {
     service: Service,
-    messages: Streaming<BatchCommandsRequest>,
+    messages: BoxStream<'static, Result<Checked<BatchCommandsRequest>, Status>>,
     /// The memory that is reserved for the request message that is being received.
     coming: Option<Arc<Charge>>,
     counting: Option<Counting>,
@@ -60,13 +63,18 @@ type Reservations = (Option<Arc<Charge>>, Option<Arc<Open>>);
 
 impl Commands {
     /// Creates the response stream for the requests that arrive on `request`.
-    pub(super) fn new(service: Service, mut request: Request<Streaming<BatchCommandsRequest>>) -> Commands {
+    pub(super) fn new(
+        service: Service,
+        mut request: Request<
+            impl Stream<Item = Result<Checked<BatchCommandsRequest>, Status>> + Send + 'static,
+        >,
+    ) -> Commands {
         let stopping = service.commands.stopping.clone();
         let extensions = request.extensions_mut();
         Commands {
             coming: extensions.remove(),
             counting: extensions.remove(),
-            messages: request.into_inner(),
+            messages: request.into_inner().boxed(),
             service,
             stopping: Box::pin(async move { stopping.wait().await }),
             is_over: false,
@@ -74,6 +82,12 @@ impl Commands {
             under_way: FuturesUnordered::new(),
             leaving: Vec::new(),
         }
+    }
+
+    /// Works like [`Commands::new`], for requests whose fields have not been checked.
+    pub(super) fn unchecked(service: Service, request: Request<Streaming<BatchCommandsRequest>>) -> Commands {
+        let accept = |message| Checked { message, rejections: Vec::new() };
+        Commands::new(service, request.map(|messages| messages.map(move |message| message.map(accept))))
     }
 
     /// Starts the requests that have arrived, until the limit on requests in flight is reached.
@@ -89,7 +103,8 @@ impl Commands {
         Ok(())
     }
 
-    fn begin(&mut self, message: BatchCommandsRequest) -> Result<(), Status> {
+    fn begin(&mut self, checked: Checked<BatchCommandsRequest>) -> Result<(), Status> {
+        let (message, mut rejections) = (checked.message, BTreeMap::from_iter(checked.rejections));
         if let Some(coming) = &self.coming {
             coming.clear();
         }
@@ -105,29 +120,75 @@ impl Commands {
             )));
         }
         let open = self.counting.as_ref().map(|counting| Arc::new(counting.begin()));
-        for (id, command) in message.request_ids.into_iter().zip(requests) {
-            self.under_way.push(Box::pin(answer(self.service.clone(), id, command, open.clone())));
+        for (index, (id, command)) in message.request_ids.into_iter().zip(requests).enumerate() {
+            let (service, rejected) = (self.service.clone(), rejections.remove(&index));
+            self.under_way.push(Box::pin(answer(service, id, command, rejected, open.clone())));
         }
         Ok(())
     }
 }
 
-async fn answer(service: Service, id: u64, command: Command, open: Option<Arc<Open>>) -> Answered {
-    let answered = match command.cmd {
-        Some(command) => service.command(command).await,
-        None => Err(Status::unimplemented("this kind of request is not supported on a BatchCommands stream")),
+async fn answer(
+    service: Service,
+    id: u64,
+    command: Command,
+    rejected: Option<String>,
+    open: Option<Arc<Open>>,
+) -> Answered {
+    let Outcome { answer: cmd, status, charge } = match command.cmd {
+        Some(command) => service.command(command, rejected).await,
+        None => {
+            Status::unimplemented("this kind of request is not supported on a BatchCommands stream").into()
+        }
     };
-    match answered {
+    let refusal =
+        status.map(|status| Refusal { code: status.code().into(), message: status.message().to_owned() });
+    Answered { id, answer: Answer { cmd, refusal }, held: (charge, open) }
+}
+
+/// The result of one request on the stream.
+pub(super) struct Outcome {
+    /// The response. Official clients take a missing one for a network failure, and retry.
+    pub answer: Option<Cmd>,
+    /// The status with which a unary call would have failed. Only our own client reads it.
+    pub status: Option<Status>,
+    /// The memory that is reserved for the response.
+    pub charge: Option<Arc<Charge>>,
+}
+
+impl From<Status> for Outcome {
+    fn from(status: Status) -> Outcome {
+        Outcome { answer: None, status: Some(status), charge: None }
+    }
+}
+
+/// Converts the result of a unary call. `wrap` is the variant for its response.
+pub(super) fn outcome<A: kv::service::Response>(
+    result: Result<Response<A>, Status>,
+    wrap: fn(A) -> Cmd,
+) -> Outcome {
+    match result {
         Ok(mut response) => {
             let charge = response.extensions_mut().remove();
-            let answer = Answer { cmd: Some(response.into_inner()), refusal: None };
-            Answered { id, answer, held: (charge, open) }
+            Outcome { answer: Some(wrap(response.into_inner())), status: None, charge }
         }
-        Err(status) => {
-            let refusal = Refusal { code: status.code().into(), message: status.message().to_owned() };
-            Answered { id, answer: Answer { cmd: None, refusal: Some(refusal) }, held: (None, open) }
+        Err(status) if matches!(status.code(), Code::InvalidArgument | Code::OutOfRange) => {
+            rejection(status, wrap)
         }
+        // The request may have taken effect, which an error in the response would deny.
+        Err(status) => status.into(),
     }
+}
+
+/// Returns the outcome of a request that had no effect, and that a retry does not help.
+pub(super) fn rejection<A: kv::service::Response>(status: Status, wrap: fn(A) -> Cmd) -> Outcome {
+    let message = status.message().to_owned();
+    // Raw scans have no error field. The Go client returns this one region error to its caller at once.
+    let answer = A::of_invalid(message.clone()).unwrap_or_else(|_| {
+        let raft_entry_too_large = Some(errorpb::RaftEntryTooLarge::default());
+        A::of_region_error(errorpb::Error { message, raft_entry_too_large, ..errorpb::Error::default() })
+    });
+    Outcome { answer: Some(wrap(answer)), status: Some(status), charge: None }
 }
 
 impl Stream for Commands {

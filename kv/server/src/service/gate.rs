@@ -131,6 +131,7 @@ where
             request.extensions_mut().insert(seat.ends.clone());
         }
         let open = (!is_stream).then(|| self.work.begin());
+        let uri = request.uri().clone();
         let (answer, timeout) = (self.inner.call(request), self.timeout);
         Box::pin(async move {
             let answer = if is_stream {
@@ -139,7 +140,7 @@ where
                 tokio::time::timeout(timeout, answer).await.unwrap_or_else(|_| Ok(too_late(timeout)))
             };
             drop((busy, open));
-            answer
+            answer.map(|response| rpc::unsupported::explain(uri.path(), response))
         })
     }
 }

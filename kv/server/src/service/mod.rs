@@ -10,6 +10,8 @@
 //! | `response_memory.rs` | counts the memory of a response until its last byte is sent |
 //! | `frames.rs` | intercepts body frames for those two files |
 //! | `commands.rs` | the `BatchCommands` stream |
+//! | `lock_waits.rs` | waiting for pessimistic locks, and deadlock detection |
+//! | `ranges.rs` | range deletions that take several steps |
 //! | `streams.rs` | Raft messages and snapshots from other stores |
 //! | `off_thread.rs` | moves reads and responses off the raftstore's threads |
 //! | `read_pools.rs` | chooses the threads for each kind of request |
@@ -30,7 +32,9 @@ mod bounds;
 mod commands;
 mod frames;
 mod gate;
+mod lock_waits;
 mod off_thread;
+mod ranges;
 mod read_pools;
 mod request_memory;
 mod response_memory;
@@ -59,6 +63,7 @@ pub(crate) use views::View;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::lock_waits::LockWaits;
 use crate::control::Control;
 use crate::metrics::Metrics;
 use crate::stopping::Stopping;
@@ -74,6 +79,7 @@ pub struct Service {
     timeout: Duration,
     commands: CommandStreams,
     admission: Option<Arc<Admission>>,
+    lock_waits: Arc<LockWaits>,
 }
 
 /// The settings of all `BatchCommands` streams.
@@ -97,7 +103,8 @@ impl Service {
         timeout: Duration,
         commands: CommandStreams,
     ) -> Service {
-        Service { ways, streams, control, metrics, timeout, commands, admission: None }
+        let lock_waits = Arc::new(LockWaits::new(control.as_ref().map(|control| control.pd())));
+        Service { ways, streams, control, metrics, timeout, commands, admission: None, lock_waits }
     }
 
     /// Returns this service, changed so that every request must pass the checks in `admission` before it is

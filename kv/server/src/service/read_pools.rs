@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kv::service::KvService;
 use kv::storage::Storage;
-use proto::kvrpcpb::{BatchRollbackRequest, CommitRequest, PrewriteRequest, ResolveLockRequest};
+use proto::kvrpcpb::*;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::off_thread::{LONG_READS_MAX, LongReads, OffThread};
@@ -99,6 +99,19 @@ pub(super) trait Keys {
 impl Keys for PrewriteRequest {
     fn count(&self) -> usize {
         self.mutations.len()
+    }
+}
+
+impl Keys for PessimisticLockRequest {
+    fn count(&self) -> usize {
+        self.mutations.len()
+    }
+}
+
+impl Keys for PessimisticRollbackRequest {
+    fn count(&self) -> usize {
+        // A request without keys scans the region for locks.
+        if self.keys.is_empty() { usize::MAX } else { self.keys.len() }
     }
 }
 

@@ -1,56 +1,39 @@
 //! The methods of the service `tikvpb.Tikv`, as a table of requests.
+//!
+//! The service is implemented twice. A store serves `checked::Tikv`, which rejects requests that set
+//! unsupported fields ([`rpc::fields`]), and passes the others on to `Tikv`.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
-use kv::engine::Cf;
-use kv::service::{KvService, settle};
+use kv::service::{KvService, Response as _};
 use proto::kvrpcpb::*;
 use proto::raft_serverpb::{Done, RaftMessage, SnapshotChunk};
-use proto::recoverypb::KeyFormat;
-use proto::tikvpb::BatchCommandsRequest;
-use proto::tikvpb::{batch_commands_request as requests, batch_commands_response as responses};
+use proto::tikvpb::batch_commands_request::request::Cmd as Command;
+use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
+use proto::tikvpb::{BatchCommandsRequest, CoprocessorRejection, KeyRejection, TextRejection};
+use rpc::checked::tikv_server as checked;
+use rpc::fields::Checked;
 use rpc::tikvpb::tikv_server::Tikv;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Service;
 use super::answer::{answer, status};
-use super::commands::Commands;
+use super::commands::{Commands, Outcome, outcome, rejection};
 use super::streams::RaftStreams;
-use super::views::View;
+
+type Reply<T> = Result<Response<T>, Status>;
 
 impl Service {
-    /// Deletes a range of raw keys. In the column family `default`, it skips the keys under which
-    /// transactions store values, unless the cluster's key format is raw or mixed. A range without such keys
-    /// is deleted whatever the format is.
-    async fn delete_range(
-        &self,
-        request: RawDeleteRangeRequest,
-    ) -> Result<Response<RawDeleteRangeResponse>, Status> {
-        const NAME: &str = "RawDeleteRange";
-        let way = self.ways.pieces(&request);
-        if let Some(admission) = &self.admission
-            && Cf::of_client(&request.cf) == Some(Cf::Default)
-            && !matches!(admission.formats.cached(), KeyFormat::Raw | KeyFormat::Mixed)
-        {
-            let has_skipped = Arc::new(AtomicBool::new(false));
-            let raw_only = way.with_raw_view(View::Raw(has_skipped.clone()));
-            let response =
-                answer(self, &raw_only, NAME, request.clone(), KvService::raw_delete_range).await?;
-            if !has_skipped.load(Ordering::Relaxed)
-                || *response.get_ref() != RawDeleteRangeResponse::default()
-            {
-                return Ok(response);
-            }
-            match admission.formats.claim(KeyFormat::Raw).await {
-                Ok(true) => {}
-                Ok(false) => return Ok(response),
-                Err(error) => {
-                    return settle(Err(error.into())).map(Response::new).map_err(|error| status(&error));
-                }
-            }
-        }
-        answer(self, way, NAME, request, KvService::raw_delete_range).await
+    /// Takes pessimistic locks, and waits while other transactions hold them.
+    async fn lock(&self, request: PessimisticLockRequest) -> Reply<PessimisticLockResponse> {
+        let way = self.ways.by_keys(&request);
+        let attempt =
+            || answer(self, way, "KvPessimisticLock", request.clone(), KvService::kv_pessimistic_lock);
+        self.lock_waits.run(&request, attempt).await
+    }
+
+    async fn split(&self, request: SplitRegionRequest) -> Reply<SplitRegionResponse> {
+        let standalone = || Status::failed_precondition("a standalone store has no regions to split");
+        let control = self.control.as_ref().ok_or_else(standalone)?;
+        Ok(Response::new(control.split_region(request).await?))
     }
 
     fn streams(&self) -> Result<&RaftStreams, Status> {
@@ -63,91 +46,148 @@ impl Service {
     }
 }
 
-/// Defines RPC methods that forward to the [`kv::service::KvService`] method of the same name. Each row of
-/// the macro's input defines one method. A row may end with the name of the enum variant that carries the
-/// request on a `BatchCommands` stream.
+/// Returns the response to a command of a `BatchCommands` stream whose feature is not built. `method` is the
+/// name of its unary RPC.
+fn unsupported(method: &str, answer: impl FnOnce(String) -> Answer) -> Outcome {
+    let status = rpc::unsupported::status(&format!("/tikvpb.Tikv/{method}"));
+    Outcome { answer: Some(answer(status.message().to_owned())), status: Some(status), charge: None }
+}
+
+fn abort(why: String) -> KeyRejection {
+    KeyRejection { error: Some(KeyError { abort: why, ..KeyError::default() }) }
+}
+
+/// Serves one request. `as NAME by WAY` calls the method of [`KvService`] that has the name of the RPC method,
+/// on the threads that `WAY` chooses. `with METHOD` calls a method of [`Service`].
+macro_rules! serve {
+    ($service:ident, $request:ident, $method:ident, as $name:literal by $way:ident) => {
+        answer($service, $service.ways.$way(&$request), $name, $request, KvService::$method)
+    };
+    ($service:ident, $request:ident, $method:ident, with $own:ident) => {
+        $service.$own($request)
+    };
+}
+
+/// Defines one RPC method for each row of its input. A row may end with the name of the enum variant that
+/// carries the request on a `BatchCommands` stream.
 macro_rules! requests {
-    ($($method:ident($request:ident) -> $answer:ident as $name:literal by $by:ident $(, $cmd:ident)?;)*) => {
+    ($($method:ident($request:ident) -> $answer:ident [$($how:tt)*] $($cmd:ident)?;)*) => {
         impl Service {
-            /// Serves one request of a `BatchCommands` stream like a unary call.
-            pub(super) async fn command(&self, command: requests::request::Cmd) -> Result<Response<responses::response::Cmd>, Status> {
+            /// Serves one request of a `BatchCommands` stream like a unary call. `rejected` is the result of
+            /// checking its fields.
+            pub(super) async fn command(&self, command: Command, rejected: Option<String>) -> Outcome {
                 match command {
-                    $($(requests::request::Cmd::$cmd(request) => {
-                        let answer = self.$method(Request::new(*request)).await?;
-                        Ok(answer.map(responses::response::Cmd::$cmd))
-                    })?)*
-                    requests::request::Cmd::RawDeleteRange(request) => {
-                        let answer = self.raw_delete_range(Request::new(*request)).await?;
-                        Ok(answer.map(responses::response::Cmd::RawDeleteRange))
+                    $($(Command::$cmd(request) => match rejected {
+                        Some(why) => rejection(Status::invalid_argument(why), Answer::$cmd),
+                        None => outcome(Tikv::$method(self, Request::new(*request)).await, Answer::$cmd),
+                    },)?)*
+                    Command::Import(_) => unsupported("KvImport", |error| Answer::Import(TextRejection { error })),
+                    Command::Gc(_) => unsupported("KvGC", |why| Answer::Gc(abort(why))),
+                    Command::Coprocessor(_) => unsupported("Coprocessor", |other_error| {
+                        Answer::Coprocessor(CoprocessorRejection { other_error })
+                    }),
+                    Command::CheckSecondaryLocks(_) => {
+                        unsupported("KvCheckSecondaryLocks", |why| Answer::CheckSecondaryLocks(abort(why)))
                     }
+                    Command::RawCoprocessor(_) => {
+                        unsupported("RawCoprocessor", |error| Answer::RawCoprocessor(TextRejection { error }))
+                    }
+                    Command::FlashbackToVersion(_) => unsupported("KvFlashbackToVersion", |error| {
+                        Answer::FlashbackToVersion(TextRejection { error })
+                    }),
+                    Command::PrepareFlashbackToVersion(_) => unsupported("KvPrepareFlashbackToVersion", |error| {
+                        Answer::PrepareFlashbackToVersion(TextRejection { error })
+                    }),
                 }
             }
         }
 
         #[tonic::async_trait]
         impl Tikv for Service {
-            $(async fn $method(&self, request: Request<$request>) -> Result<Response<$answer>, Status> {
-                let request = request.into_inner();
-                answer(self, self.ways.$by(&request), $name, request, KvService::$method).await
+            $(async fn $method(&self, request: Request<$request>) -> Reply<$answer> {
+                let (service, request) = (self, request.into_inner());
+                serve!(service, request, $method, $($how)*).await
             })*
 
-            async fn raw_delete_range(
-                &self,
-                request: Request<RawDeleteRangeRequest>,
-            ) -> Result<Response<RawDeleteRangeResponse>, Status> {
-                self.delete_range(request.into_inner()).await
-            }
-
-            async fn raft(&self, request: Request<Streaming<RaftMessage>>) -> Result<Response<Done>, Status> {
-                self.streams()?.raft(request).await
+            async fn split_region(&self, request: Request<SplitRegionRequest>) -> Reply<SplitRegionResponse> {
+                self.split(request.into_inner()).await
             }
 
             type BatchCommandsStream = Commands;
 
-            async fn batch_commands(
-                &self,
-                request: Request<Streaming<BatchCommandsRequest>>,
-            ) -> Result<Response<Commands>, Status> {
+            async fn batch_commands(&self, request: Request<Streaming<BatchCommandsRequest>>) -> Reply<Commands> {
+                Ok(Response::new(Commands::unchecked(self.clone(), request)))
+            }
+
+            async fn raft(&self, request: Request<Streaming<RaftMessage>>) -> Reply<Done> {
+                self.streams()?.raft(request).await
+            }
+
+            async fn snapshot(&self, request: Request<Streaming<SnapshotChunk>>) -> Reply<Done> {
+                self.streams()?.snapshot(request).await
+            }
+        }
+
+        #[tonic::async_trait]
+        impl checked::Tikv for Service {
+            $(async fn $method(&self, request: Request<Checked<$request>>) -> Reply<$answer> {
+                let Checked { message, mut rejections } = request.into_inner();
+                match rejections.pop() {
+                    Some((_, why)) => $answer::of_invalid(why).map(Response::new).map_err(|error| status(&error)),
+                    None => Tikv::$method(self, Request::new(message)).await,
+                }
+            })*
+
+            async fn split_region(&self, request: Request<Checked<SplitRegionRequest>>) -> Reply<SplitRegionResponse> {
+                let Checked { message, mut rejections } = request.into_inner();
+                match rejections.pop() {
+                    Some((_, why)) => Err(Status::invalid_argument(why)),
+                    None => self.split(message).await,
+                }
+            }
+
+            type BatchCommandsStream = Commands;
+
+            async fn batch_commands(&self, request: Request<Streaming<Checked<BatchCommandsRequest>>>) -> Reply<Commands> {
                 Ok(Response::new(Commands::new(self.clone(), request)))
             }
 
-            async fn split_region(
-                &self,
-                request: Request<SplitRegionRequest>,
-            ) -> Result<Response<SplitRegionResponse>, Status> {
-                let standalone = || Status::failed_precondition("a standalone store has no regions to split");
-                let control = self.control.as_ref().ok_or_else(standalone)?;
-                Ok(Response::new(control.split_region(request.into_inner()).await?))
+            async fn raft(&self, request: Request<Streaming<RaftMessage>>) -> Reply<Done> {
+                Tikv::raft(self, request).await
             }
 
-            async fn snapshot(
-                &self,
-                request: Request<Streaming<SnapshotChunk>>,
-            ) -> Result<Response<Done>, Status> {
-                self.streams()?.snapshot(request).await
+            async fn snapshot(&self, request: Request<Streaming<SnapshotChunk>>) -> Reply<Done> {
+                Tikv::snapshot(self, request).await
             }
         }
     };
 }
 
 requests! {
-    raw_get(RawGetRequest) -> RawGetResponse as "RawGet" by few, RawGet;
-    raw_put(RawPutRequest) -> RawPutResponse as "RawPut" by few, RawPut;
-    raw_delete(RawDeleteRequest) -> RawDeleteResponse as "RawDelete" by few, RawDelete;
-    raw_scan(RawScanRequest) -> RawScanResponse as "RawScan" by scan, RawScan;
-    raw_batch_get(RawBatchGetRequest) -> RawBatchGetResponse as "RawBatchGet" by scan, RawBatchGet;
-    raw_batch_put(RawBatchPutRequest) -> RawBatchPutResponse as "RawBatchPut" by few, RawBatchPut;
-    raw_batch_delete(RawBatchDeleteRequest) -> RawBatchDeleteResponse as "RawBatchDelete" by few, RawBatchDelete;
-    raw_compare_and_swap(RawCasRequest) -> RawCasResponse as "RawCompareAndSwap" by few;
-    kv_get(GetRequest) -> GetResponse as "KvGet" by few, Get;
-    kv_batch_get(BatchGetRequest) -> BatchGetResponse as "KvBatchGet" by scan, BatchGet;
-    kv_scan(ScanRequest) -> ScanResponse as "KvScan" by scan, Scan;
-    kv_prewrite(PrewriteRequest) -> PrewriteResponse as "KvPrewrite" by by_keys, Prewrite;
-    kv_commit(CommitRequest) -> CommitResponse as "KvCommit" by by_keys, Commit;
-    kv_batch_rollback(BatchRollbackRequest) -> BatchRollbackResponse as "KvBatchRollback" by by_keys, BatchRollback;
-    kv_check_txn_status(CheckTxnStatusRequest) -> CheckTxnStatusResponse as "KvCheckTxnStatus" by few, CheckTxnStatus;
-    kv_resolve_lock(ResolveLockRequest) -> ResolveLockResponse as "KvResolveLock" by by_keys, ResolveLock;
-    kv_scan_lock(ScanLockRequest) -> ScanLockResponse as "KvScanLock" by scan, ScanLock;
-    kv_txn_heart_beat(TxnHeartBeatRequest) -> TxnHeartBeatResponse as "KvTxnHeartBeat" by few, TxnHeartBeat;
-    kv_cleanup(CleanupRequest) -> CleanupResponse as "KvCleanup" by few, Cleanup;
+    raw_get(RawGetRequest) -> RawGetResponse [as "RawGet" by few] RawGet;
+    raw_put(RawPutRequest) -> RawPutResponse [as "RawPut" by few] RawPut;
+    raw_delete(RawDeleteRequest) -> RawDeleteResponse [as "RawDelete" by few] RawDelete;
+    raw_scan(RawScanRequest) -> RawScanResponse [as "RawScan" by scan] RawScan;
+    raw_batch_get(RawBatchGetRequest) -> RawBatchGetResponse [as "RawBatchGet" by scan] RawBatchGet;
+    raw_batch_put(RawBatchPutRequest) -> RawBatchPutResponse [as "RawBatchPut" by few] RawBatchPut;
+    raw_batch_delete(RawBatchDeleteRequest) -> RawBatchDeleteResponse [as "RawBatchDelete" by few] RawBatchDelete;
+    raw_batch_scan(RawBatchScanRequest) -> RawBatchScanResponse [as "RawBatchScan" by scan] RawBatchScan;
+    raw_delete_range(RawDeleteRangeRequest) -> RawDeleteRangeResponse [with delete_raw_range] RawDeleteRange;
+    raw_compare_and_swap(RawCasRequest) -> RawCasResponse [as "RawCompareAndSwap" by few];
+    kv_get(GetRequest) -> GetResponse [as "KvGet" by few] Get;
+    kv_batch_get(BatchGetRequest) -> BatchGetResponse [as "KvBatchGet" by scan] BatchGet;
+    kv_scan(ScanRequest) -> ScanResponse [as "KvScan" by scan] Scan;
+    kv_prewrite(PrewriteRequest) -> PrewriteResponse [as "KvPrewrite" by by_keys] Prewrite;
+    kv_commit(CommitRequest) -> CommitResponse [as "KvCommit" by by_keys] Commit;
+    kv_batch_rollback(BatchRollbackRequest) -> BatchRollbackResponse [as "KvBatchRollback" by by_keys] BatchRollback;
+    kv_pessimistic_lock(PessimisticLockRequest) -> PessimisticLockResponse [with lock] PessimisticLock;
+    kv_pessimistic_rollback(PessimisticRollbackRequest) -> PessimisticRollbackResponse
+        [as "KvPessimisticRollback" by by_keys] PessimisticRollback;
+    kv_check_txn_status(CheckTxnStatusRequest) -> CheckTxnStatusResponse [as "KvCheckTxnStatus" by few] CheckTxnStatus;
+    kv_resolve_lock(ResolveLockRequest) -> ResolveLockResponse [as "KvResolveLock" by by_keys] ResolveLock;
+    kv_scan_lock(ScanLockRequest) -> ScanLockResponse [as "KvScanLock" by scan] ScanLock;
+    kv_txn_heart_beat(TxnHeartBeatRequest) -> TxnHeartBeatResponse [as "KvTxnHeartBeat" by few] TxnHeartBeat;
+    kv_cleanup(CleanupRequest) -> CleanupResponse [as "KvCleanup" by few] Cleanup;
+    kv_delete_range(DeleteRangeRequest) -> DeleteRangeResponse [as "KvDeleteRange" by pieces] DeleteRange;
+    unsafe_destroy_range(UnsafeDestroyRangeRequest) -> UnsafeDestroyRangeResponse [with destroy_range];
 }

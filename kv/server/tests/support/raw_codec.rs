@@ -36,6 +36,15 @@ pub async fn never_end(channel: Channel, path: &'static str, bytes: Bytes) -> St
     client.client_streaming(stream, path, RawCodec).await.map(|_: tonic::Response<Bytes>| ()).unwrap_err()
 }
 
+/// Sends `bytes` as the only message of a call of `path`, and returns the first message of the response.
+pub async fn call(channel: Channel, path: &str, bytes: Vec<u8>) -> Result<Bytes, Status> {
+    let mut client = tonic::client::Grpc::new(channel);
+    client.ready().await.unwrap();
+    let request = tonic::Request::new(Bytes::from(bytes));
+    let mut response = client.server_streaming(request, path.parse().unwrap(), RawCodec).await?.into_inner();
+    Ok(response.message().await?.expect("the response has a message"))
+}
+
 #[derive(Clone, Copy, Default)]
 struct RawCodec;
 

@@ -1,6 +1,9 @@
 //! Two-phase commit: prewrite every key, commit the primary key, and then commit the secondary keys.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
+use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::*;
 
 use crate::client::Transaction;
@@ -31,7 +34,7 @@ impl<L: Link> Transaction<'_, L> {
     /// [`Error::Unknown`] if it may or may not be committed.
     pub async fn commit(mut self) -> Result<Committed> {
         let start_ts = self.start_ts;
-        let mut keys: Vec<Bytes> = self.writes.keys().cloned().collect();
+        let mut keys = self.keys_from_primary();
         if keys.is_empty() {
             return Ok(Committed { commit_ts: 0, left: keys, start_ts });
         }
@@ -50,21 +53,50 @@ impl<L: Link> Transaction<'_, L> {
         Ok(Committed { commit_ts, left, start_ts })
     }
 
+    /// Ends the transaction without an effect, and releases its pessimistic locks, best effort. Dropping it
+    /// has the same outcome, but leaves these locks until their TTL expires.
+    pub async fn rollback(mut self) {
+        let keys: Vec<Bytes> = self.locked.iter().cloned().collect();
+        self.roll_back(&keys).await;
+    }
+
+    /// Returns the keys that are written or locked: the primary key and the greater ones in order, and then
+    /// the lesser ones.
+    fn keys_from_primary(&self) -> Vec<Bytes> {
+        let keys: BTreeSet<&Bytes> = self.writes.keys().chain(&self.locked).collect();
+        let mut keys: Vec<Bytes> = keys.into_iter().cloned().collect();
+        let lesser = keys.partition_point(|key| Some(key) < self.primary_key());
+        keys.rotate_left(lesser);
+        keys
+    }
+
     async fn prewrite(&mut self, keys: &[Bytes]) -> Result<()> {
-        let (mut left, mut attempts) = (keys, 0);
-        // A lock's TTL counts from the start timestamp, so add the transaction's age.
-        let lock_ttl = self.lock_ttl_ms + self.link.now_ms().saturating_sub(self.began_ms);
+        let (mut left, mut attempts, lock_ttl) = (keys, 0, self.lock_ttl());
         while let Some(first) = left.first() {
             let count = self.first_group(left).await?;
-            let mutation = |key: &Bytes| match self.writes.get(key).cloned().flatten() {
-                Some(value) => Mutation { op: Op::Put.into(), key: key.clone(), value },
-                None => Mutation { op: Op::Del.into(), key: key.clone(), value: Bytes::new() },
+            let mutation = |key: &Bytes| {
+                let (op, value) = match self.writes.get(key) {
+                    Some(Some(value)) => (Op::Put, value.clone()),
+                    Some(None) => (Op::Del, Bytes::new()),
+                    None => (Op::Lock, Bytes::new()),
+                };
+                Mutation { op: op.into(), key: key.clone(), value }
             };
+            let action = |key: &Bytes| {
+                i32::from(if self.locked.contains(key) {
+                    PessimisticAction::DoPessimisticCheck
+                } else {
+                    PessimisticAction::DoConstraintCheck
+                })
+            };
+            let pessimistic = if self.for_update_ts == 0 { &[] } else { &left[..count] };
             let request = PrewriteRequest {
                 mutations: left[..count].iter().map(mutation).collect(),
                 primary_lock: keys[0].clone(),
                 start_version: self.start_ts,
                 lock_ttl,
+                for_update_ts: self.for_update_ts,
+                pessimistic_actions: pessimistic.iter().map(action).collect(),
                 ..PrewriteRequest::default()
             };
             let errors = |answer: &mut PrewriteResponse| std::mem::take(&mut answer.errors);

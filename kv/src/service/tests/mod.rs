@@ -5,6 +5,7 @@
 mod bounds;
 mod latches;
 mod limits;
+mod pessimistic;
 mod txn;
 
 use std::collections::VecDeque;

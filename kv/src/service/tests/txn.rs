@@ -7,13 +7,13 @@ use super::*;
 use crate::engine::WriteBatch;
 use crate::service::check::TXN_KEY_BYTES_MAX;
 
-fn service() -> (KvService, MemEngine) {
+pub(super) fn service() -> (KvService, MemEngine) {
     let engine = MemEngine::new();
     (KvService::new(Arc::new(StandaloneStorage::new(Arc::new(engine.clone())))), engine)
 }
 
 /// Sends a request to a service whose storage responds immediately, and returns the response.
-fn ask<Q, A: Send + 'static>(
+pub(super) fn ask<Q, A: Send + 'static>(
     service: &KvService,
     method: fn(&KvService, Q, Callback<A>),
     request: Q,
@@ -23,18 +23,18 @@ fn ask<Q, A: Send + 'static>(
     slot.lock().unwrap().take().expect("an answer")
 }
 
-fn everything(engine: &MemEngine) -> Vec<(Cf, Bytes, Bytes)> {
+pub(super) fn everything(engine: &MemEngine) -> Vec<(Cf, Bytes, Bytes)> {
     let all = std::ops::Bound::Unbounded;
     let of =
         |cf| engine.range(cf, all, all).unwrap().map(move |pair| pair.map(|(key, value)| (cf, key, value)));
     Cf::ALL.into_iter().flat_map(of).collect::<std::result::Result<_, _>>().unwrap()
 }
 
-fn put(key: impl Into<Bytes>) -> Mutation {
+pub(super) fn put(key: impl Into<Bytes>) -> Mutation {
     Mutation { op: Op::Put.into(), key: key.into(), value: "v".into() }
 }
 
-fn prewrite(mutations: Vec<Mutation>) -> PrewriteRequest {
+pub(super) fn prewrite(mutations: Vec<Mutation>) -> PrewriteRequest {
     PrewriteRequest {
         mutations,
         primary_lock: "k".into(),
@@ -44,7 +44,7 @@ fn prewrite(mutations: Vec<Mutation>) -> PrewriteRequest {
     }
 }
 
-fn commit(keys: Vec<Bytes>, start_version: u64, commit_version: u64) -> CommitRequest {
+pub(super) fn commit(keys: Vec<Bytes>, start_version: u64, commit_version: u64) -> CommitRequest {
     CommitRequest { start_version, keys, commit_version, ..Default::default() }
 }
 
@@ -60,7 +60,7 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
         (PrewriteRequest { start_version: u64::MAX, ..usual() }, "not a valid start timestamp"),
         (PrewriteRequest { use_async_commit: true, ..usual() }, "use two-phase commit"),
         (PrewriteRequest { try_one_pc: true, ..usual() }, "use two-phase commit"),
-        (PrewriteRequest { for_update_ts: 11, ..usual() }, "begin an optimistic one"),
+        (PrewriteRequest { for_update_ts: 11, ..usual() }, "pessimistic_actions"),
         (PrewriteRequest { primary_lock: Bytes::new(), ..usual() }, "key"),
         (prewrite(vec![put("")]), "key"),
         (prewrite(vec![put(long.clone())]), "key"),
@@ -88,6 +88,71 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
 }
 
 #[test]
+fn async_commit_and_1pc_are_declined_for_a_client_that_can_fall_back() {
+    let (service, _) = service();
+    let offer = PrewriteRequest {
+        use_async_commit: true,
+        try_one_pc: true,
+        max_commit_ts: 99,
+        ..prewrite(vec![put("k")])
+    };
+    assert_eq!(ask(&service, KvService::kv_prewrite, offer).unwrap(), PrewriteResponse::default());
+    let get = GetRequest { key: "k".into(), version: 30, ..Default::default() };
+    assert!(ask(&service, KvService::kv_get, get).unwrap().error.unwrap().locked.is_some());
+}
+
+#[test]
+fn a_commit_without_its_lock_is_retryable_in_the_words_of_tikv() {
+    let (service, _) = service();
+    let rollback =
+        BatchRollbackRequest { start_version: 10, keys: vec!["rolled back".into()], context: None };
+    ask(&service, KvService::kv_batch_rollback, rollback).unwrap();
+    for key in ["rolled back", "never locked"] {
+        let error =
+            ask(&service, KvService::kv_commit, commit(vec![key.into()], 10, 20)).unwrap().error.unwrap();
+        assert!(error.retryable.contains("TxnLockNotFound") && error.abort.is_empty(), "{error:?}");
+    }
+}
+
+#[test]
+fn scans_take_any_limit() {
+    let (service, _) = service();
+    let keys: Vec<Bytes> = (0..10_241u32).map(|n| n.to_be_bytes().to_vec().into()).collect();
+    ask(&service, KvService::kv_prewrite, prewrite(keys.iter().cloned().map(put).collect())).unwrap();
+    let locks = ScanLockRequest { max_version: 10, ..Default::default() };
+    assert_eq!(ask(&service, KvService::kv_scan_lock, locks).unwrap().locks.len(), keys.len());
+    ask(&service, KvService::kv_commit, commit(keys.clone(), 10, 20)).unwrap();
+    for (limit, count) in [(0, 0), (u32::MAX, keys.len())] {
+        let scan = ScanRequest { limit, version: 30, ..Default::default() };
+        assert_eq!(ask(&service, KvService::kv_scan, scan).unwrap().pairs.len(), count);
+    }
+}
+
+#[test]
+fn a_range_deletion_removes_every_record_of_its_keys_and_no_other() {
+    let (deleted, kept) = (service(), service());
+    for ((service, _), keys) in [(&deleted, &["a", "b", "b\0", "bz", "c"][..]), (&kept, &["a", "c"])] {
+        let long = || keys.iter().map(|key| Mutation { value: vec![7; 300].into(), ..put(*key) }).collect();
+        ask(service, KvService::kv_prewrite, prewrite(long())).unwrap();
+        ask(
+            service,
+            KvService::kv_commit,
+            commit(keys.iter().map(|key| Bytes::from(*key)).collect(), 10, 20),
+        )
+        .unwrap();
+        ask(service, KvService::kv_prewrite, PrewriteRequest { start_version: 30, ..prewrite(long()) })
+            .unwrap();
+    }
+    let before = everything(&deleted.1);
+    for (notify_only, left) in [(true, before), (false, everything(&kept.1))] {
+        let request =
+            DeleteRangeRequest { start_key: "b".into(), end_key: "c".into(), notify_only, context: None };
+        assert_eq!(ask(&deleted.0, KvService::kv_delete_range, request), Ok(DeleteRangeResponse::default()));
+        assert_eq!(everything(&deleted.1), left);
+    }
+}
+
+#[test]
 fn a_list_of_changes_that_is_too_long_is_refused() {
     let (service, engine) = service();
     let long = Mutation { value: vec![7; 9 << 20].into(), ..put("k") };
@@ -106,7 +171,8 @@ fn what_began_before_the_safe_point_is_refused_and_what_has_begun_to_commit_goes
     service.set_safe_point(10);
     service.set_safe_point(5);
     let get = |version| GetRequest { key: "k".into(), version, ..Default::default() };
-    let told = ask(&service, KvService::kv_get, get(10)).unwrap().error.unwrap_or_default().abort;
+    assert!(ask(&service, KvService::kv_get, get(10)).unwrap().error.unwrap().locked.is_some());
+    let told = ask(&service, KvService::kv_get, get(9)).unwrap().error.unwrap_or_default().abort;
     assert!(told.contains("too old"), "{told}");
     let told =
         ask(&service, KvService::kv_prewrite, prewrite(vec![put("other")])).unwrap().errors.remove(0).abort;
@@ -161,7 +227,7 @@ fn what_is_named_again_and_again_counts_again_and_again() {
 
     let request = PrewriteRequest { primary_lock, ..prewrite(vec![put("k")]) };
     assert_eq!(ask(&service, KvService::kv_prewrite, request).unwrap().errors, []);
-    let request = BatchGetRequest { keys: vec!["k".into(); 1000], version: 20, ..Default::default() };
+    let request = BatchGetRequest { keys: vec!["k".into(); 2000], version: 20, ..Default::default() };
     let answer = ask(&service, KvService::kv_batch_get, request);
     assert!(matches!(answer, Err(Error::TooLarge(_))), "each pair tells of the lock");
 }

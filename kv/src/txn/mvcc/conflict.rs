@@ -1,7 +1,7 @@
 //! The errors that report another transaction's lock or write record to a client.
 
 use bytes::Bytes;
-use proto::kvrpcpb::{KeyError, LockInfo, WriteConflict};
+use proto::kvrpcpb::{KeyError, LockInfo, Op, WriteConflict};
 
 use crate::txn::Error;
 use crate::txn::mvcc::{Lock, Write};
@@ -30,13 +30,14 @@ impl Error {
 impl Lock {
     /// Converts this lock on `key` to the `LockInfo` message that is sent to clients.
     pub fn info(&self, key: &[u8]) -> LockInfo {
+        let lock_type = if self.for_update_ts().is_some() { Op::PessimisticLock } else { self.kind.op() };
         LockInfo {
             primary_lock: self.primary.clone(),
             lock_version: self.ts,
             key: Bytes::copy_from_slice(key),
             lock_ttl: self.ttl_ms,
             txn_size: 0,
-            lock_type: self.kind.op().into(),
+            lock_type: lock_type.into(),
         }
     }
 }

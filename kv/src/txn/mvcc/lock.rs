@@ -5,6 +5,9 @@ use bytes::Bytes;
 use super::record::{Decoder, Encoder, Kind};
 use crate::storage::Result;
 
+/// The first byte of the `short_value` of a pessimistic lock. The lock's `for_update_ts` follows it.
+const FOR_UPDATE_TS: u8 = b'f';
+
 /// A transaction's lock on a key, stored in the `lock` column family from prewrite until commit or rollback.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lock {
@@ -24,6 +27,20 @@ pub struct Lock {
 }
 
 impl Lock {
+    /// Returns a pessimistic lock, which reserves a key before the prewrite. Part 4 needs no special case for
+    /// it: like any lock of the kind `Lock`, it keeps other writers out, blocks no reader and changes no
+    /// value.
+    pub fn pessimistic(primary: Bytes, ts: u64, ttl_ms: u64, for_update_ts: u64) -> Lock {
+        let mark = [&[FOR_UPDATE_TS][..], &for_update_ts.to_be_bytes()].concat();
+        Lock { primary, ts, ttl_ms, kind: Kind::Lock, short_value: Some(mark.into()) }
+    }
+
+    /// Returns the timestamp at which a pessimistic lock was taken, or `None` if a prewrite wrote this lock.
+    pub fn for_update_ts(&self) -> Option<u64> {
+        let mark = self.short_value.as_ref().filter(|_| self.kind == Kind::Lock)?;
+        Some(u64::from_be_bytes(mark.strip_prefix(&[FOR_UPDATE_TS])?.try_into().ok()?))
+    }
+
     /// Serializes the lock for the `lock` column family.
     pub fn encode(&self) -> Bytes {
         let encoder = Encoder::new(self.kind).text(&self.primary).number(self.ts).number(self.ttl_ms);

@@ -81,4 +81,14 @@ mod tests {
         let lock = Lock { primary: "pk".into(), ts: 5, ttl_ms: 300, kind: Kind::Delete, short_value: None };
         assert_eq!(&lock.encode()[..], b"D\x02pk\x05\xac\x02");
     }
+
+    /// Every release can therefore read a pessimistic lock, also during a rolling upgrade.
+    #[test]
+    fn a_pessimistic_lock_is_stored_as_a_lock_with_a_short_value() {
+        let stored = Lock::pessimistic("pk".into(), 5, 300, 0x0107).encode();
+        assert_eq!(&stored[..], b"L\x02pk\x05\xac\x02v\x09f\0\0\0\0\0\0\x01\x07");
+        let lock = Lock::decode(stored).unwrap();
+        assert_eq!((lock.for_update_ts(), lock.blocks(9)), (Some(0x0107), false));
+        assert_eq!(Lock { kind: Kind::Put, ..lock }.for_update_ts(), None);
+    }
 }

@@ -39,6 +39,7 @@ impl Demo {
                 && quiet.elapsed() > BETWEEN_KILLS
                 && let Some(victim) = victims.next()
             {
+                eprintln!("   (killing and restarting store {})", victim + 1);
                 self.cluster.kill_store(victim)?;
                 self.cluster.start_store(victim)?;
                 quiet = Instant::now();

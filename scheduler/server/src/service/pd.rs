@@ -70,7 +70,7 @@ impl Service {
         Some(ResponseHeader { cluster_id: self.cluster_id(), error: Some(error) })
     }
 
-    fn header_of<T>(&self, answer: &scheduler::Result<T>) -> Option<ResponseHeader> {
+    pub(super) fn header_of<T>(&self, answer: &scheduler::Result<T>) -> Option<ResponseHeader> {
         answer.as_ref().map_or_else(|error| self.refusal(error), |_| self.header())
     }
 
@@ -190,6 +190,7 @@ impl Pd for Service {
             .await?;
         let header = self.header_of(&found);
         let (store, stats) = found.ok().unzip();
+        let store = store.map(|store| metapb::Store { version: control::STORE_VERSION.to_owned(), ..store });
         Ok(Response::new(GetStoreResponse { header, store, stats: stats.flatten() }))
     }
 
@@ -294,19 +295,14 @@ impl Pd for Service {
         &self,
         request: Request<UpdateGcSafePointRequest>,
     ) -> Result<Response<UpdateGcSafePointResponse>, Status> {
-        let UpdateGcSafePointRequest { header, safe_point } = request.get_ref();
-        self.check(header.as_ref())?;
-        let moved = self.ask_informed(|cluster, now| {
-            let (before, time_ms) = (cluster.gc_safe_point(), self.time_ms(cluster, now));
-            (before, cluster.advance_gc_safe_point(*safe_point, time_ms))
-        });
-        let (before, moved) = moved.await?;
-        let header = self.header_of(&moved);
-        let new_safe_point = moved.unwrap_or(before);
-        if new_safe_point != before {
-            log_change(&request, format_args!("set the GC safe point to {new_safe_point}"));
-        }
-        Ok(Response::new(UpdateGcSafePointResponse { header, new_safe_point }))
+        self.advance_safe_point(&request).await
+    }
+
+    async fn update_service_gc_safe_point(
+        &self,
+        request: Request<UpdateServiceGcSafePointRequest>,
+    ) -> Result<Response<UpdateServiceGcSafePointResponse>, Status> {
+        self.hold_for_service(request.get_ref()).await.map(Response::new)
     }
 
     async fn bootstrap(&self, _: Request<BootstrapRequest>) -> Result<Response<BootstrapResponse>, Status> {
@@ -337,7 +333,8 @@ impl Pd for Service {
     ) -> Result<Response<PutStoreResponse>, Status> {
         let request = request.into_inner();
         self.check(request.header.as_ref())?;
-        let store = request.store.unwrap_or_default();
+        // The version is not stored.
+        let store = metapb::Store { version: String::new(), ..request.store.unwrap_or_default() };
         let dead_after = self.store_dead_after_ms();
         self.ask(|cluster| cluster.on_contact(store.id)).await?;
         let answer = self.ask_informed(|cluster, now| {

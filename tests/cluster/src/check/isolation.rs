@@ -28,6 +28,9 @@ pub struct Seen {
     pub reads: Vec<(Bytes, Option<Bytes>)>,
     /// The transaction's writes. `None` is a deletion.
     pub writes: BTreeMap<Bytes, Option<Bytes>>,
+    /// The keys on which the transaction took pessimistic locks, each with the timestamp at which it did so
+    /// and the value that it found. For such a key, that timestamp takes the place of the start timestamp.
+    pub locked: BTreeMap<Bytes, (u64, Option<Bytes>)>,
 }
 
 /// A version of a key: commit timestamp, start timestamp, and value.
@@ -44,7 +47,12 @@ pub fn check(history: &[Seen]) -> Verdict {
     }
     for seen in history {
         for (key, found) in &seen.reads {
-            check_read(seen, key, found.as_ref(), versions.get(key).map_or(&[], Vec::as_slice))?;
+            check_read(seen.start_ts, key, found.as_ref(), versions.get(key).map_or(&[], Vec::as_slice))?;
+        }
+        for (key, (locked_ts, found)) in &seen.locked {
+            let versions = versions.get(key).map_or(&[][..], Vec::as_slice);
+            check_read(*locked_ts, key, found.as_ref(), versions)?;
+            check_stays_locked(seen, key, *locked_ts, versions)?;
         }
     }
     Ok(())
@@ -104,7 +112,8 @@ fn versions(history: &[Seen]) -> BTreeMap<Bytes, Vec<Version<'_>>> {
     let mut versions: BTreeMap<Bytes, Vec<Version<'_>>> = BTreeMap::new();
     for seen in history.iter().filter(|seen| seen.commit_ts > 0) {
         for (key, value) in &seen.writes {
-            versions.entry(key.clone()).or_default().push((seen.commit_ts, seen.start_ts, value.as_ref()));
+            let start_ts = seen.locked.get(key).map_or(seen.start_ts, |(locked_ts, _)| *locked_ts);
+            versions.entry(key.clone()).or_default().push((seen.commit_ts, start_ts, value.as_ref()));
         }
     }
     versions.values_mut().for_each(|versions| versions.sort_unstable());
@@ -126,8 +135,24 @@ fn check_first_wins(key: &Bytes, versions: &[Version<'_>]) -> Verdict {
     Ok(())
 }
 
-fn check_read(seen: &Seen, key: &Bytes, found: Option<&Bytes>, versions: &[Version<'_>]) -> Verdict {
-    let visible = versions.iter().rev().find(|(commit_ts, ..)| *commit_ts <= seen.start_ts);
+/// Checks that no other transaction has written `key` between its pessimistic lock and the commit of `seen`.
+fn check_stays_locked(seen: &Seen, key: &Bytes, locked_ts: u64, versions: &[Version<'_>]) -> Verdict {
+    let Some((other, ..)) = versions.iter().find(|(ts, ..)| (locked_ts + 1..seen.commit_ts).contains(ts))
+    else {
+        return Ok(());
+    };
+    let seen = format!(
+        "transaction {} locked {} at timestamp {locked_ts} and committed at {}, but another transaction \
+         committed a write of that key at {other}",
+        seen.start_ts,
+        name(key),
+        seen.commit_ts
+    );
+    Err(Violation { rule: &FIRST_WINS, node: 0, seen })
+}
+
+fn check_read(start_ts: u64, key: &Bytes, found: Option<&Bytes>, versions: &[Version<'_>]) -> Verdict {
+    let visible = versions.iter().rev().find(|(commit_ts, ..)| *commit_ts <= start_ts);
     let expected = visible.and_then(|(.., value)| *value);
     if found == expected {
         return Ok(());
@@ -141,7 +166,7 @@ fn check_read(seen: &Seen, key: &Bytes, found: Option<&Bytes>, versions: &[Versi
             )
         }
     };
-    let (start_ts, found) = (seen.start_ts, told(found));
+    let found = told(found);
     let seen = format!("transaction {start_ts} read {} as {found}, but {why}", name(key));
     Err(Violation { rule: &SNAPSHOT_READ, node: 0, seen })
 }
@@ -166,6 +191,7 @@ mod tests {
             commit_ts: span.1,
             reads: reads.iter().map(pair).collect(),
             writes: writes.iter().map(pair).collect(),
+            locked: BTreeMap::new(),
         }
     }
 
@@ -233,6 +259,21 @@ mod tests {
             (vec![put, reads((3, 0), &[("z", "1")])], SNAPSHOT_READ.id),
         ] {
             assert_eq!(broken(&history), Some(rule), "{history:?}");
+        }
+    }
+
+    #[test]
+    fn a_pessimistic_lock_moves_the_start_of_its_key() {
+        let (first, second) = (txn((1, 2), &[], &[("x", "1")]), txn((4, 5), &[], &[("x", "2")]));
+        for (locked_ts, found, writes, rule) in [
+            (6, "2", &[("x", "3")][..], None),
+            (6, "1", &[("x", "3")], Some(SNAPSHOT_READ.id)),
+            (4, "1", &[("x", "3")], Some(FIRST_WINS.id)),
+            (4, "1", &[], Some(FIRST_WINS.id)),
+        ] {
+            let locked = BTreeMap::from([("x".into(), (locked_ts, Some(found.into())))]);
+            let locking = Seen { locked, ..txn((3, 7), &[("x", "1")], writes) };
+            assert_eq!(broken(&[first.clone(), second.clone(), locking]), rule, "{locked_ts} {found}");
         }
     }
 

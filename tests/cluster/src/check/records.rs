@@ -9,6 +9,8 @@
 //!      └────────────┴────────────────────► rolled back, without it
 //! ```
 //!
+//! A pessimistic lock may come before the first arrow, and may be removed again without a record.
+//!
 //! All locks of a transaction must have the same outcome. The check also finds missing latches: the second of
 //! two concurrent commands acts on records that the first has since changed.
 
@@ -96,7 +98,14 @@ impl Records {
                 "transaction {start_ts} holds a lock although it has already ended on this key"
             ));
         }
-        if let Some(start_ts) = held.filter(|_| holds != held) {
+        let was_pessimistic = before.lock.as_ref().is_some_and(|lock| lock.for_update_ts().is_some());
+        if !was_pessimistic
+            && held.is_some()
+            && self.lock.as_ref().is_some_and(|lock| lock.for_update_ts().is_some())
+        {
+            return Err("a pessimistic lock has replaced a prewritten one".to_owned());
+        }
+        if let Some(start_ts) = held.filter(|_| holds != held && !(was_pessimistic && holds.is_none())) {
             let Some(end) = self.end_of(start_ts) else {
                 return Err(format!(
                     "the lock of transaction {start_ts} was removed without a commit or rollback record"
@@ -121,7 +130,7 @@ impl Records {
                      already has one at that timestamp or of that transaction"
                 ));
             }
-            if kind != Kind::Rollback && (held != Some(start_ts) || *ts <= start_ts) {
+            if kind != Kind::Rollback && (held != Some(start_ts) || was_pessimistic || *ts <= start_ts) {
                 return Err(format!(
                     "transaction {start_ts} is committed at timestamp {ts} without an earlier lock"
                 ));

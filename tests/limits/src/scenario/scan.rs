@@ -27,8 +27,9 @@ const WARM_UP_PAIRS: u64 = 16;
 /// The number of concurrent scans.
 const SCANS: usize = 4;
 
-/// The limit on memory growth per concurrent response, in MB.
-const MEMORY_MB: f64 = 64.0;
+/// The limit on memory growth for all responses together, in MB: twice the default of `answers_bytes_max`, as
+/// the configuration reference states.
+const MEMORY_MB: f64 = (2 * (64 << 20)) as f64 / 1e6;
 
 /// The timeout of one request.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -68,7 +69,7 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     cluster.progress.step(format!("{SCANS} scans at once"));
     let answered = at_once(&cluster, keys).await?;
     let what = format!("memory growth for {SCANS} concurrent scans ({answered} succeeded)");
-    grown(&what, MEMORY_MB * SCANS as f64, &growth, rows)?;
+    grown(&what, MEMORY_MB, &growth, rows)?;
 
     cluster.progress.step("a client that scans page by page");
     let (found, answers) = read_all(&cluster, keys).await?;

@@ -40,6 +40,8 @@ pub struct Profile {
     /// Whether some clients run transactions. This requires changing regions, because only those runs have a
     /// scheduler to issue timestamps.
     pub transactions: bool,
+    /// Whether some of the transactions are pessimistic. Not part of the course.
+    pub pessimistic: bool,
     /// Whether byte limits are tight, the scheduler restarts, and a store may be permanently lost.
     pub harsh: bool,
     /// Whether data directories of stores or the scheduler are lost, or restored from old copies.
@@ -131,6 +133,7 @@ impl Profile {
         transactions: false,
         harsh: false,
         restores: false,
+        pessimistic: false,
     };
     /// All kinds of faults, without log compaction.
     pub const CHAOS: Profile = Profile {
@@ -182,6 +185,11 @@ impl Profile {
     /// Returns this profile with transaction clients.
     pub const fn transactions(self) -> Profile {
         Profile { transactions: true, ..self }
+    }
+
+    /// Returns this profile with a mix of optimistic and pessimistic transactions.
+    pub const fn pessimistic(self) -> Profile {
+        Profile { pessimistic: true, ..self.transactions() }
     }
 
     /// Returns this profile with tight byte limits, scheduler restarts and, if the scheduler moves regions

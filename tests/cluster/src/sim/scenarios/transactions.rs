@@ -25,7 +25,8 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
         let what = Operation::Region(RegionAct { key: TXN_KEYS + rng.below(KEYS), change });
         plan.operations.push(Timed { at_us: rng.range(100_000, plan.knobs.chaos_ms * 1_000), what });
     }
-    if test.profile.extensions && rng.one_in(3) {
+    // The checker of lists assumes that all reads see the snapshot, which a locking read does not.
+    if test.profile.extensions && !test.profile.pessimistic && rng.one_in(3) {
         // Convert all transactions, because a list reveals its writers only if every write appends.
         for timed in &mut plan.operations {
             if let Operation::Txn(act) = &mut timed.what {
@@ -46,6 +47,9 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     if test.profile.harsh || !test.profile.extensions {
         draw_habits(plan, rng);
     }
+    if test.profile.pessimistic {
+        draw_locks(plan, rng);
+    }
     plan.operations.sort_by_key(|operation| operation.at_us);
 }
 
@@ -58,6 +62,19 @@ fn draw_habits(plan: &mut Plan, rng: &mut Rng) {
             act.pays = is_bank && !act.appends && !act.collects;
             act.is_long = rng.one_in(4);
             act.skew_percent = rng.pick(&[0, 0, 10, -10, -90]);
+        }
+    }
+}
+
+/// Makes two thirds of the transactions pessimistic. Most lock exactly the keys that they write. The others
+/// lock random keys, so that they also write keys that they have not locked, and the reverse.
+fn draw_locks(plan: &mut Plan, rng: &mut Rng) {
+    for timed in &mut plan.operations {
+        if let Operation::Txn(act) = &mut timed.what
+            && !act.collects
+            && !rng.one_in(3)
+        {
+            act.locks = if rng.one_in(3) { rng.below(1 << KEYS) & rng.below(1 << KEYS) } else { act.writes };
         }
     }
 }

@@ -58,6 +58,8 @@ pub struct Memory {
     pub seen: Seen,
     /// The outcome that the client saw.
     pub told: Told,
+    /// The key whose write record decides the outcome. It is chosen just before the commit.
+    pub primary: Bytes,
 }
 
 /// A transaction's shared record. It is updated step by step, because the client may crash at any point.
@@ -94,13 +96,20 @@ async fn transact(link_slot: &mut SimLink, act: TxnAct, notes: &Notes) -> kv::cl
             all.map(|key| (key.clone(), pairs.get(&key).cloned())).collect();
         note(&|seen| seen.reads.extend(reads.clone()));
     }
+    let locked = lock_keys(&mut txn, act, notes).await?;
     let mut writes = BTreeMap::new();
     let width = if act.is_long { SHORT_VALUE_BYTES_MAX + 1 } else { 0 };
     for (nth, key) in keys(act.writes).enumerate() {
         let is_removed = keys(act.removes).any(|removed| removed == key);
         let value = if act.appends || act.pays {
-            let found = txn.get(&key).await?;
-            note(&|seen| seen.reads.push((key.clone(), found.clone())));
+            let found = match locked.get(&key) {
+                Some(found) => found.clone(),
+                None => {
+                    let found = txn.get(&key).await?;
+                    note(&|seen| seen.reads.push((key.clone(), found.clone())));
+                    found
+                }
+            };
             let gain = if nth == 0 { 1 - i64::from(act.writes.count_ones()) } else { 1 };
             let found = found.as_ref();
             Some(if act.pays {
@@ -120,11 +129,33 @@ async fn transact(link_slot: &mut SimLink, act: TxnAct, notes: &Notes) -> kv::cl
         }
     }
     note(&|seen| seen.writes = writes.clone());
+    notes.lock().expect("no panic poisons this lock").primary =
+        txn.primary_key().cloned().unwrap_or_default();
     let committed = txn.commit().await?;
     let commit_ts = committed.commit_ts;
     notes.lock().expect("no panic poisons this lock").told = Told::Committed(commit_ts);
     committed.tidy(link_slot).await;
     Ok(commit_ts)
+}
+
+/// Takes the pessimistic locks of `act`, and returns the values that they have read. Clients lock in different
+/// orders, so that deadlocks occur. The simulation has no deadlock detector, so these end when a lock expires.
+async fn lock_keys(
+    txn: &mut Transaction<'_, SimLink>,
+    act: TxnAct,
+    notes: &Notes,
+) -> kv::client::Result<BTreeMap<Bytes, Option<Bytes>>> {
+    let (mut wanted, mut locked) = (Vec::from_iter(keys(act.locks)), BTreeMap::new());
+    if act.client.is_multiple_of(2) {
+        wanted.reverse();
+    }
+    for key in wanted {
+        let found = txn.get_for_update(&key).await?;
+        let read = (txn.for_update_ts(), found.clone());
+        notes.lock().expect("no panic poisons this lock").seen.locked.insert(key.clone(), read);
+        locked.insert(key, found);
+    }
+    Ok(locked)
 }
 
 /// Returns the stored value `list`, a list of transaction ids, with the id `name` appended.
@@ -155,6 +186,7 @@ pub const NOTHING: TxnAct = TxnAct {
     is_long: false,
     skew_percent: 0,
     collects: false,
+    locks: 0,
 };
 
 /// Returns whether `entry` changes transactional keys, which raw clients never access.
@@ -177,7 +209,7 @@ impl World<'_> {
         let (mut history, commits) = (Vec::new(), commits(&log));
         for notes in &self.txn_clients.notes {
             let memory = notes.lock().expect("no panic poisons this lock").clone();
-            let primary = memory.seen.writes.keys().next().map(|key| encode_key(key)).unwrap_or_default();
+            let primary = encode_key(&memory.primary);
             let commit_ts = commits.get(&(memory.seen.start_ts, primary)).copied().unwrap_or(0);
             let seen = Seen { commit_ts, ..memory.seen };
             check_told(&seen, memory.told)?;
@@ -202,7 +234,7 @@ impl World<'_> {
     /// checker that searches for dependency cycles.
     fn appenders(&self) -> Vec<Appender> {
         let appender = |notes: &Notes| {
-            let Memory { seen, told } = notes.lock().expect("no panic poisons this lock").clone();
+            let Memory { seen, told, .. } = notes.lock().expect("no panic poisons this lock").clone();
             let reads = seen.reads.iter().map(|(key, list)| (key.clone(), names(list.as_ref()))).collect();
             Appender { name: seen.start_ts, has_failed: told == Told::Failed, reads }
         };

@@ -1,0 +1,21 @@
+//! Requests to the scheduler's service `controlpb.Deadlocks`.
+
+use std::time::Duration;
+
+use rpc::controlpb::WaitRequest;
+use rpc::controlpb::deadlocks_client::DeadlocksClient;
+
+use super::{Pd, Result};
+
+impl Pd {
+    /// Reports that the transaction `waiter` will wait for a lock of `holder` for `duration`. Returns whether
+    /// that would be a deadlock. A duration of zero ends the wait.
+    ///
+    /// # Errors
+    /// See [`Error`](super::Error).
+    pub async fn report_wait(&mut self, waiter: u64, holder: u64, duration: Duration) -> Result<bool> {
+        let request = WaitRequest { waiter, holder, duration_ms: duration.as_millis() as u64 };
+        let response = DeadlocksClient::new(self.leader.channel().await).wait(request).await;
+        Ok(response.map_err(|status| self.unavailable(&status))?.into_inner().is_deadlock)
+    }
+}

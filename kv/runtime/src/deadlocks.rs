@@ -1,0 +1,66 @@
+//! Detects deadlocks among transactions that wait for each other's locks.
+//!
+//! The locks may be on different stores, so the scheduler keeps the one graph of a cluster. A standalone store
+//! keeps its own. The graph is not persisted: every wait is short, and is reported again when its client
+//! retries.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+/// The longest time for which one report of a wait is kept.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// The maximum number of waits in a graph. Further waits are checked, but are not recorded.
+const WAITS_MAX: usize = 65_536;
+
+/// The wait-for graph. Transactions are named by their start timestamps.
+#[derive(Debug, Default)]
+pub struct WaitGraph {
+    /// The time at which each wait ends, by waiting transaction and lock holder.
+    waits: BTreeMap<(u64, u64), Instant>,
+}
+
+impl WaitGraph {
+    /// Records that `waiter` waits for a lock of `holder` for `duration`, and returns `false`. If `holder` is
+    /// itself waiting for `waiter`, directly or through others, records nothing and returns `true`. A duration
+    /// of zero ends the wait.
+    pub fn wait(&mut self, waiter: u64, holder: u64, duration: Duration, now: Instant) -> bool {
+        self.waits.retain(|wait, until| *until > now && *wait != (waiter, holder));
+        if duration.is_zero() {
+            return false;
+        }
+        let is_deadlock = self.waits_for(holder, waiter);
+        if !is_deadlock && self.waits.len() < WAITS_MAX {
+            self.waits.insert((waiter, holder), now + duration.min(WAIT_MAX));
+        }
+        is_deadlock
+    }
+
+    /// Returns whether a chain of waits leads from the transaction `from` to `to`.
+    fn waits_for(&self, from: u64, to: u64) -> bool {
+        let (mut seen, mut left) = (BTreeSet::from([from]), vec![from]);
+        while let Some(waiter) = left.pop() {
+            let holders = self.waits.range((waiter, 0)..=(waiter, u64::MAX)).map(|((_, holder), _)| *holder);
+            left.extend(holders.filter(|holder| seen.insert(*holder)));
+        }
+        seen.contains(&to)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_wait_that_closes_a_cycle_is_a_deadlock() {
+        let (mut graph, now, second) = (WaitGraph::default(), Instant::now(), Duration::from_secs(1));
+        for (waiter, holder) in [(1, 2), (2, 3), (1, 3), (4, 1)] {
+            assert!(!graph.wait(waiter, holder, second, now), "{waiter} waits for {holder}");
+        }
+        assert!(graph.wait(3, 4, second, now));
+        assert!(!graph.wait(4, 3, second, now), "the rejected wait was not recorded");
+        assert!(graph.wait(3, 2, second, now));
+        assert!(!graph.wait(2, 3, Duration::ZERO, now));
+        assert!(!graph.wait(3, 2, second, now), "the wait of 2 has ended");
+        assert!(!graph.wait(2, 1, second, now + second), "all waits have expired");
+    }
+}

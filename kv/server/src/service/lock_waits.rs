@@ -1,0 +1,148 @@
+//! Lets a request for a pessimistic lock wait until the transaction that blocks it releases a lock.
+//!
+//! A waiting request holds no latch. It runs again after each request of the blocking transaction that may
+//! have released a lock on this store. Waiters are not queued, so any of them may win. If the time runs out,
+//! the client gets the lock as its error, checks whether the lock has expired, and retries.
+//!
+//! A wait that lasts is reported to the deadlock detector. The request that would close a cycle fails.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use client::pd::Pd;
+use proto::kvrpcpb::{Deadlock, KeyError, LockInfo, PessimisticLockRequest, PessimisticLockResponse};
+use runtime::deadlocks::WaitGraph;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+use tonic::{Response, Status};
+
+/// The default and maximum time that one request waits. It is TiKV's default, and is shorter than the request
+/// timeouts of all clients.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+/// The time after which a wait is reported to the deadlock detector. Most waits are shorter, and so do not
+/// cost a request to the scheduler.
+const REPORT_AFTER: Duration = Duration::from_millis(25);
+
+/// The requests that wait for locks on this store.
+pub(super) struct LockWaits {
+    /// A channel for each transaction that blocks a request, by its start timestamp.
+    holders: Mutex<BTreeMap<u64, watch::Sender<()>>>,
+    detector: Detector,
+}
+
+#[derive(Clone)]
+enum Detector {
+    Scheduler(Pd),
+    Local(Arc<Mutex<WaitGraph>>),
+}
+
+impl Detector {
+    /// Calls [`WaitGraph::wait`]. While the scheduler is unavailable, no wait counts as a deadlock.
+    async fn wait(mut self, waiter: u64, holder: u64, duration: Duration) -> bool {
+        match &mut self {
+            Detector::Scheduler(pd) => pd.report_wait(waiter, holder, duration).await.unwrap_or(false),
+            Detector::Local(graph) => {
+                let mut graph = graph.lock().unwrap_or_else(PoisonError::into_inner);
+                graph.wait(waiter, holder, duration, Instant::now().into_std())
+            }
+        }
+    }
+}
+
+/// One request's interest in the transaction `holder`. Dropping it removes the channel if no other request
+/// needs it.
+struct Watch<'a> {
+    waits: &'a LockWaits,
+    holder: u64,
+    released: Option<watch::Receiver<()>>,
+}
+
+impl Watch<'_> {
+    /// Returns whether the holder may have released a lock before `deadline`.
+    async fn is_released_by(&mut self, deadline: Instant) -> bool {
+        let Some(released) = &mut self.released else { return false };
+        timeout_at(deadline, released.changed()).await.is_ok()
+    }
+}
+
+impl Drop for Watch<'_> {
+    fn drop(&mut self) {
+        self.released = None;
+        let mut holders = self.waits.holders.lock().unwrap_or_else(PoisonError::into_inner);
+        if holders.get(&self.holder).is_some_and(watch::Sender::is_closed) {
+            holders.remove(&self.holder);
+        }
+    }
+}
+
+impl LockWaits {
+    /// Creates an empty table of waits. A store without a scheduler detects deadlocks by itself.
+    pub(super) fn new(pd: Option<Pd>) -> LockWaits {
+        let detector = pd.map_or_else(|| Detector::Local(Arc::default()), Detector::Scheduler);
+        LockWaits { holders: Mutex::default(), detector }
+    }
+
+    /// Wakes the requests that wait for a lock of the transaction `holder`.
+    pub(super) fn wake(&self, holder: u64) {
+        if let Some(waiters) = self.holders.lock().unwrap_or_else(PoisonError::into_inner).get(&holder) {
+            waiters.send_replace(());
+        }
+    }
+
+    /// Calls `attempt` until its response is not blocked by a lock, or until `request` may wait no longer.
+    pub(super) async fn run<F: Future<Output = Result<Response<PessimisticLockResponse>, Status>>>(
+        &self,
+        request: &PessimisticLockRequest,
+        attempt: impl Fn() -> F,
+    ) -> Result<Response<PessimisticLockResponse>, Status> {
+        let deadline = Instant::now()
+            + match request.wait_timeout {
+                0 => WAIT_MAX,
+                ms => WAIT_MAX.min(Duration::from_millis(u64::try_from(ms).unwrap_or(0))),
+            };
+        let mut watch: Option<Watch<'_>> = None;
+        loop {
+            let response = attempt().await?;
+            let lock = response.get_ref().errors.first().and_then(|error| error.locked.clone());
+            let Some(lock) = lock.filter(|_| Instant::now() < deadline) else { return Ok(response) };
+            let Some(watch) = watch.as_mut().filter(|watch| watch.holder == lock.lock_version) else {
+                // The lock may have been released before the watch began, so look at it once more.
+                watch = Some(self.watch(lock.lock_version));
+                continue;
+            };
+            if self.is_deadlock(request.start_version, watch, deadline).await {
+                return Ok(Response::new(deadlock(lock)));
+            }
+        }
+    }
+
+    fn watch(&self, holder: u64) -> Watch<'_> {
+        let mut holders = self.holders.lock().unwrap_or_else(PoisonError::into_inner);
+        Watch { waits: self, holder, released: Some(holders.entry(holder).or_default().subscribe()) }
+    }
+
+    /// Waits until the holder releases a lock or `deadline` passes, and returns `false`. Returns `true` as
+    /// soon as the wait turns out to be a deadlock.
+    async fn is_deadlock(&self, waiter: u64, watch: &mut Watch<'_>, deadline: Instant) -> bool {
+        if watch.is_released_by(deadline.min(Instant::now() + REPORT_AFTER)).await {
+            return false;
+        }
+        let report = self.detector.clone().wait(waiter, watch.holder, deadline - Instant::now());
+        if timeout_at(deadline, report).await.unwrap_or(false) {
+            return true;
+        }
+        if watch.is_released_by(deadline).await {
+            tokio::spawn(self.detector.clone().wait(waiter, watch.holder, Duration::ZERO));
+        }
+        false
+    }
+}
+
+fn deadlock(lock: LockInfo) -> PessimisticLockResponse {
+    let deadlock = Some(Deadlock { lock_ts: lock.lock_version, lock_key: lock.key });
+    PessimisticLockResponse {
+        errors: vec![KeyError { deadlock, ..Default::default() }],
+        ..Default::default()
+    }
+}

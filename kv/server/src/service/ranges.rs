@@ -1,0 +1,99 @@
+//! The range deletions that need more than one call of the key-value service.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use client::{Client, Options};
+use kv::client::Link;
+use kv::codec::{encode_key, first_key_from};
+use kv::engine::Cf;
+use kv::service::{KvService, settle};
+use proto::kvrpcpb::*;
+use proto::recoverypb::KeyFormat;
+use tonic::{Response, Status};
+
+use super::Service;
+use super::answer::{answer, status};
+use super::views::View;
+
+impl Service {
+    /// Deletes a range of raw keys. In the column family `default`, it skips the keys under which
+    /// transactions store values, unless the cluster's key format is raw or mixed. A range without such keys
+    /// is deleted whatever the format is.
+    pub(super) async fn delete_raw_range(
+        &self,
+        request: RawDeleteRangeRequest,
+    ) -> Result<Response<RawDeleteRangeResponse>, Status> {
+        const NAME: &str = "RawDeleteRange";
+        let way = self.ways.pieces(&request);
+        if let Some(admission) = &self.admission
+            && Cf::of_client(&request.cf) == Some(Cf::Default)
+            && !matches!(admission.formats.cached(), KeyFormat::Raw | KeyFormat::Mixed)
+        {
+            let has_skipped = Arc::new(AtomicBool::new(false));
+            let raw_only = way.with_raw_view(View::Raw(has_skipped.clone()));
+            let response =
+                answer(self, &raw_only, NAME, request.clone(), KvService::raw_delete_range).await?;
+            if !has_skipped.load(Ordering::Relaxed)
+                || *response.get_ref() != RawDeleteRangeResponse::default()
+            {
+                return Ok(response);
+            }
+            match admission.formats.claim(KeyFormat::Raw).await {
+                Ok(true) => {}
+                Ok(false) => return Ok(response),
+                Err(error) => {
+                    return settle(Err(error.into())).map(Response::new).map_err(|error| status(&error));
+                }
+            }
+        }
+        answer(self, way, NAME, request, KvService::raw_delete_range).await
+    }
+
+    /// Deletes all versions of a range of transactional keys, in all regions. TiKV's stores each delete their
+    /// own files instead. Going through the regions' leaders keeps the replicas equal at every log index.
+    pub(super) async fn destroy_range(
+        &self,
+        request: UnsafeDestroyRangeRequest,
+    ) -> Result<Response<UnsafeDestroyRangeResponse>, Status> {
+        let UnsafeDestroyRangeRequest { start_key, end_key, .. } = request;
+        let request = DeleteRangeRequest { start_key, end_key, ..DeleteRangeRequest::default() };
+        let error = if request.start_key.is_empty() || request.end_key.is_empty() {
+            "UnsafeDestroyRange needs a start key and an end key".to_owned()
+        } else if let Some(control) = &self.control {
+            delete_in_all_regions(Client::new(control.pd(), Options::default()), request).await?
+        } else {
+            let way = self.ways.pieces(&request);
+            let response = answer(self, way, "KvDeleteRange", request, KvService::kv_delete_range).await?;
+            let DeleteRangeResponse { region_error, error } = response.into_inner();
+            region_error.map_or(error, |error| error.message)
+        };
+        Ok(Response::new(UnsafeDestroyRangeResponse { region_error: None, error }))
+    }
+}
+
+/// Sends `request` to each region of its range. Returns the error of the first region that rejects it, or an
+/// empty text.
+async fn delete_in_all_regions(
+    mut client: Client,
+    mut request: DeleteRangeRequest,
+) -> Result<String, Status> {
+    let mut attempts = 0;
+    while request.start_key < request.end_key {
+        let key = encode_key(&request.start_key);
+        let end = match client.send(&key, request.clone()).await {
+            Ok(response) if !response.error.is_empty() => return Ok(response.error),
+            Ok(_) => client.region_end(&key).await,
+            Err(lost) => Err(lost),
+        };
+        match end {
+            Ok(end) if end.is_empty() => break,
+            Ok(end) => (request.start_key, attempts) = (first_key_from(&end).into(), 0),
+            Err(_) if client.rest(attempts).await => attempts += 1,
+            Err(lost) => {
+                return Err(Status::unavailable(format!("the range is only partly deleted: {}", lost.why)));
+            }
+        }
+    }
+    Ok(String::new())
+}

@@ -1,0 +1,83 @@
+//! Pessimistic locks, which a transaction takes before its commit. [`crate::txn::pessimistic`] describes the
+//! server side.
+
+use bytes::Bytes;
+use proto::kvrpcpb::*;
+
+use crate::client::Transaction;
+use crate::client::error::{Error, Result};
+use crate::client::link::Link;
+use crate::client::locks::send_once;
+use crate::client::retry::{rest, timestamp};
+use crate::codec::encode_key;
+
+impl<L: Link> Transaction<'_, L> {
+    /// Locks `key` until the transaction ends, and returns its newest value, which may be newer than the
+    /// transaction's snapshot. Waits while another transaction holds a lock on the key. A write of a locked
+    /// key causes no write conflict at the commit, provided that the lock's TTL has not expired by then.
+    ///
+    /// # Errors
+    /// After an error the key is not locked, and the transaction may go on or be rolled back.
+    /// - [`Error::Conflict`] if waiting would be a deadlock, or if the transaction was rolled back.
+    /// - [`Error::Timeout`] if the key stays locked or the cluster does not respond.
+    /// - [`Error::Refused`] if the cluster rejects the request.
+    pub async fn get_for_update(&mut self, key: &[u8]) -> Result<Option<Bytes>> {
+        let key = Bytes::copy_from_slice(key);
+        let found = self.lock(&key).await;
+        if found.is_err() && !self.locked.contains(&key) {
+            // An attempt without a response may have taken the lock.
+            let request = PessimisticRollbackRequest {
+                start_version: self.start_ts,
+                for_update_ts: self.for_update_ts,
+                keys: vec![key.clone()],
+                ..PessimisticRollbackRequest::default()
+            };
+            let _ = self.link.send(&encode_key(&key), request).await;
+        }
+        let found = found?;
+        self.primary.get_or_insert_with(|| key.clone());
+        self.locked.insert(key.clone());
+        Ok(self.writes.get(&key).cloned().unwrap_or(found))
+    }
+
+    /// Returns the timestamp at which [`Transaction::get_for_update`] last read, or 0 if it was never called.
+    pub fn for_update_ts(&self) -> u64 {
+        self.for_update_ts
+    }
+
+    async fn lock(&mut self, key: &Bytes) -> Result<Option<Bytes>> {
+        let mut attempts = 0;
+        loop {
+            self.for_update_ts = timestamp(self.link).await?;
+            let request = PessimisticLockRequest {
+                mutations: vec![KeyToLock { key: key.clone(), ..KeyToLock::default() }],
+                primary_lock: self.primary.as_ref().unwrap_or(key).clone(),
+                start_version: self.start_ts,
+                lock_ttl: self.lock_ttl(),
+                for_update_ts: self.for_update_ts,
+                return_values: true,
+                ..PessimisticLockRequest::default()
+            };
+            // A write conflict stays in the response, because it only calls for a later timestamp.
+            let errors = |response: &mut PessimisticLockResponse| {
+                response.errors.extract_if(.., |error| error.conflict.is_none()).collect()
+            };
+            let why = match send_once(self.link, self.start_ts, key, request, errors).await? {
+                Ok(response) if !response.errors.is_empty() => {
+                    "other transactions keep writing the key".to_owned()
+                }
+                Ok(response) => return value_of(response),
+                Err(why) => why,
+            };
+            rest(self.link, &mut attempts, why).await?;
+        }
+    }
+}
+
+/// Returns the value in the response to a request that has locked one key.
+fn value_of(mut response: PessimisticLockResponse) -> Result<Option<Bytes>> {
+    match (response.values.pop(), response.not_founds.pop()) {
+        (Some(value), Some(not_found)) => Ok((!not_found).then_some(value)),
+        _ => Err(Error::Refused("the store has locked the key, but has returned no value".to_owned())),
+    }
+}

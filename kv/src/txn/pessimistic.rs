@@ -1,0 +1,242 @@
+//! Pessimistic transactions, which lock each key when they first need it, instead of at the commit.
+//!
+//! An optimistic transaction learns of a conflict only in its prewrite, and must then start again. A
+//! pessimistic one takes a *pessimistic lock* on the key first, and waits if another transaction has one:
+//!
+//! ```text
+//!   no lock ──lock──► pessimistic lock ──prewrite──► ordinary lock ──commit──► write record
+//!      ▲                     │
+//!      └──────rollback───────┘
+//! ```
+//!
+//! Each lock request has a new timestamp, `for_update_ts`. It succeeds if nobody has written the key since
+//! then, and can return the key's newest value. Nobody else can write the key afterwards, so the prewrite
+//! only checks that the lock is still there. Readers ignore a pessimistic lock, because its transaction takes
+//! its commit timestamp only after the prewrite.
+//!
+//! These commands are built on those of [`super::commands`], and are pure functions like them. Waiting and
+//! deadlock detection need a clock, so the server adds them (`kv/server/src/service/lock_waits.rs`).
+
+use bytes::Bytes;
+use proto::kvrpcpb::prewrite_request::PessimisticAction;
+use proto::kvrpcpb::*;
+
+use super::mvcc::{Kind, Lock, MvccTxn, SHORT_VALUE_BYTES_MAX};
+use super::time::physical_ms;
+use super::{Error, Result, commands};
+use crate::storage;
+
+/// Takes pessimistic locks on all keys of `request`, or on none of them. If other transactions hold locks on
+/// some keys, the response lists these locks as its errors. `reserve` is called with the size of each value or
+/// error before it is added to the response.
+///
+/// # Errors
+/// The caller discards the writes in `txn` after any error.
+/// - [`Error::conflict`] if a key was written after `for_update_ts`. The client retries with a later one.
+/// - [`Error::retry`] if the transaction has already prewritten or ended at a key.
+/// - [`Error::already_exists`] if a key must be new, and has a value.
+/// - The errors of the reader and of `reserve`.
+pub fn lock(
+    txn: &mut MvccTxn<'_>,
+    request: &PessimisticLockRequest,
+    reserve: &dyn Fn(usize) -> storage::Result<()>,
+) -> Result<PessimisticLockResponse> {
+    let (mut response, mut own_locks) = (PessimisticLockResponse::default(), Vec::new());
+    for KeyToLock { key, .. } in &request.mutations {
+        match txn.reader.get_lock(key)? {
+            Some(other) if other.ts != txn.start_ts => {
+                reserve(key.len() + other.primary.len() + size_of::<KeyError>())?;
+                response.errors.push(KeyError { locked: Some(other.info(key)), ..KeyError::default() });
+            }
+            own => own_locks.push(own),
+        }
+    }
+    if !response.errors.is_empty() {
+        return Ok(response);
+    }
+    for (wanted, own) in request.mutations.iter().zip(own_locks) {
+        let key = &wanted.key;
+        let new_lock = next_lock(txn, request, key, own)?;
+        let must_be_new = wanted.assertion() == Assertion::NotExist;
+        let is_read = request.return_values || request.check_existence;
+        let value = if is_read || must_be_new { newest_value(txn, key)? } else { None };
+        if must_be_new && value.is_some() {
+            return Err(Error::already_exists(key));
+        }
+        if let Some(lock) = new_lock.filter(|_| value.is_some() || !request.lock_only_if_exists) {
+            txn.put_lock(key, &lock);
+        }
+        if is_read {
+            response.not_founds.push(value.is_none());
+        }
+        if request.return_values {
+            reserve(value.as_ref().map_or(0, Bytes::len))?;
+            response.values.push(value.unwrap_or_default());
+        }
+    }
+    Ok(response)
+}
+
+/// Checks that `key` may be locked, and returns the lock to write. Returns `None` if `own`, the transaction's
+/// existing lock, is at least as recent as the request.
+fn next_lock(
+    txn: &MvccTxn<'_>,
+    request: &PessimisticLockRequest,
+    key: &[u8],
+    own: Option<Lock>,
+) -> Result<Option<Lock>> {
+    let (start_ts, for_update_ts) = (txn.start_ts, request.for_update_ts);
+    let too_late = || {
+        let name = key.escape_ascii();
+        Error::retry(format!("transaction {start_ts} has already prewritten or ended on key {name}"))
+    };
+    let mut ttl_ms = request.lock_ttl;
+    if let Some(own) = own {
+        if own.for_update_ts().ok_or_else(too_late)? >= for_update_ts {
+            return Ok(None);
+        }
+        ttl_ms = ttl_ms.max(own.ttl_ms);
+    } else if let Some((ts, write)) = txn.reader.most_recent_write(key)? {
+        // A delayed request must not lock the key again after a rollback.
+        if ts >= start_ts && txn.reader.current_write(key, start_ts)?.is_some() {
+            return Err(too_late());
+        }
+        if ts > for_update_ts {
+            return Err(Error::conflict(key, &request.primary_lock, start_ts, (ts, &write)));
+        }
+    }
+    Ok(Some(Lock::pessimistic(request.primary_lock.clone(), start_ts, ttl_ms, for_update_ts)))
+}
+
+fn newest_value(txn: &MvccTxn<'_>, key: &[u8]) -> Result<Option<Bytes>> {
+    Ok(txn.reader.get_value(key, u64::MAX)?)
+}
+
+/// Prewrites all mutations of a pessimistic transaction, or none of them. A key that the transaction has not
+/// locked is checked for conflicts as in an optimistic transaction.
+///
+/// # Errors
+/// The caller discards the writes in `txn` after any error.
+/// - [`Error::retry`] if a pessimistic lock is gone, because another client found it expired.
+/// - The errors of [`commands::prewrite_key`].
+pub fn prewrite(txn: &mut MvccTxn<'_>, request: &PrewriteRequest) -> Result<PrewriteResponse> {
+    for (mutation, action) in request.mutations.iter().zip(&request.pessimistic_actions) {
+        let (key, start_ts) = (&mutation.key, txn.start_ts);
+        let was_locked = *action == i32::from(PessimisticAction::DoPessimisticCheck);
+        match txn.reader.get_lock(key)?.filter(|lock| lock.ts == start_ts) {
+            Some(lock) if lock.for_update_ts().is_some() => {
+                // If the client does not know of the lock, it has read the key at its start timestamp.
+                if !was_locked
+                    && let Some((ts, write)) = txn.reader.most_recent_write(key)?
+                    && ts >= start_ts
+                {
+                    return Err(Error::conflict(key, &request.primary_lock, start_ts, (ts, &write)));
+                }
+                upgrade(txn, request, mutation, &lock)?;
+            }
+            // The request is a retry.
+            Some(_) => {}
+            // Even if nobody has written the key, the client that removed the lock may have rolled back other
+            // keys of this transaction.
+            None if was_locked => {
+                let name = key.escape_ascii();
+                return Err(Error::retry(format!(
+                    "PessimisticLockNotFound: transaction {start_ts} has lost its lock on key {name}"
+                )));
+            }
+            None => commands::prewrite_key(txn, request, mutation)?,
+        }
+    }
+    Ok(PrewriteResponse::default())
+}
+
+/// Replaces the pessimistic lock `old` with an ordinary lock that holds `mutation`.
+fn upgrade(txn: &mut MvccTxn<'_>, request: &PrewriteRequest, mutation: &Mutation, old: &Lock) -> Result<()> {
+    let (key, op) = (&mutation.key, mutation.op());
+    if matches!(op, Op::Insert | Op::CheckNotExists) && newest_value(txn, key)?.is_some() {
+        return Err(Error::already_exists(key));
+    }
+    let kind = match op {
+        Op::Put | Op::Insert => Kind::Put,
+        Op::Del => Kind::Delete,
+        Op::Lock | Op::CheckNotExists => Kind::Lock,
+        Op::Rollback | Op::PessimisticLock => {
+            return Err(Error::abort(format!("{} is not a valid prewrite operation", op.as_str_name())));
+        }
+    };
+    let is_short = mutation.value.len() <= SHORT_VALUE_BYTES_MAX;
+    if kind == Kind::Put && !is_short {
+        txn.put_value(key, mutation.value.clone());
+    }
+    let short_value = (kind == Kind::Put && is_short).then(|| mutation.value.clone());
+    let (primary, ttl_ms) = (request.primary_lock.clone(), request.lock_ttl.max(old.ttl_ms));
+    txn.put_lock(key, &Lock { primary, ts: txn.start_ts, ttl_ms, kind, short_value });
+    Ok(())
+}
+
+/// Releases the transaction's pessimistic locks on the keys of `request`. Unlike [`commands::batch_rollback`],
+/// it leaves no rollback record, so the transaction may lock the keys again.
+///
+/// # Errors
+/// The errors of the reader.
+pub fn rollback(
+    txn: &mut MvccTxn<'_>,
+    request: &PessimisticRollbackRequest,
+) -> Result<PessimisticRollbackResponse> {
+    for key in &request.keys {
+        if let Some(lock) = txn.reader.get_lock(key)?.filter(|lock| lock.ts == txn.start_ts) {
+            release(txn, key, &lock, request.for_update_ts);
+        }
+    }
+    Ok(PessimisticRollbackResponse::default())
+}
+
+/// Deletes `lock` if it is a pessimistic lock that was taken at or before `for_update_ts`. A delayed request
+/// therefore removes neither a newer lock nor a prewritten one.
+pub fn release(txn: &mut MvccTxn<'_>, key: &[u8], lock: &Lock, for_update_ts: u64) {
+    if lock.for_update_ts().is_some_and(|taken| taken <= for_update_ts) {
+        txn.delete_lock(key);
+    }
+}
+
+/// Runs [`commands::check_txn_status`], except where its conclusion would be unsafe.
+///
+/// A pessimistic lock may name an outdated primary key: if a transaction fails to lock its first keys, it
+/// chooses another primary and can still commit. A caller that is blocked by such a lock must therefore not
+/// roll the transaction back. It only learns that it may remove the lock, from the action
+/// `TtlExpirePessimisticRollback` or `LockNotExistDoNothing`. Clients do not cache these two results.
+///
+/// # Errors
+/// - A key error with `primary_mismatch` if the key's lock names another primary, and `verify_is_primary` is
+///   set.
+/// - The errors of [`commands::check_txn_status`].
+pub fn check_txn_status(
+    txn: &mut MvccTxn<'_>,
+    request: &CheckTxnStatusRequest,
+) -> Result<CheckTxnStatusResponse> {
+    let (key, is_resolving) = (&request.primary_key, request.resolving_pessimistic_lock);
+    if !is_resolving && !request.verify_is_primary {
+        return commands::check_txn_status(txn, request);
+    }
+    let only = |action: Action| Ok(CheckTxnStatusResponse { action: action.into(), ..Default::default() });
+    let has_expired =
+        |lock: &Lock| physical_ms(request.current_ts) >= physical_ms(lock.ts).saturating_add(lock.ttl_ms);
+    match txn.reader.get_lock(key)?.filter(|lock| lock.ts == txn.start_ts) {
+        Some(lock) if lock.primary != key && is_resolving => only(Action::LockNotExistDoNothing),
+        Some(lock) if lock.primary != key => {
+            let primary_mismatch = Some(PrimaryMismatch { lock_info: Some(lock.info(key)) });
+            Err(Error::of(KeyError { primary_mismatch, ..KeyError::default() }))
+        }
+        Some(lock) if is_resolving && lock.for_update_ts().is_some() && has_expired(&lock) => {
+            txn.delete_lock(key);
+            only(Action::TtlExpirePessimisticRollback)
+        }
+        None if is_resolving
+            && request.rollback_if_not_exist
+            && txn.reader.current_write(key, txn.start_ts)?.is_none() =>
+        {
+            only(Action::LockNotExistDoNothing)
+        }
+        _ => commands::check_txn_status(txn, request),
+    }
+}

@@ -1,0 +1,118 @@
+//! Checks the fields of kvproto's requests that our `.proto` files leave out.
+//!
+//! A protobuf decoder skips the fields that it does not know. If a client sets a TTL in such a field, it is
+//! told that the write has succeeded, and the key never expires. A store therefore decodes each request as a
+//! [`Checked`] message, which also looks at the encoded fields. [`REQUESTS`] says what to do with each one.
+
+mod table;
+
+pub use table::{CONTEXT, Fields, Listed, REQUESTS, Treatment};
+
+use prost::bytes::{Buf, BufMut};
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint};
+use prost::{DecodeError, Message};
+use proto::tikvpb::BatchCommandsRequest;
+
+/// A request whose encoding can be checked against [`REQUESTS`].
+pub trait Request: Message + Default {
+    /// Returns the reason for each rejection, with the index of the rejected request. Only a batch holds more
+    /// than one request.
+    fn rejections(encoded: &[u8]) -> Vec<(usize, String)>;
+}
+
+/// A decoded request, with the result of checking its fields.
+#[derive(Debug, Default)]
+pub struct Checked<T> {
+    /// The request.
+    pub message: T,
+    /// The result of [`Request::rejections`].
+    pub rejections: Vec<(usize, String)>,
+}
+
+impl<T: Request> Message for Checked<T> {
+    fn merge(&mut self, mut buf: impl Buf) -> Result<(), DecodeError> {
+        let encoded = buf.copy_to_bytes(buf.remaining());
+        self.message.merge(encoded.clone())?;
+        self.rejections = T::rejections(&encoded);
+        Ok(())
+    }
+
+    fn merge_field(
+        &mut self,
+        number: u32,
+        wire_type: WireType,
+        buf: &mut impl Buf,
+        context: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        self.message.merge_field(number, wire_type, buf, context)
+    }
+
+    fn encode_raw(&self, buf: &mut impl BufMut) {
+        self.message.encode_raw(buf);
+    }
+
+    fn encoded_len(&self) -> usize {
+        self.message.encoded_len()
+    }
+
+    fn clear(&mut self) {
+        *self = Checked::default();
+    }
+}
+
+impl<T: Listed + Message + Default> Request for T {
+    fn rejections(encoded: &[u8]) -> Vec<(usize, String)> {
+        T::FIELDS.rejection(encoded).map(|why| (0, why)).into_iter().collect()
+    }
+}
+
+impl Request for BatchCommandsRequest {
+    fn rejections(encoded: &[u8]) -> Vec<(usize, String)> {
+        let requests = each_field(encoded).filter(|(number, _)| *number == 1).enumerate();
+        let rejection = |(index, (_, request))| {
+            let (command, request) = each_field(request).last()?;
+            let fields = REQUESTS.iter().find(|fields| fields.command == command)?;
+            Some((index, fields.rejection(request)?))
+        };
+        requests.filter_map(rejection).collect()
+    }
+}
+
+impl Fields {
+    /// Returns the reason for rejecting the `encoded` message, if there is one.
+    pub fn rejection(&self, encoded: &[u8]) -> Option<String> {
+        let message = self.message;
+        // A list of zeros, such as one TTL for each key, counts as zero.
+        let mut set = each_field(encoded).filter(|(_, value)| value.iter().any(|byte| *byte != 0));
+        set.find_map(|(number, value)| match self.fields.iter().find(|field| field.0 == number) {
+            Some((_, "context", _)) => CONTEXT.rejection(value),
+            Some((_, name, Treatment::Rejected(why))) => {
+                Some(format!("cannot serve {message}.{name}: {why}"))
+            }
+            // New fields of raw requests have changed their meaning, for example from a write to a deletion.
+            // Current clients always set new fields of the other messages, as hints.
+            None if message.starts_with("Raw") => {
+                Some(format!("cannot serve field {number} of {message}: it is newer than this store"))
+            }
+            _ => None,
+        })
+    }
+}
+
+/// Returns the number and the encoded value of each field of a message, up to the first malformed one.
+fn each_field(mut encoded: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
+    std::iter::from_fn(move || {
+        if encoded.is_empty() {
+            return None;
+        }
+        let (number, wire_type) = decode_key(&mut encoded).ok()?;
+        let length = match wire_type {
+            WireType::Varint => encoded.iter().position(|byte| byte & 0x80 == 0)? + 1,
+            WireType::LengthDelimited => usize::try_from(decode_varint(&mut encoded).ok()?).ok()?,
+            WireType::ThirtyTwoBit => 4,
+            WireType::SixtyFourBit => 8,
+            WireType::StartGroup | WireType::EndGroup => 0,
+        };
+        Some((number, encoded.split_off(..length)?))
+    })
+}

@@ -1,0 +1,168 @@
+//! Every field of every request that a store serves, as of the kvproto in the crate `tikv-client` 0.4. The page
+//! `docs/src/fields.md` is generated from this table.
+
+use proto::kvrpcpb::*;
+
+use Treatment::{Ignored, Rejected, Served};
+
+/// The fields of one message of kvproto.
+pub struct Fields {
+    /// The message's name in kvproto.
+    pub message: &'static str,
+    /// The number of the field that carries this request on a `BatchCommands` stream, or 0 if there is none.
+    pub command: u32,
+    /// The number, name and treatment of each field.
+    pub fields: &'static [(u32, &'static str, Treatment)],
+}
+
+/// What a store does with a field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Treatment {
+    /// The field has its effect.
+    Served,
+    /// The field is not read. The text says why that is harmless.
+    Ignored(&'static str),
+    /// A request is rejected unless the field is zero. The text says what is missing.
+    Rejected(&'static str),
+}
+
+/// A request that has a row in [`REQUESTS`].
+pub trait Listed {
+    /// The request's row.
+    const FIELDS: Fields;
+}
+
+const TTL: Treatment = Rejected("a TTL (time to live) is not supported, so set it to 0");
+const KEYSPACES: Treatment = Rejected("keyspaces and API V2 are not supported, so use API V1");
+const TXN_FILE: Treatment = Rejected("file-based transactions are not supported");
+const ATOMIC: Treatment = Ignored("Every raw write is atomic with respect to compare-and-swap.");
+const SCHEDULING: Treatment = Ignored("It affects only the order and speed of requests.");
+const STATISTICS: Treatment = Ignored("It affects only statistics and logs.");
+const LEADER_ONLY: Treatment =
+    Ignored("A follower responds with `NotLeader`, and the leader serves the read.");
+const LOCK_HINT: Treatment = Ignored("The store reports such a lock again until the client has resolved it.");
+const NO_PUSH: Treatment = Ignored("Readers wait for a lock, and never push its commit timestamp.");
+const NO_ASYNC: Treatment = Ignored("It applies only to async commit, which no lock uses.");
+
+macro_rules! fields {
+    ($message:literal, $command:literal, { $($number:literal $name:ident $(= $treatment:expr)?),* $(,)? }) => {
+        Fields {
+            message: $message,
+            command: $command,
+            // A field is served unless the table says otherwise.
+            fields: &[$(($number, stringify!($name), [$($treatment,)? Served][0])),*],
+        }
+    };
+}
+
+/// The fields of the context that every request has.
+pub const CONTEXT: Fields = fields!("Context", 0, {
+    1 region_id, 2 region_epoch, 3 peer, 5 term,
+    6 priority = SCHEDULING,
+    7 isolation_level = Rejected("only snapshot isolation is supported"),
+    8 not_fill_cache = SCHEDULING,
+    9 sync_log = Ignored("Every write is fsynced before it is acknowledged."),
+    10 record_time_stat = STATISTICS,
+    11 record_scan_stat = STATISTICS,
+    12 replica_read = LEADER_ONLY,
+    13 resolved_locks = LOCK_HINT,
+    14 max_execution_duration_ms = Ignored("The store has its own timeout, and honours gRPC deadlines."),
+    15 applied_index = LEADER_ONLY,
+    16 task_id = SCHEDULING,
+    17 stale_read = LEADER_ONLY,
+    18 resource_group_tag = STATISTICS,
+    19 disk_full_opt = Ignored("A nearly full store decides by the content of a write, and says so."),
+    20 is_retry_request = Ignored("Every request is checked as if it were a retry."),
+    21 api_version = KEYSPACES,
+    22 committed_locks = LOCK_HINT,
+    23 trace_context = STATISTICS,
+    24 request_source = STATISTICS,
+    25 txn_source = Ignored("It matters only to change data capture, which is not built."),
+    27 busy_threshold_ms = SCHEDULING,
+    28 resource_control_context = SCHEDULING,
+    32 keyspace_id = Ignored("It applies only to API V2, which is rejected."),
+    33 buckets_version = Ignored("Regions have no buckets."),
+    34 source_stmt = STATISTICS,
+});
+
+/// Defines [`REQUESTS`], and implements [`Listed`] for each of its rows.
+macro_rules! requests {
+    ($($type:ident $message:literal $command:literal $fields:tt)*) => {
+        /// The fields of all requests that a store serves.
+        pub const REQUESTS: &[Fields] = &[$($type::FIELDS),*];
+
+        $(impl Listed for $type {
+            const FIELDS: Fields = fields!($message, $command, $fields);
+        })*
+    };
+}
+
+// Columns: our type, kvproto's name, the field in `BatchCommands` or 0, and the fields.
+requests! {
+    RawGetRequest "RawGetRequest" 13 { 1 context, 2 key, 3 cf }
+    RawBatchGetRequest "RawBatchGetRequest" 14 { 1 context, 2 keys, 3 cf }
+    RawScanRequest "RawScanRequest" 19 { 1 context, 2 start_key, 3 limit, 4 key_only, 5 cf, 6 reverse, 7 end_key }
+    RawBatchScanRequest "RawBatchScanRequest" 21 { 1 context, 2 ranges, 3 each_limit, 4 key_only, 5 cf, 6 reverse }
+    RawPutRequest "RawPutRequest" 15 { 1 context, 2 key, 3 value, 4 cf, 5 ttl = TTL, 6 for_cas = ATOMIC }
+    RawBatchPutRequest "RawBatchPutRequest" 16 {
+        1 context, 2 pairs, 3 cf, 4 ttl = TTL, 5 for_cas = ATOMIC, 6 ttls = TTL,
+    }
+    RawDeleteRequest "RawDeleteRequest" 17 { 1 context, 2 key, 3 cf, 4 for_cas = ATOMIC }
+    RawBatchDeleteRequest "RawBatchDeleteRequest" 18 { 1 context, 2 keys, 3 cf, 4 for_cas = ATOMIC }
+    RawDeleteRangeRequest "RawDeleteRangeRequest" 20 { 1 context, 2 start_key, 3 end_key, 4 cf }
+    RawCasRequest "RawCASRequest" 0 {
+        1 context, 2 key, 3 value, 4 previous_not_exist, 5 previous_value, 6 cf, 7 ttl = TTL,
+    }
+    GetRequest "GetRequest" 1 { 1 context, 2 key, 3 version }
+    BatchGetRequest "BatchGetRequest" 7 { 1 context, 2 keys, 3 version }
+    ScanRequest "ScanRequest" 2 {
+        1 context, 2 start_key, 3 limit, 4 version, 5 key_only, 6 reverse, 7 end_key,
+        8 sample_step = Rejected("sampling is not supported"),
+    }
+    PrewriteRequest "PrewriteRequest" 3 {
+        1 context, 2 mutations, 3 primary_lock, 4 start_version, 5 lock_ttl,
+        6 skip_constraint_check = Ignored("The store checks for conflicts anyway."),
+        7 pessimistic_actions,
+        8 txn_size = Ignored("Locks report the size 0, so clients resolve them one by one."),
+        9 for_update_ts,
+        10 min_commit_ts = NO_PUSH,
+        11 use_async_commit,
+        12 secondaries = NO_ASYNC,
+        13 try_one_pc, 14 max_commit_ts,
+        15 assertion_level = Rejected("assertions are not supported, so set the level to Off"),
+        16 for_update_ts_constraints = Rejected("fair locking is not supported"),
+        100 txn_file_chunks = TXN_FILE,
+    }
+    CommitRequest "CommitRequest" 4 { 1 context, 2 start_version, 3 keys, 4 commit_version, 100 is_txn_file = TXN_FILE }
+    BatchRollbackRequest "BatchRollbackRequest" 8 { 1 context, 2 start_version, 3 keys, 100 is_txn_file = TXN_FILE }
+    PessimisticLockRequest "PessimisticLockRequest" 23 {
+        1 context, 2 mutations, 3 primary_lock, 4 start_version, 5 lock_ttl, 6 for_update_ts,
+        7 is_first_lock = Ignored("It only allows a store to skip deadlock detection."),
+        8 wait_timeout,
+        9 force = Rejected("this option is deprecated, so use return_values"),
+        10 return_values,
+        11 min_commit_ts = NO_PUSH,
+        12 check_existence, 13 lock_only_if_exists,
+        14 wake_up_mode = Rejected("fair locking is not supported"),
+    }
+    PessimisticRollbackRequest "PessimisticRollbackRequest" 24 { 1 context, 2 start_version, 3 for_update_ts, 4 keys }
+    TxnHeartBeatRequest "TxnHeartBeatRequest" 26 {
+        1 context, 2 primary_lock, 3 start_version, 4 advise_lock_ttl, 100 is_txn_file = TXN_FILE,
+    }
+    CheckTxnStatusRequest "CheckTxnStatusRequest" 25 {
+        1 context, 2 primary_key, 3 lock_ts,
+        4 caller_start_ts = NO_PUSH,
+        5 current_ts, 6 rollback_if_not_exist,
+        7 force_sync_commit = NO_ASYNC,
+        8 resolving_pessimistic_lock, 9 verify_is_primary,
+        100 is_txn_file = TXN_FILE,
+    }
+    CleanupRequest "CleanupRequest" 6 { 1 context, 2 key, 3 start_version, 4 current_ts }
+    ScanLockRequest "ScanLockRequest" 9 { 1 context, 2 max_version, 3 start_key, 4 limit, 5 end_key }
+    ResolveLockRequest "ResolveLockRequest" 10 {
+        1 context, 2 start_version, 3 commit_version, 4 txn_infos, 5 keys, 100 is_txn_file = TXN_FILE,
+    }
+    DeleteRangeRequest "DeleteRangeRequest" 12 { 1 context, 2 start_key, 3 end_key, 4 notify_only }
+    UnsafeDestroyRangeRequest "UnsafeDestroyRangeRequest" 0 { 1 context, 2 start_key, 3 end_key }
+    SplitRegionRequest "SplitRegionRequest" 0 { 1 context, 2 split_key, 3 split_keys, 4 is_raw_kv }
+}

@@ -1,0 +1,33 @@
+//! The errors for the RPCs of TiKV, PD and etcd that are not served.
+
+use tonic::Status;
+use tonic::codegen::http;
+
+/// The missing features. Each comes with words that occur in the paths of its RPCs.
+const FEATURES: [(&[&str], &str); 9] = [
+    (&["Coprocessor", "MPP"], "the coprocessor, which TiDB needs"),
+    (&["Keyspace"], "keyspaces, so use API V1"),
+    (&["TTL"], "a TTL (time to live) for raw keys"),
+    (&["CheckSecondaryLocks"], "async commit"),
+    (&["Flashback"], "flashback"),
+    (&["Import"], "bulk import"),
+    (&["/KvGC"], "garbage collection on request, because stores follow the scheduler's GC safe point"),
+    (&["/cdcpb."], "change data capture"),
+    (&["/etcdserverpb."], "etcd's API, apart from reading the GC safe point and listing the schedulers"),
+];
+
+/// Returns the status for a call of `path`, such as `/tikvpb.Tikv/Coprocessor`, which is not served.
+pub fn status(path: &str) -> Status {
+    let feature = FEATURES.iter().find(|(words, _)| words.iter().any(|word| path.contains(word)));
+    let feature = feature.map_or("this part of TiKV's protocol", |(_, feature)| feature);
+    Status::unimplemented(format!("cannot serve {path}: TinyKV does not support {feature}"))
+}
+
+/// Returns `response`, the response to a gRPC call of `path`. If it only says that the method or the service is
+/// unknown, returns one that names the missing feature instead.
+pub fn explain<B: Default>(path: &str, response: http::Response<B>) -> http::Response<B> {
+    let is_bare = |status: Status| status.code() == tonic::Code::Unimplemented && status.message().is_empty();
+    let is_unknown = response.status() == http::StatusCode::NOT_FOUND
+        || Status::from_header_map(response.headers()).is_some_and(is_bare);
+    if is_unknown { status(path).into_http() } else { response }
+}

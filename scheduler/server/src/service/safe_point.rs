@@ -1,0 +1,64 @@
+//! The requests of `pdpb.PD` that advance the GC safe point or hold it back.
+
+use proto::pdpb::*;
+use tonic::{Request, Response, Status};
+
+use super::{Service, log_change};
+
+/// The maximum TTL of a service's hold on the safe point, in seconds. TiDB's tools ask for longer ones, and
+/// renew them.
+const SERVICE_TTL_S_MAX: u64 = 24 * 3600;
+/// The service that PD reports as the oldest if no other service holds the safe point back.
+const GC_WORKER: &str = "gc_worker";
+
+impl Service {
+    /// Serves `UpdateGCSafePoint`.
+    pub(super) async fn advance_safe_point(
+        &self,
+        request: &Request<UpdateGcSafePointRequest>,
+    ) -> Result<Response<UpdateGcSafePointResponse>, Status> {
+        let UpdateGcSafePointRequest { header, safe_point } = request.get_ref();
+        self.check(header.as_ref())?;
+        let moved = self.ask_informed(|cluster, now| {
+            let (before, time_ms) = (cluster.gc_safe_point(), self.time_ms(cluster, now));
+            (before, cluster.advance_gc_safe_point(*safe_point, time_ms))
+        });
+        let (before, moved) = moved.await?;
+        let header = self.header_of(&moved);
+        let new_safe_point = moved.unwrap_or(before);
+        if new_safe_point != before {
+            log_change(request, format_args!("set the GC safe point to {new_safe_point}"));
+        }
+        Ok(Response::new(UpdateGcSafePointResponse { header, new_safe_point }))
+    }
+
+    /// Serves `UpdateServiceGCSafePoint`. A service's safe point is a hold with the service's name.
+    pub(super) async fn hold_for_service(
+        &self,
+        request: &UpdateServiceGcSafePointRequest,
+    ) -> Result<UpdateServiceGcSafePointResponse, Status> {
+        self.check(request.header.as_ref())?;
+        let name = request.service_id.escape_ascii().to_string();
+        let ttl_ms = 1000 * u64::try_from(request.ttl).unwrap_or(0).min(SERVICE_TTL_S_MAX);
+        let oldest = self.ask_informed(|cluster, now| {
+            let (time_ms, reached) = (self.time_ms(cluster, now), cluster.gc_safe_point());
+            // As in PD, a hold that comes too late is no error: the client compares the safe points.
+            let is_late = request.safe_point < reached;
+            // A client that collects garbage asks under this name how far it may go. That must not stop the
+            // stores' own collection.
+            let is_question = name == GC_WORKER;
+            if ttl_ms == 0 || !(is_late || is_question) {
+                cluster.hold_gc_safe_point(&name, request.safe_point, ttl_ms, time_ms)?;
+            }
+            let wanted = if is_question { reached.max(request.safe_point) } else { reached };
+            let mut holds = cluster.gc_status(time_ms).holds.into_iter();
+            let hold = holds.next().filter(|hold| !is_question || hold.safe_point < wanted);
+            let of_worker = (GC_WORKER.to_owned(), i64::MAX, wanted);
+            Ok(hold.map_or(of_worker, |hold| (hold.name, hold.expires_in_ms as i64 / 1000, hold.safe_point)))
+        });
+        let oldest = oldest.await?;
+        let header = self.header_of(&oldest);
+        let (service_id, ttl, min_safe_point) = oldest.unwrap_or_default();
+        Ok(UpdateServiceGcSafePointResponse { header, service_id: service_id.into(), ttl, min_safe_point })
+    }
+}
