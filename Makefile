@@ -23,7 +23,7 @@ HOW := $(if $(SEEDS),--seeds "$$SEEDS") $(if $(SEED),--seed "$$SEED") $(if $(BAS
 PARTS := project1 project2aa project2ab project2ac project2a project2b project2c-raft project2c-store project2c \
          project2 project3a project3b project3c project3 project4a project4b project4c project4
 
-.PHONY: help course $(PARTS) watch fixcheck progress handin update demo playground docs fix test
+.PHONY: help course $(PARTS) watch fixcheck progress handin update demo filesystem playground docs fix test
 
 help:
 	@echo 'The course:'
@@ -62,6 +62,7 @@ help:
 	@echo '                            it then runs until Ctrl-C, unless ONCE=1;'
 	@echo '                            ETCD=1 starts three schedulers and kills one;'
 	@echo '                            PART=2b, 3b or 3c needs no later part'
+	@echo '  make filesystem           runs JuiceFS on a local cluster, and kills stores'
 	@echo '  make playground           a cluster on this machine that keeps its data;'
 	@echo '                            DIR=path STORES=n'
 	@echo ''
@@ -92,6 +93,12 @@ update:
 demo:
 	@$(RUN_CARGO) build -p tinykv-server -p tinyscheduler-server --bins
 	@PART="$${PART:-4c}" exec sh labs/run tinykv-server tinykv-demo
+
+filesystem:
+	@command -v juicefs >/dev/null || { echo 'make filesystem needs the program juicefs on the PATH.' \
+		'Get it from https://github.com/juicedata/juicefs/releases, or with `brew install juicefs`.' >&2; exit 1; }
+	@$(RUN_CARGO) build -p tinykv-server -p tinyscheduler-server --bins
+	@exec sh labs/run tinykv-server tinykv-demo --kills sh labs/filesystem
 
 playground:
 	@$(RUN_CARGO) build -p tinykv-server -p tinyscheduler-server --bins

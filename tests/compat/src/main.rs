@@ -2,7 +2,7 @@
 //!
 //! - Without an argument: raw put, get, batches, scan, delete and compare-and-swap, first in one region, then
 //!   in several, during splits and leader transfers.
-//! - `txn`: the same with transactions. It needs its own cluster, since raw and transactional data cannot
+//! - `txn`: the same with optimistic and pessimistic transactions. It needs its own cluster, since raw and transactional data cannot
 //!   share one.
 //! - `raw-amid-kills`, `txn-amid-kills`: only puts or transfers, while the parent process kills stores.
 //! - `rejected`: checks that a cluster with TLS rejects clients without a valid certificate. It needs
@@ -11,6 +11,8 @@
 //! `TINYKV_SCHEDULER` holds the scheduler's address, and `TINYKV_CTL` the path of `tinykv-ctl`. The exit
 //! status is 0 only if every response was correct.
 
+mod limits;
+mod pessimistic;
 mod support;
 mod txn;
 
@@ -52,7 +54,8 @@ async fn raw(scheduler: String) -> Result<()> {
     println!("  the same requests across four regions");
     batches(&client).await?;
     scans(&client).await?;
-    amid_changes(&client).await
+    amid_changes(&client).await?;
+    limits::raw(&client).await
 }
 
 /// Checks that a cluster with TLS accepts a client with a valid certificate, and rejects clients without TLS

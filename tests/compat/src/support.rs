@@ -13,9 +13,11 @@ pub const AMID_KILLS: Duration = Duration::from_secs(20);
 
 /// Returns the client's settings. It uses TLS if the environment has the certificates for `tinykv-ctl`.
 pub fn config() -> Config {
+    // By default, this client accepts no response above 4 MiB, from TiKV either.
+    let config = Config::default().with_grpc_max_decoding_message_size(128 << 20);
     match ["TINYKV_CACERT", "TINYKV_CERT", "TINYKV_KEY"].map(std::env::var) {
-        [Ok(ca), Ok(cert), Ok(key)] => Config::default().with_security(ca, cert, key),
-        _ => Config::default(),
+        [Ok(ca), Ok(cert), Ok(key)] => config.with_security(ca, cert, key),
+        _ => config,
     }
 }
 

@@ -1,5 +1,5 @@
-//! Optimistic transactions, first in one region, then over several, while these split and change their
-//! leaders.
+//! Transactions, first in one region, then over several, while these split and change their leaders. Every
+//! second bank transfer is pessimistic.
 
 use std::time::Instant;
 
@@ -23,7 +23,9 @@ pub async fn run(scheduler: String) -> Result<()> {
     reads_and_writes(&client).await?;
     conflicts(&client).await?;
     sum(&client, "transfers across four regions").await?;
-    amid_changes(&client).await
+    amid_changes(&client).await?;
+    crate::pessimistic::run(&client).await?;
+    crate::limits::txn(&client).await
 }
 
 /// Runs transactions that move money between accounts while the parent process kills stores.
@@ -31,12 +33,20 @@ pub async fn run_amid_kills(scheduler: String) -> Result<()> {
     let client = TransactionClient::new_with_config(vec![scheduler], config()).await?;
     open_accounts(&client).await?;
     ctl(&["region", "split", "--txn", "account-05", "account-10"])?;
-    let (began, mut turns) = (Instant::now(), 0);
-    while began.elapsed() < AMID_KILLS {
-        transfer_and_count(&client, turns).await?;
-        turns += 1;
-    }
-    check(&format!("{turns} transfers while stores are killed"), true, true)
+    let began = Instant::now();
+    let teller = async |mut turn: u64| {
+        while began.elapsed() < AMID_KILLS {
+            transfer_and_count(&client, turn).await?;
+            turn += 1;
+        }
+        Result::Ok(turn)
+    };
+    let turns = tokio::try_join!(teller(0), teller(1), teller(2))?;
+    println!(
+        "  {} concurrent transfers kept the sum while stores were killed",
+        turns.0 + turns.1 + turns.2 - 3
+    );
+    Ok(())
 }
 
 async fn begin(client: &TransactionClient) -> Result<Transaction> {
@@ -119,8 +129,9 @@ async fn open_accounts(client: &TransactionClient) -> Result<()> {
 }
 
 async fn transfer(client: &TransactionClient, from: u64, to: u64) -> Result<()> {
-    let mut txn = begin(client).await?;
-    let moved = move_one(&mut txn, from, to).await;
+    let is_pessimistic = from.is_multiple_of(2);
+    let mut txn = if is_pessimistic { client.begin_pessimistic().await? } else { begin(client).await? };
+    let moved = move_one(&mut txn, from, to, is_pessimistic).await;
     if moved.is_err() {
         // Roll back, so that other transactions need not wait for these locks.
         let _ = txn.rollback().await;
@@ -128,9 +139,12 @@ async fn transfer(client: &TransactionClient, from: u64, to: u64) -> Result<()> 
     moved
 }
 
-async fn move_one(txn: &mut Transaction, from: u64, to: u64) -> Result<()> {
-    let has = balance(txn.get(account(from)).await?)?;
-    let gets = balance(txn.get(account(to)).await?)?;
+async fn move_one(txn: &mut Transaction, from: u64, to: u64, is_pessimistic: bool) -> Result<()> {
+    let mut read = async |number: u64| {
+        let key = account(number);
+        balance(if is_pessimistic { txn.get_for_update(key).await? } else { txn.get(key).await? })
+    };
+    let (has, gets) = (read(from).await?, read(to).await?);
     if has > 0 && from != to {
         txn.put(account(from), (has - 1).to_string()).await?;
         txn.put(account(to), (gets + 1).to_string()).await?;

@@ -1,0 +1,84 @@
+//! The client's default transactions, which are pessimistic: waiting, deadlocks and a contended counter.
+
+use std::time::{Duration, Instant};
+
+use tikv_client::{CheckLevel, Transaction, TransactionClient, TransactionOptions};
+
+use crate::support::{Result, check, ctl};
+
+/// The number of tasks that increment the counter, and the increments of each.
+const TASKS: u64 = 8;
+const INCREMENTS: u64 = 25;
+
+/// Runs all pessimistic scenarios.
+pub async fn run(client: &TransactionClient) -> Result<()> {
+    ctl(&["region", "split", "--txn", "lock-m"])?;
+    insert(client).await?;
+    deadlock(client).await?;
+    counter(client).await
+}
+
+async fn begin(client: &TransactionClient) -> tikv_client::Result<Transaction> {
+    client.begin_with_options(TransactionOptions::default().drop_check(CheckLevel::None)).await
+}
+
+async fn insert(client: &TransactionClient) -> Result<()> {
+    let mut txn = begin(client).await?;
+    txn.insert("lock-new".to_owned(), vec![b'x'; 3000]).await?;
+    txn.commit().await?;
+    let mut txn = begin(client).await?;
+    check(
+        "a pessimistic insert of an existing key fails",
+        txn.insert("lock-new".to_owned(), "").await.is_err(),
+        true,
+    )?;
+    let found = txn.batch_get_for_update(["lock-new".to_owned(), "lock-absent".to_owned()]).await?;
+    check("batch_get_for_update", found.iter().map(|pair| pair.value().len()).collect(), vec![3000])?;
+    Ok(txn.rollback().await?)
+}
+
+/// Two transactions each lock one key, and then the other's key, which is in another region.
+async fn deadlock(client: &TransactionClient) -> Result<()> {
+    let (mut one, mut other) = (begin(client).await?, begin(client).await?);
+    one.put("lock-a".to_owned(), "one").await?;
+    other.put("lock-z".to_owned(), "other").await?;
+    let finish = async |mut txn: Transaction, key: &str| match txn.put(key.to_owned(), "both").await {
+        Ok(()) => txn.commit().await.map(|_| "committed"),
+        Err(error) => {
+            let is_deadlock = format!("{error:?}").contains("deadlock: Some");
+            txn.rollback().await.and(if is_deadlock { Ok("deadlock") } else { Err(error) })
+        }
+    };
+    let began = Instant::now();
+    let (first, second) = tokio::join!(finish(one, "lock-z"), finish(other, "lock-a"));
+    let mut outcomes = [first?, second?];
+    outcomes.sort_unstable();
+    check("a deadlock aborts one transaction, and the other commits", outcomes, ["committed", "deadlock"])?;
+    check("the deadlock ends before the locks expire", began.elapsed() < Duration::from_secs(15), true)
+}
+
+async fn counter(client: &TransactionClient) -> Result<()> {
+    let mut tasks = tokio::task::JoinSet::new();
+    for _ in 0..TASKS {
+        let client = client.clone();
+        tasks.spawn(async move {
+            for _ in 0..INCREMENTS {
+                let mut txn = begin(&client).await?;
+                // The lock fails if another transaction commits while this one waits.
+                let mut attempts = 1;
+                let found = loop {
+                    match txn.get_for_update("lock-counter".to_owned()).await {
+                        Err(_) if attempts < TASKS * INCREMENTS => attempts += 1,
+                        found => break found?,
+                    }
+                };
+                txn.put("lock-counter".to_owned(), [found.unwrap_or_default(), vec![b'1']].concat()).await?;
+                txn.commit().await?;
+            }
+            tikv_client::Result::Ok(())
+        });
+    }
+    tasks.join_all().await.into_iter().collect::<tikv_client::Result<()>>()?;
+    let count = begin(client).await?.get("lock-counter".to_owned()).await?.map(|ones| ones.len() as u64);
+    check("a contended counter, without a failed commit", count, Some(TASKS * INCREMENTS))
+}
