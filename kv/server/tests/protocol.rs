@@ -31,10 +31,10 @@ async fn connect(address: impl std::fmt::Display) -> Channel {
     Channel::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap()
 }
 
-/// Encodes a message whose only field is `number`, with the value 1.
+/// Encodes a message whose only field is `number`, with the value 2.
 fn set(number: u32) -> Vec<u8> {
     let mut encoded = Vec::new();
-    uint64::encode(number, &1, &mut encoded);
+    uint64::encode(number, &2, &mut encoded);
     encoded
 }
 
@@ -67,7 +67,10 @@ async fn in_batch(store: Channel, number: u32, request: Vec<u8>) -> String {
 }
 
 fn rejected(fields: &Fields) -> impl Iterator<Item = (u32, String)> {
-    let rejected = fields.fields.iter().filter(|field| matches!(field.2, Treatment::Rejected(_)));
+    let rejected = fields
+        .fields
+        .iter()
+        .filter(|field| matches!(field.2, Treatment::Rejected(_) | Treatment::RejectedAboveOne(_)));
     rejected.map(|(number, name, _)| (*number, format!("{}.{name}", fields.message)))
 }
 
@@ -200,6 +203,9 @@ fn the_reference_page_is_current() {
             match treatment {
                 Treatment::Served => {}
                 Treatment::Ignored(why) => writeln!(expected, "| `{name}` | Ignored. {why} |").unwrap(),
+                Treatment::RejectedAboveOne(why) => {
+                    writeln!(expected, "| `{name}` | **Rejected** above 1: {why}. |").unwrap()
+                }
                 Treatment::Rejected(why) => {
                     writeln!(expected, "| `{name}` | **Rejected:** {why}. |").unwrap()
                 }

@@ -36,8 +36,8 @@ pub struct Transaction<'a, L> {
     lock_ttl_ms: u64,
     /// The buffered writes: the new value of each key, or `None` for a deletion.
     writes: BTreeMap<Bytes, Option<Bytes>>,
-    /// The keys on which the transaction holds pessimistic locks.
-    locked: BTreeSet<Bytes>,
+    /// The keys on which the transaction holds pessimistic locks, each with the value that it had then.
+    locked: BTreeMap<Bytes, Option<Bytes>>,
     /// The first key that was locked. Without one, the least written key becomes the primary key.
     primary: Option<Bytes>,
     /// The timestamp of the latest attempt to take a pessimistic lock, or 0 if there was none.
@@ -57,7 +57,7 @@ impl<'a, L: Link> Transaction<'a, L> {
             began_ms,
             lock_ttl_ms: LOCK_TTL_MS,
             writes: BTreeMap::new(),
-            locked: BTreeSet::new(),
+            locked: BTreeMap::new(),
             primary: None,
             for_update_ts: 0,
         })
@@ -196,7 +196,7 @@ impl<'a, L: Link> Transaction<'a, L> {
         let primary = self.primary_key().map_or(0, Bytes::len);
         let more = |key: &Bytes| match self.writes.get(key) {
             Some(value) => primary + value.as_ref().map_or(0, Bytes::len),
-            None if self.locked.contains(key) => primary,
+            None if self.locked.contains_key(key) => primary,
             None => 0,
         };
         Ok(group(keys, &end, more))

@@ -126,7 +126,7 @@ impl Meter {
             // Waiting for other responses would not help.
             Err(Error::TooLarge(format!(
                 "the response would exceed the store's memory for responses, which is {budget} bytes: raise \
-                 its option answers_bytes_max, or ask for {} or fewer per request",
+                 its option answers_bytes_max, or ask for {} or fewer pairs per request",
                 tally.pairs
             )))
         } else if self.charge.grow(memory) {

@@ -112,17 +112,18 @@ fn newest_value(txn: &MvccTxn<'_>, key: &[u8]) -> Result<Option<Bytes>> {
     Ok(txn.reader.get_value(key, u64::MAX)?)
 }
 
-/// Prewrites all mutations of a pessimistic transaction, or none of them. A key that the transaction has not
-/// locked is checked for conflicts as in an optimistic transaction.
+/// Prewrites all mutations of a pessimistic transaction, or none of them. The keys that the transaction has not
+/// locked go to [`commands::prewrite`], which checks them for conflicts and lists their errors.
 ///
 /// # Errors
 /// The caller discards the writes in `txn` after any error.
 /// - [`Error::retry`] if a pessimistic lock is gone, because another client found it expired.
-/// - The errors of [`commands::prewrite_key`].
+/// - The key errors of [`commands::prewrite`], for a key that has a pessimistic lock.
+/// - The errors of the reader.
 pub fn prewrite(txn: &mut MvccTxn<'_>, request: &PrewriteRequest) -> Result<PrewriteResponse> {
+    let (mut locked, mut others, start_ts) = (Vec::new(), Vec::new(), txn.start_ts);
     for (mutation, action) in request.mutations.iter().zip(&request.pessimistic_actions) {
-        let (key, start_ts) = (&mutation.key, txn.start_ts);
-        let was_locked = *action == i32::from(PessimisticAction::DoPessimisticCheck);
+        let (key, was_locked) = (&mutation.key, *action == i32::from(PessimisticAction::DoPessimisticCheck));
         match txn.reader.get_lock(key)?.filter(|lock| lock.ts == start_ts) {
             Some(lock) if lock.for_update_ts().is_some() => {
                 // If the client does not know of the lock, it has read the key at its start timestamp.
@@ -132,7 +133,7 @@ pub fn prewrite(txn: &mut MvccTxn<'_>, request: &PrewriteRequest) -> Result<Prew
                 {
                     return Err(Error::conflict(key, &request.primary_lock, start_ts, (ts, &write)));
                 }
-                upgrade(txn, request, mutation, &lock)?;
+                locked.push((mutation, lock));
             }
             // The request is a retry.
             Some(_) => {}
@@ -144,10 +145,14 @@ pub fn prewrite(txn: &mut MvccTxn<'_>, request: &PrewriteRequest) -> Result<Prew
                     "PessimisticLockNotFound: transaction {start_ts} has lost its lock on key {name}"
                 )));
             }
-            None => commands::prewrite_key(txn, request, mutation)?,
+            None => others.push(mutation.clone()),
         }
     }
-    Ok(PrewriteResponse::default())
+    let response = commands::prewrite(txn, &PrewriteRequest { mutations: others, ..request.clone() })?;
+    if response.errors.is_empty() {
+        locked.iter().try_for_each(|(mutation, lock)| upgrade(txn, request, mutation, lock))?;
+    }
+    Ok(response)
 }
 
 /// Replaces the pessimistic lock `old` with an ordinary lock that holds `mutation`.
@@ -204,7 +209,7 @@ pub fn release(txn: &mut MvccTxn<'_>, key: &[u8], lock: &Lock, for_update_ts: u6
 /// A pessimistic lock may name an outdated primary key: if a transaction fails to lock its first keys, it
 /// chooses another primary and can still commit. A caller that is blocked by such a lock must therefore not
 /// roll the transaction back. It only learns that it may remove the lock, from the action
-/// `TtlExpirePessimisticRollback` or `LockNotExistDoNothing`. Clients do not cache these two results.
+/// `TtlExpirePessimisticRollback` or `LockNotExistDoNothing`. The Go client does not cache these two results.
 ///
 /// # Errors
 /// - A key error with `primary_mismatch` if the key's lock names another primary, and `verify_is_primary` is
@@ -222,8 +227,11 @@ pub fn check_txn_status(
     let has_expired =
         |lock: &Lock| physical_ms(request.current_ts) >= physical_ms(lock.ts).saturating_add(lock.ttl_ms);
     match txn.reader.get_lock(key)?.filter(|lock| lock.ts == txn.start_ts) {
-        Some(lock) if lock.primary != key && is_resolving => only(Action::LockNotExistDoNothing),
-        Some(lock) if lock.primary != key => {
+        // A prewritten lock names the real primary key, whatever a pessimistic lock on that key says.
+        Some(lock) if lock.primary != key && (is_resolving || lock.for_update_ts().is_none()) => {
+            if !request.verify_is_primary {
+                return only(Action::LockNotExistDoNothing);
+            }
             let primary_mismatch = Some(PrimaryMismatch { lock_info: Some(lock.info(key)) });
             Err(Error::of(KeyError { primary_mismatch, ..KeyError::default() }))
         }

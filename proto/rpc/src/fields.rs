@@ -86,7 +86,8 @@ impl Fields {
         let mut set = each_field(encoded).filter(|(_, value)| value.iter().any(|byte| *byte != 0));
         set.find_map(|(number, value)| match self.fields.iter().find(|field| field.0 == number) {
             Some((_, "context", _)) => CONTEXT.rejection(value),
-            Some((_, name, Treatment::Rejected(why))) => {
+            Some((_, _, Treatment::RejectedAboveOne(_))) if value == [1] => None,
+            Some((_, name, Treatment::Rejected(why) | Treatment::RejectedAboveOne(why))) => {
                 Some(format!("cannot serve {message}.{name}: {why}"))
             }
             // New fields of raw requests have changed their meaning, for example from a write to a deletion.

@@ -62,7 +62,9 @@ pub(super) async fn answer<R: Admit, A: Answer>(
             timeout.as_millis()
         ))),
     };
-    finishing.into_iter().for_each(|start_ts| service.lock_waits.wake(start_ts));
+    if let Some(start_ts) = finishing.filter(|_| !answer.as_ref().is_ok_and(Answer::keeps_locks)) {
+        service.lock_waits.wake(start_ts);
+    }
     let requests = metrics.of(name);
     requests.took.observe(began.elapsed());
     match &answer {
@@ -102,6 +104,10 @@ pub(super) trait Answer: kv::service::Response {
     /// Returns whether the response reports an error other than a region error. Also adds the locks and write
     /// conflicts that it reports to the counters `txn`.
     fn is_refusal(&self, txn: &TxnCounters) -> bool;
+    /// Returns whether the response shows that its request has released no lock.
+    fn keeps_locks(&self) -> bool {
+        false
+    }
 }
 
 macro_rules! answers {
@@ -168,6 +174,10 @@ txn_answers! {
 }
 
 impl Answer for CheckTxnStatusResponse {
+    fn keeps_locks(&self) -> bool {
+        self.action() == Action::NoAction
+    }
+
     fn region_error(&self) -> Option<&errorpb::Error> {
         self.region_error.as_ref()
     }

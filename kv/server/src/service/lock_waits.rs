@@ -11,6 +11,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use client::pd::Pd;
+use kv::service::Budget;
+use prost::Message as _;
 use proto::kvrpcpb::{Deadlock, KeyError, LockInfo, PessimisticLockRequest, PessimisticLockResponse};
 use runtime::deadlocks::WaitGraph;
 use tokio::sync::watch;
@@ -24,11 +26,17 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 /// cost a request to the scheduler.
 const REPORT_AFTER: Duration = Duration::from_millis(25);
 
+/// The memory for all waiting requests, in bytes. Further requests do not wait, so their clients back off.
+const WAITING_BYTES_MAX: u64 = 16 << 20;
+/// The memory that a waiting request needs in addition to its keys, in bytes.
+const REQUEST_BYTES: u64 = 4096;
+
 /// The requests that wait for locks on this store.
 pub(super) struct LockWaits {
     /// A channel for each transaction that blocks a request, by its start timestamp.
     holders: Mutex<BTreeMap<u64, watch::Sender<()>>>,
     detector: Detector,
+    memory: Budget,
 }
 
 #[derive(Clone)]
@@ -80,7 +88,7 @@ impl LockWaits {
     /// Creates an empty table of waits. A store without a scheduler detects deadlocks by itself.
     pub(super) fn new(pd: Option<Pd>) -> LockWaits {
         let detector = pd.map_or_else(|| Detector::Local(Arc::default()), Detector::Scheduler);
-        LockWaits { holders: Mutex::default(), detector }
+        LockWaits { holders: Mutex::default(), detector, memory: Budget::new(WAITING_BYTES_MAX) }
     }
 
     /// Wakes the requests that wait for a lock of the transaction `holder`.
@@ -101,16 +109,21 @@ impl LockWaits {
                 0 => WAIT_MAX,
                 ms => WAIT_MAX.min(Duration::from_millis(u64::try_from(ms).unwrap_or(0))),
             };
-        let mut watch: Option<Watch<'_>> = None;
+        let (mut watch, charge): (Option<Watch<'_>>, _) = (None, self.memory.open());
+        let keys_bytes = size_of_val(&request.mutations[..]) + request.encoded_len();
+        let fits = || charge.bytes() > 0 || charge.grow(REQUEST_BYTES + keys_bytes as u64);
         loop {
             let response = attempt().await?;
             let lock = response.get_ref().errors.first().and_then(|error| error.locked.clone());
-            let Some(lock) = lock.filter(|_| Instant::now() < deadline) else { return Ok(response) };
+            let Some(lock) = lock.filter(|_| Instant::now() < deadline && fits()) else {
+                return Ok(response);
+            };
             let Some(watch) = watch.as_mut().filter(|watch| watch.holder == lock.lock_version) else {
                 // The lock may have been released before the watch began, so look at it once more.
                 watch = Some(self.watch(lock.lock_version));
                 continue;
             };
+            drop(response);
             if self.is_deadlock(request.start_version, watch, deadline).await {
                 return Ok(Response::new(deadlock(lock)));
             }

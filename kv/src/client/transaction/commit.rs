@@ -56,14 +56,14 @@ impl<L: Link> Transaction<'_, L> {
     /// Ends the transaction without an effect, and releases its pessimistic locks, best effort. Dropping it
     /// has the same outcome, but leaves these locks until their TTL expires.
     pub async fn rollback(mut self) {
-        let keys: Vec<Bytes> = self.locked.iter().cloned().collect();
+        let keys: Vec<Bytes> = self.locked.keys().cloned().collect();
         self.roll_back(&keys).await;
     }
 
     /// Returns the keys that are written or locked: the primary key and the greater ones in order, and then
     /// the lesser ones.
     fn keys_from_primary(&self) -> Vec<Bytes> {
-        let keys: BTreeSet<&Bytes> = self.writes.keys().chain(&self.locked).collect();
+        let keys: BTreeSet<&Bytes> = self.writes.keys().chain(self.locked.keys()).collect();
         let mut keys: Vec<Bytes> = keys.into_iter().cloned().collect();
         let lesser = keys.partition_point(|key| Some(key) < self.primary_key());
         keys.rotate_left(lesser);
@@ -83,7 +83,7 @@ impl<L: Link> Transaction<'_, L> {
                 Mutation { op: op.into(), key: key.clone(), value }
             };
             let action = |key: &Bytes| {
-                i32::from(if self.locked.contains(key) {
+                i32::from(if self.locked.contains_key(key) {
                     PessimisticAction::DoPessimisticCheck
                 } else {
                     PessimisticAction::DoConstraintCheck

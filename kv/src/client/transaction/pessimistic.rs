@@ -23,8 +23,12 @@ impl<L: Link> Transaction<'_, L> {
     /// - [`Error::Refused`] if the cluster rejects the request.
     pub async fn get_for_update(&mut self, key: &[u8]) -> Result<Option<Bytes>> {
         let key = Bytes::copy_from_slice(key);
+        // Locking the key again would hide that its lock has expired, and that the value read is outdated.
+        if let Some(found) = self.locked.get(&key) {
+            return Ok(self.writes.get(&key).unwrap_or(found).clone());
+        }
         let found = self.lock(&key).await;
-        if found.is_err() && !self.locked.contains(&key) {
+        if found.is_err() {
             // An attempt without a response may have taken the lock.
             let request = PessimisticRollbackRequest {
                 start_version: self.start_ts,
@@ -36,7 +40,7 @@ impl<L: Link> Transaction<'_, L> {
         }
         let found = found?;
         self.primary.get_or_insert_with(|| key.clone());
-        self.locked.insert(key.clone());
+        self.locked.insert(key.clone(), found.clone());
         Ok(self.writes.get(&key).cloned().unwrap_or(found))
     }
 

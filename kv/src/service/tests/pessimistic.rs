@@ -102,6 +102,12 @@ fn a_prewrite_never_skips_a_conflict_or_a_mutation() {
     assert_eq!(upgrade(&service, "not locked", SkipPessimisticCheck), []);
     write_meanwhile(&service, "k");
     assert!(upgrade(&service, "k", SkipPessimisticCheck)[0].conflict.is_some());
+    lock(&service, locking(&["locked"], 30));
+    let pessimistic_actions = vec![DoPessimisticCheck.into(), SkipPessimisticCheck.into()];
+    let both =
+        PrewriteRequest { for_update_ts: 30, pessimistic_actions, ..prewrite(vec![put("locked"), put("k")]) };
+    assert_eq!(ask(&service, KvService::kv_prewrite, both).unwrap().errors.len(), 1);
+    assert_eq!(locks(&service)[0], ("locked".into(), Op::PessimisticLock), "all mutations or none");
     lock(&service, locking(&["k"], 30));
     assert!(
         upgrade(&service, "k", SkipPessimisticCheck)[0].conflict.is_some(),
@@ -151,9 +157,10 @@ fn a_pessimistic_lock_with_an_outdated_primary_never_rolls_its_transaction_back(
     assert_eq!(status("k", 99, true).lock_ttl, 100);
     assert_eq!(status("k", 100, true).action(), Action::TtlExpirePessimisticRollback);
     assert_eq!(status("k", 100, true).action(), Action::LockNotExistDoNothing);
-    assert_eq!(status("secondary", 100, true).action(), Action::LockNotExistDoNothing);
-    assert!(status("secondary", 100, false).error.unwrap().primary_mismatch.is_some());
+    // The Rust client would take any action for a rollback, and roll back the region's other locks.
+    assert!(status("secondary", 100, true).error.unwrap().primary_mismatch.is_some());
     assert_eq!(everything(&engine).len(), 1, "the secondary's lock is left, and there is no rollback record");
     // A prewritten lock names the real primary key, so its resolver may roll the transaction back.
     assert_eq!(status("k", 100, false).action(), Action::LockNotExistRollback);
+    assert_eq!(status("secondary", 100, false).action(), Action::TtlExpireRollback);
 }

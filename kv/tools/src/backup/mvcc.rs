@@ -18,7 +18,9 @@ use kv::engine::Cf;
 use kv::service::check::check_txn_key;
 use kv::txn::mvcc::{Lock, Write};
 use kv::txn::time::physical_ms;
-use proto::kvrpcpb::{CheckTxnStatusRequest, KvPair, LockInfo, ResolveLockRequest};
+use proto::kvrpcpb::{
+    CheckTxnStatusRequest, KvPair, LockInfo, Op, PessimisticRollbackRequest, ResolveLockRequest,
+};
 
 use super::cluster::{Backoff, Cluster, Rejected, Scan, successor};
 
@@ -101,6 +103,10 @@ pub(super) async fn resolve_range(cluster: &mut Cluster, start: &[u8], end: &[u8
 pub(super) async fn resolve(cluster: &mut Cluster, locks: impl Iterator<Item = LockInfo>) -> Result<()> {
     let mut by_transaction: BTreeMap<u64, Vec<LockInfo>> = BTreeMap::new();
     for lock in locks {
+        if lock.lock_type() == Op::PessimisticLock {
+            release(cluster, &lock).await?;
+            continue;
+        }
         by_transaction.entry(lock.lock_version).or_default().push(lock);
     }
     for (start_version, locks) in by_transaction {
@@ -121,6 +127,20 @@ pub(super) async fn resolve(cluster: &mut Cluster, locks: impl Iterator<Item = L
     Ok(())
 }
 
+/// Waits until the pessimistic `lock` may be removed, and removes it. Such a lock may name an outdated primary
+/// key, so the status found there says nothing about the transaction's other locks.
+async fn release(cluster: &mut Cluster, lock: &LockInfo) -> Result<()> {
+    wait_for_outcome(cluster, lock).await?;
+    let request = |_: &[&Bytes]| PessimisticRollbackRequest {
+        start_version: lock.lock_version,
+        for_update_ts: u64::MAX,
+        keys: vec![lock.key.clone()],
+        context: None,
+    };
+    let (_, mut response) = cluster.send_prefix(&[&lock.key], |key| encode_key(key), request).await?;
+    response.errors.pop().map_or(Ok(()), |error| Err(Rejected(error.abort + &error.retryable).into()))
+}
+
 /// Returns the commit timestamp of the transaction of `lock`, or 0 if it was rolled back.
 async fn wait_for_outcome(cluster: &mut Cluster, lock: &LockInfo) -> Result<u64> {
     let mut backoff = Backoff::new(cluster.timeout.max(LOCK_TIMEOUT_MIN));
@@ -134,6 +154,7 @@ async fn wait_for_outcome(cluster: &mut Cluster, lock: &LockInfo) -> Result<u64>
             current_ts: now,
             // Until then, the prewrite of the primary key may still arrive.
             rollback_if_not_exist: physical_ms(now) >= expires_ms,
+            resolving_pessimistic_lock: lock.lock_type() == Op::PessimisticLock,
             ..Default::default()
         };
         let (_, status) = cluster.send_prefix(&[&lock.primary_lock], |key| encode_key(key), request).await?;

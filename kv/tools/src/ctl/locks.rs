@@ -11,7 +11,7 @@ use client::Client;
 use kv::client::{Call, Link, resolve_lock, scan_locks};
 use kv::codec::encode_key;
 use kv::txn::time::physical_ms;
-use proto::kvrpcpb::{BatchRollbackRequest, CheckTxnStatusRequest, LockInfo};
+use proto::kvrpcpb::{BatchRollbackRequest, CheckTxnStatusRequest, LockInfo, Op, PessimisticRollbackRequest};
 use runtime::page::age;
 use runtime::text::{parse, readable};
 use serde_json::json;
@@ -160,7 +160,16 @@ async fn resolve<W: Write>(
     while let Some(locks) = scan.next_page(client).await? {
         for lock in locks {
             let mut has_ended = resolve_lock(client, &lock, caller_ts).await?;
-            if !has_ended && force {
+            if !has_ended && force && lock.lock_type() == Op::PessimisticLock {
+                // Such a lock may name an outdated primary key. Without the lock, the owner's prewrite fails.
+                let request = PessimisticRollbackRequest {
+                    start_version: lock.lock_version,
+                    for_update_ts: u64::MAX,
+                    keys: vec![lock.key.clone()],
+                    context: None,
+                };
+                has_ended = send(client, &lock.key, request).await?.errors.is_empty();
+            } else if !has_ended && force {
                 // The primary key decides the outcome. If the owner commits it first, the store rejects this
                 // rollback, and the lock is committed below.
                 let keys = vec![lock.primary_lock.clone()];

@@ -3,7 +3,7 @@
 
 use proto::kvrpcpb::*;
 
-use Treatment::{Ignored, Rejected, Served};
+use Treatment::{Ignored, Rejected, RejectedAboveOne, Served};
 
 /// The fields of one message of kvproto.
 pub struct Fields {
@@ -24,6 +24,8 @@ pub enum Treatment {
     Ignored(&'static str),
     /// A request is rejected unless the field is zero. The text says what is missing.
     Rejected(&'static str),
+    /// A request is rejected unless the field, an enum, is zero or one. The text says what is missing.
+    RejectedAboveOne(&'static str),
 }
 
 /// A request that has a row in [`REQUESTS`].
@@ -59,7 +61,7 @@ macro_rules! fields {
 pub const CONTEXT: Fields = fields!("Context", 0, {
     1 region_id, 2 region_epoch, 3 peer, 5 term,
     6 priority = SCHEDULING,
-    7 isolation_level = Rejected("only snapshot isolation is supported"),
+    7 isolation_level = RejectedAboveOne("RCCheckTS is not supported, and both SI and RC get snapshot isolation"),
     8 not_fill_cache = SCHEDULING,
     9 sync_log = Ignored("Every write is fsynced before it is acknowledged."),
     10 record_time_stat = STATISTICS,
