@@ -6,9 +6,10 @@
 //! because removing one thing shifts the rest of the run. Finally, the run is converted into an explicit
 //! schedule, which lists every tick and delivery, and is shrunk message by message.
 //!
-//! A shrunk plan is saved and runs first at the next grading, so correct code must pass every candidate. The
-//! simulations therefore skip faults and operations that name a removed node, and candidates have none of the
-//! liveness requirements that were written for the original faults and requests.
+//! A shrunk plan is saved, and the next grading runs it first as a regression test. Any candidate may become
+//! that plan, so no candidate may fail correct code. The simulations therefore skip faults and operations
+//! that name a removed node. Candidates also drop the liveness requirements that were written for the
+//! original faults and requests.
 //!
 //! The budget counts simulated events rather than time, so a failure shrinks to the same plan on every
 //! machine.
@@ -169,7 +170,9 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Tries to remove all operations of one kind, all faults of one kind, all operations, or all faults.
+    /// Shrinks the failing run by removing whole categories of events. It tries to remove all operations, all
+    /// faults, and then the operations or faults of one kind at a time. A removal is kept if the run still
+    /// fails.
     fn drop_kinds(&mut self) {
         let none = Plan { operations: Vec::new(), ..self.best.clone() };
         self.attempt(none);
@@ -261,9 +264,10 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Converts the failing run into an explicit list of its ticks, deliveries and other steps, and keeps
-    /// that version if it still violates the rule. Such a list cannot reproduce violations that depend on
-    /// clocks or on the fault-free phases.
+    /// Converts the failing run into an explicit list of its ticks, deliveries and other steps, so that
+    /// single steps can be removed. The list is kept only if replaying it causes the same failure. It cannot
+    /// reproduce failures that depend on clocks, or on the end of a run, where the cluster must recover
+    /// without faults.
     fn make_schedule(&mut self) {
         let played = self.simulation.play(&self.best, self.layers, true);
         let (Err(wrong), Some(recorder)) = (&played.result, &played.recorder) else { return };

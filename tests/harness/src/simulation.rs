@@ -18,8 +18,8 @@ pub trait Simulation: Sync {
     fn play(&self, plan: &Plan, layers: Layers, record: bool) -> Played;
     /// Returns the run parameters of a fault-free group of `nodes` members.
     fn calm_knobs(&self, nodes: u64) -> Knobs;
-    /// Returns the functions that reset run parameters to their fault-free values, which are tried to
-    /// simplify a failing run. The most disruptive parameters come first.
+    /// Returns functions that each reset some run parameters to their fault-free values. The shrinker tries
+    /// each function to simplify a failing run. Those for the most disruptive parameters come first.
     fn calmer(&self) -> &'static [Calmer];
     /// Returns whether this simulation can replay a run from an explicit list of its ticks, deliveries and
     /// other steps.
@@ -75,7 +75,8 @@ pub trait World {
     fn run(&mut self) -> Result<(), Wrong>;
     /// Returns the call to the code under test that is in progress, and the peer that executes it.
     fn place(&self) -> Place;
-    /// Adds the call that was in progress when the run failed to the recorded events.
+    /// Records one last event after a failure: the call into the code under test that the failure
+    /// interrupted.
     fn tell_last(&mut self);
     /// Ends the run with `result`, and returns that together with the digest of its events, its resource
     /// usage and its recorded events.

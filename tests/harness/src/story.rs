@@ -27,7 +27,7 @@ thread_local! {
     static LINES: RefCell<Vec<Line>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Adds a line that concerns no single peer.
+/// Appends `text` to the running test's event log, as a line that belongs to no particular peer.
 pub fn note(text: String) {
     note_at(0, 0, text);
 }
@@ -63,11 +63,12 @@ pub fn forget() {
     LINES.take();
 }
 
-/// Clears the event log, and returns its last `most` relevant lines, oldest first, and its total number of
+/// Clears the test's event log. Returns its last `most` relevant lines, oldest first, and its total number of
 /// lines.
 ///
-/// The relevant peers are those that the failure text `seen` names as `peer N`, and transitively the senders
-/// of their messages. If `seen` names no peer, all are relevant.
+/// A line is relevant if it is about a peer that the failure message `seen` mentions as `peer N`. If such a
+/// line shows a message from another peer, that sender's earlier lines are relevant too. If `seen` mentions
+/// no peer, the lines of all peers are relevant.
 pub fn take_last(most: usize, seen: &str) -> (Vec<String>, u64) {
     let lines = LINES.take();
     let mut matter: BTreeSet<u64> = seen.split("peer ").skip(1).filter_map(leading_number).collect();

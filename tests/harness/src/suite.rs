@@ -1,8 +1,8 @@
 //! The registry of graded tests, with each test's course part (such as `2aa`), points and implementation.
 //!
-//! The tests of a part run in this order: unit tests, which are easy to read and debug; simulations, which
-//! special cases cannot pass; and exhaustive search. Each test gives all of its points or none, and the
-//! tests' points add up to those of the part.
+//! The tests of a part run in this order: unit tests, simulations, and exhaustive search. Unit tests are easy
+//! to read and debug. Simulations catch code that handles only special cases. Each test gives all of its
+//! points or none, and the tests' points add up to those of the part.
 
 use verdict::{Cost, Layers, TestInfo, TestKind};
 
@@ -107,7 +107,8 @@ pub const fn simulated(
     Test { part, name, points, about, handout, body: Body::Simulation(simulation, seeds) }
 }
 
-/// Declares a test that explores orders of events. The name of `search` must be the test's full name.
+/// Declares a graded test that explores different orders of events by running `search`. `search` has a name
+/// of its own, which must equal `<part>::<name>`, such as `2aa::election_walks`.
 pub const fn searched(
     part: &'static str,
     name: &'static str,

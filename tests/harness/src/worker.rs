@@ -2,9 +2,10 @@
 //! runs it, and reports the results in messages called records. Each package of graded tests has a worker,
 //! and workers differ only in their [`Suites`].
 //!
-//! The channel to the supervisor arrives as standard input. The worker moves it away before any code under
-//! test runs, and authenticates every record ([`verdict::channel`]). Neither the output of the code under
-//! test nor the exit status can therefore forge a verdict.
+//! The worker's standard input is a socket to the supervisor. Before any code under test runs, the worker
+//! moves the socket to another file descriptor, and points standard input at `/dev/null`. The supervisor
+//! accepts results only as authenticated records on that socket ([`verdict::channel`]). The code under test
+//! therefore cannot fake a pass by printing text or by exiting with a particular status.
 //!
 //! The supervisor detects endless loops, aborts, stack overflows and memory exhaustion. It knows the current
 //! seed from [`Record::Seed`].
@@ -44,8 +45,9 @@ const STORY_LINES: usize = 25;
 /// standard input, and runs it.
 ///
 /// - `--bench [seeds]` measures the speed of the simulations instead.
-/// - `--hunt test [first [count [word...]]]` runs seeds of a simulation, a unit test, or all unit tests of a
-///   part, and fails if any of them does.
+/// - `--hunt test [first [count [word...]]]` runs `test` directly, for debugging. A simulation runs with
+///   `count` seeds, starting at seed `first`. `test` may also name a unit test, or a course part to run all
+///   its unit tests. The exit status is nonzero if any run fails.
 pub fn main(suites: &'static Suites, bench: fn(u64)) -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     if arguments.first().is_some_and(|argument| argument == "--bench") {
@@ -68,7 +70,7 @@ pub fn main(suites: &'static Suites, bench: fn(u64)) -> ExitCode {
             Some(0) => ExitCode::SUCCESS,
             Some(_) => ExitCode::FAILURE,
             None => {
-                eprintln!("{}: there is no test called {test}", suites.program);
+                eprintln!("test program {}: there is no test called {test}", suites.program);
                 ExitCode::from(2)
             }
         };
@@ -76,7 +78,7 @@ pub fn main(suites: &'static Suites, bench: fn(u64)) -> ExitCode {
     match serve(suites) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("{}: {error}; this program is started by `lab grade`", suites.program);
+            eprintln!("test program {}: {error}; do not start it directly, run `lab grade`", suites.program);
             ExitCode::from(2)
         }
     }

@@ -78,8 +78,9 @@ pub async fn fill_through(
     Ok(())
 }
 
-/// Writes the keys with the given `numbers` until the store is no longer the leader. Returns the number below
-/// which all are written.
+/// Writes one key for each number in `numbers` to the leader, and stops early if that store loses leadership.
+/// Returns the number at which to resume: all earlier keys are written. This is `numbers.end` if none is
+/// left.
 async fn fill_from(
     direct: &Direct,
     progress: &Progress,

@@ -59,7 +59,7 @@ pub struct Sample {
     /// The time at which the client's fixed rate required the request to be sent, relative to the start of
     /// the clients.
     pub due: Duration,
-    /// The time from `due` until the response.
+    /// The request's latency, measured from its scheduled send time (`due`) until the response.
     pub took: Duration,
     /// Whether the request succeeded.
     pub is_ok: bool,

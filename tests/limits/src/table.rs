@@ -71,7 +71,8 @@ impl Rows {
         !self.rows.is_empty() && self.rows.iter().all(|row| row.verdict != Verdict::Fails)
     }
 
-    /// Whether no row of the present scenario fails.
+    /// Returns whether the current scenario has met all of its requirements so far. Each is a row of the
+    /// result table.
     pub fn scenario_holds(&self) -> bool {
         self.rows.iter().all(|row| row.scenario != self.scenario || row.verdict != Verdict::Fails)
     }
@@ -98,7 +99,8 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// Formats the table. Of a measurement with several lines, such as an error, only the first is shown.
+/// Formats the result table. If a measured value spans several lines, as an error may, only its first line is
+/// shown.
 impl fmt::Display for Rows {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let head = ["scenario", "requirement", "measured", "ok?"].map(str::to_owned);

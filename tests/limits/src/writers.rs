@@ -18,7 +18,8 @@ use crate::load::value;
 pub struct Account {
     /// The time of each acknowledgement of a write, relative to the start of the writers.
     pub acknowledged: Vec<Duration>,
-    /// The last acknowledged key of each writer, and the seed from which the value of that key was generated.
+    /// The last acknowledged write of each writing client, indexed by the client's number. It consists of the
+    /// key and the seed from which the value was generated.
     pub last: BTreeMap<usize, (Bytes, u64)>,
     /// The errors of writes whose outcome is unknown.
     pub unknown: Vec<String>,

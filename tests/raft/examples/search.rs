@@ -38,9 +38,14 @@ fn main() {
                         test.name, cost.events
                     );
                 }
-                Verdict::NotImplemented(text) => println!("{} {mode}: not implemented: {text}", test.name),
+                Verdict::NotImplemented(text) => {
+                    println!("test {}, mode {mode}: the code is not implemented: {text}", test.name);
+                }
                 Verdict::Failed(failure) => {
-                    println!("{} {mode}: {:?}, seed {:?}", test.name, failure.kind, failure.seed);
+                    println!(
+                        "test {} failed in mode {mode}: failure kind {:?}, seed {:?}",
+                        test.name, failure.kind, failure.seed
+                    );
                     failure.findings.iter().for_each(|finding| {
                         println!("  {} {}: {}", finding.rule, finding.title, finding.seen)
                     });

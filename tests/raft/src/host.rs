@@ -119,8 +119,9 @@ impl Host {
         messages.iter().try_for_each(|message| checker.on_send(self.id, message))
     }
 
-    /// Applies committed entries to the state machine, carries out the membership changes among them, and
-    /// reports it to the core. Entries that an installed snapshot covers are skipped.
+    /// Applies committed entries to the state machine, and carries out the membership changes among them.
+    /// Then reports the new applied index to the peer's Raft implementation. Entries that an installed
+    /// snapshot covers are skipped.
     ///
     /// # Errors
     /// The rule that is broken: two state machines apply different entries, or a membership change has the

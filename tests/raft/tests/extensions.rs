@@ -13,9 +13,11 @@ fn extensions_survive_faults() {
     survives("soak::extensions");
 }
 
-/// Checks lease reads under faults. If followers forget the leader's lease on a higher term
-/// (`self.promise = Promise::none()` where `Raft::on_higher_term` becomes a follower), seeds 17, 108, 115 and
-/// 189 give stale reads.
+/// Checks that lease reads are never stale under faults.
+///
+/// To confirm that this test can fail, plant a bug that makes followers forget the leader's lease when they
+/// see a higher term. Add `self.promise = Promise::none()` to `Raft::on_higher_term`, where the peer becomes
+/// a follower. Seeds 17, 108, 115 and 189 then give stale reads.
 #[test]
 fn leases_survive_faults() {
     survives("soak::leases");

@@ -119,8 +119,9 @@ impl Api {
         }
     }
 
-    /// Returns the lines of Rust that compile only if one public item still exists unchanged, each with a
-    /// name. `path` is the item's public path, and `source` is the path of its definition.
+    /// Generates compile-time checks that a public item still exists unchanged. Returns pairs of a label,
+    /// such as the path of the checked field or method, and a line of Rust that stops compiling if that part
+    /// changes. `path` is the item's public path, and `source` is the path of its definition.
     fn checks(&self, path: &str, source: &str) -> Vec<(String, String)> {
         let mut checks = vec![(path.to_owned(), format!("use {path} as _;"))];
         let member = |name: &syn::Ident| format!("{path}::{name}");

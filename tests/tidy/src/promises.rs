@@ -69,8 +69,9 @@ fn complaints(tree: &Tree, part: &str, tests: &[Test<'_>]) -> Vec<String> {
     found
 }
 
-/// Checks that the sentence that `line` quotes as the requirement of `test` appears in the book section or
-/// doc comment that it cites. Returns the problem, or `None` if there is none.
+/// Checks that the requirement of `test` is documented. `line` quotes a sentence from a book section or a doc
+/// comment, and the sentence must really appear there. Returns a description of the problem, or `None` if
+/// there is none.
 fn unkept(tree: &Tree, test: &Test<'_>, line: &toml::Value) -> Option<String> {
     let (place, text, says) = match line {
         toml::Value::String(says) => {

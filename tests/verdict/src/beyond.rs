@@ -1,5 +1,6 @@
-//! Simulation settings for cluster features that go beyond the course. Graded runs randomize only the
-//! settings for poller threads and for the store's configured limits. The other settings keep their defaults.
+//! Simulation settings for cluster features that students do not implement in the course. They mainly serve
+//! ungraded tests. Graded runs leave them at their defaults, except for the poller threads and the store's
+//! configured limits, which they randomize.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +14,9 @@ use crate::timed::Timed;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BeyondKnobs {
-    /// Length of a second on each store's clock, in percent of the nominal length. A clock below 100 runs
-    /// fast. If the list is empty, each clock follows its store's tick length.
+    /// How long one second on each store's clock really takes, in percent. For example, with 90 the clock
+    /// counts a second every 900 ms, so it runs fast. If the list is empty, each store's clock runs fast or
+    /// slow by the same factor as its Raft ticks.
     pub clock_percent: Vec<u64>,
     /// Probability, per million sent messages, that an old message with any sender, receiver and term is
     /// delivered again.
@@ -32,13 +34,14 @@ pub struct BeyondKnobs {
     pub split_us: u64,
     /// Overrides of `RaftStoreConfig` limits, by option name. Other options keep their defaults.
     pub limits: BTreeMap<String, u64>,
-    /// Maximum transfer time of a snapshot chunk, in microseconds. 0 selects the usual delay.
+    /// Maximum transfer time of a snapshot chunk, in microseconds. With 0, the simulation uses its default
+    /// maximum, `PIECE_US`.
     pub piece_us: u64,
     /// Client request timeout while faults are injected, in virtual milliseconds. With 0, clients use their
     /// normal timeout throughout the run.
     pub impatient_ms: u64,
-    /// Maximum number of bytes that a store may hold in memory and on disk besides its data. 0 disables the
-    /// check.
+    /// Limit on a store's overhead, in bytes: what it holds in memory and on disk apart from its key-value
+    /// data. The run fails if a store exceeds it. 0 means no limit.
     pub held_bytes_max: u64,
     /// Requirements that the cluster must meet while faults are injected, each by a given time.
     pub demands: Vec<Timed<Demand>>,
@@ -55,7 +58,8 @@ pub enum Demand {
     CaughtUp {
         /// The store's id.
         node: u64,
-        /// Time from which snapshots are counted, in virtual milliseconds.
+        /// Start of the period in which snapshots sent to the store count towards `snapshots_max`, in virtual
+        /// milliseconds.
         since_ms: u64,
         /// Maximum number of the leader's committed entries that the store may lack.
         lag_entries: u64,
@@ -68,10 +72,12 @@ pub enum Demand {
         since_ms: u64,
         /// Maximum time without a successful response, in virtual milliseconds.
         gap_ms: u64,
-        /// Whether only reads count. Otherwise only writes count.
+        /// Whether the availability requirement applies to reads (`true`) or to writes (`false`). Responses
+        /// to the other kind of request are ignored.
         reads: bool,
     },
-    /// No store has stopped by itself since `since_ms`.
+    /// Requires that no store has stopped on its own since the time `since_ms`. Crashes that the simulation
+    /// injects do not count.
     Running {
         /// Start of the observed period, in virtual milliseconds.
         since_ms: u64,

@@ -37,7 +37,7 @@ pub enum Error {
     #[error("the result channel between the grader and the test process is closed")]
     Closed,
     /// The frame failed authentication: other code wrote to the worker's descriptor.
-    #[error("a record on the result channel is forged or damaged")]
+    #[error("a message between the grader and the test process is forged or damaged: authentication failed")]
     Forged,
     /// Reading or writing failed.
     #[error(transparent)]

@@ -94,7 +94,7 @@ pub struct Finding {
     pub section: String,
     /// The behavior that the rule requires.
     pub promised: String,
-    /// The behavior that was observed instead.
+    /// The behavior that the test observed, which violates the rule.
     pub seen: String,
     /// The consequence of violating the rule.
     pub why: String,

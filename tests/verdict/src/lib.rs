@@ -70,15 +70,17 @@ pub enum Job {
     /// Verify a run without the code under test, by replaying the return values that the code produced in
     /// that run.
     Judge {
-        /// The test run to repeat with the recorded return values.
+        /// The test run to verify. It is repeated with each call to the code under test replaced by the value
+        /// that the call originally returned.
         run: Run,
-        /// The values that the code under test returned in that run.
+        /// A recording of the values that the code under test returned when the test was first run.
         evidence: Evidence,
     },
 }
 
-/// The recorded return values of the code under test in one run. A worker without that code can verify the
-/// run from them.
+/// A recording of every value that the code under test returned during one test run. A separate process can
+/// repeat the test with these values in place of that code. This verifies the result without running the
+/// student's code.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Evidence(pub Vec<u8>);
@@ -129,8 +131,9 @@ impl fmt::Debug for Evidence {
     }
 }
 
-/// The kinds of checks that are enabled in a run. Grading enables all. They are enabled one at a time to find
-/// out which kinds catch each bug that is deliberately planted in the reference solution.
+/// Selects which kinds of checks run in a test. Grading always enables all of them. Only the evaluation of
+/// the tests themselves enables one kind at a time, to learn which kinds catch each bug that is deliberately
+/// planted in the reference solution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layers {
     /// Check each state transition against the executable specification.
@@ -179,7 +182,8 @@ pub enum Record {
     CutShort,
     /// The run's events for the trace viewer, if the job asked for them. Sent before the test's result.
     Trace(Box<Trace>),
-    /// The recorded return values of the code under test. Sent after the test's result.
+    /// A recording of the values that the code under test returned, with which the grader can verify the
+    /// result in another process. The test process sends it to the grader after the test's result.
     Evidence(Evidence),
     /// The last record. A worker that stops without it has crashed, exited or been killed.
     End,
@@ -240,7 +244,8 @@ pub struct Cost {
     /// Number of client histories that the linearizability checker could not decide within its budget. They
     /// were still checked against the order of the log, but are not proven linearizable.
     pub undecided: u64,
-    /// Number of messages that an idle group sent, per follower and per 10 ms tick of observation.
+    /// The message rate of an idle Raft group. The unit is messages per follower per tick, and a tick is 10
+    /// ms.
     #[serde(default, skip_serializing_if = "Rate::is_unknown")]
     pub calm: Rate,
     /// Snapshots sent over a lossless network, per follower that needed one.
@@ -251,12 +256,13 @@ pub struct Cost {
     pub scanned: Rate,
 }
 
-/// A cost per unit, stored as numerator and denominator.
+/// A measured ratio, such as snapshots sent per follower, stored as numerator and denominator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rate {
-    /// The total cost.
+    /// The ratio's numerator, such as the number of snapshots in "snapshots per follower".
     pub spent: u64,
-    /// The number of units, or 0 if nothing was measured.
+    /// The ratio's denominator, such as the number of followers in "snapshots per follower". It is 0 if
+    /// nothing was measured.
     pub units: u64,
 }
 

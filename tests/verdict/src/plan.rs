@@ -64,7 +64,7 @@ pub enum Step {
         kind: i32,
         /// The message's term.
         term: u64,
-        /// The message's index.
+        /// The Raft log index in the message's `index` field.
         index: u64,
         /// Number of entries in the message.
         entries: u64,
@@ -103,7 +103,7 @@ pub enum Step {
     SlowDisk {
         /// Id of the affected peer or store.
         node: u64,
-        /// Number of `Ready`s that still complete before the stall.
+        /// Number of `Ready`s that the peer still persists normally before its disk stalls.
         after: u32,
     },
     /// The writes of a peer are synced.
@@ -164,11 +164,13 @@ pub enum Step {
         /// Id of the affected peer or store.
         node: u64,
     },
-    /// A peer's snapshot becomes temporarily unavailable, or available again.
+    /// A peer's storage starts or stops reporting that it is too busy to provide a snapshot. While it is
+    /// busy, Raft's requests for a snapshot fail with a temporary error.
     Busy {
         /// Id of the affected peer or store.
         node: u64,
-        /// Whether the snapshot is unavailable.
+        /// Whether the peer's storage answers Raft's requests for a snapshot with "temporarily unavailable"
+        /// from now on.
         busy: bool,
     },
 }

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RegionKnobs {
-    /// Number of peers of the first region. 0 means that regions never change.
+    /// Number of peers of the first region. The special value 0 turns off the simulated scheduler, so the
+    /// cluster keeps a single region with a peer on every store.
     pub replicas: u64,
     /// Maximum delay of a message to or from the scheduler, in microseconds.
     pub scheduler_us: u64,
@@ -36,7 +37,8 @@ pub enum RegionChange {
     Split {
         /// The first split point.
         place: SplitPlace,
-        /// Number of additional split points, one at each of the following keys.
+        /// Number of additional split points. Simulated keys are numbered, and a split at key `k` also splits
+        /// at keys `k + 1` to `k + more`.
         more: u64,
         /// Whether the rightmost part keeps the old region's id. Otherwise the leftmost part does.
         right_derive: bool,
@@ -44,7 +46,7 @@ pub enum RegionChange {
     /// Change the region's membership on a store: add a peer if the store has none, promote a learner, or
     /// remove a voter.
     Member {
-        /// The store.
+        /// Id of the store on which the region's peer is added, promoted or removed.
         store: u64,
         /// Whether a new peer starts as a learner.
         learner: bool,
@@ -59,9 +61,10 @@ pub enum RegionChange {
 /// The position of a split point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SplitPlace {
-    /// At the key.
+    /// The region is split exactly at the key that the request names (`RegionAct::key`).
     Key,
-    /// Immediately after the key, before any other key.
+    /// The region is split immediately after the key that the request names (`RegionAct::key`), so that this
+    /// key is the last one in the left part.
     Behind,
     /// At the region's start key. One part would be empty, so the store rejects the split.
     Start,

@@ -157,7 +157,7 @@ pub enum StoreFault {
         /// Duration of the fault, in virtual milliseconds.
         for_ms: u64,
     },
-    /// A store's free disk space is limited until the fault ends. Graded runs never use this.
+    /// A fault that limits a store's free disk space for a while. Graded runs never inject it.
     FullDisk {
         /// Id of the affected store.
         node: u64,
@@ -184,19 +184,19 @@ pub enum StoreFault {
 pub enum RestoreFault {
     /// A store's directory is copied.
     CopyStore {
-        /// The store.
+        /// Id of the store whose directory is copied.
         node: u64,
     },
     /// One or both databases of a store are replaced by their versions in the last copy of its directory.
     RestoreStore {
-        /// The store.
+        /// Id of the store whose databases are replaced.
         node: u64,
         /// The databases that are replaced.
         part: RestoredPart,
     },
     /// One or both databases of a store are deleted.
     LoseStore {
-        /// The store.
+        /// Id of the store whose databases are deleted.
         node: u64,
         /// The databases that are deleted.
         part: RestoredPart,
@@ -230,8 +230,9 @@ pub enum FailPoint {
     RaftkvAsyncWrite,
     /// A poller has collected a batch of writes from its peers, but has written nothing yet.
     RaftBeforeSave,
-    /// A poller has written and synced its batch's writes to kvdb, but has not written those to raftdb. Only
-    /// batches that install a snapshot pass this point.
+    /// The fail point between a poller thread's two database writes. The batch's changes to the key-value
+    /// database are written and synced, and its changes to the Raft log database are not written yet. Only
+    /// batches that install a snapshot reach this point.
     RaftBetweenSave,
     /// A poller's batch of writes is in both databases, but no message that depends on it has been sent.
     RaftAfterSave,
@@ -299,9 +300,10 @@ pub enum Request {
     },
     /// Scans a range of keys.
     Scan {
-        /// First key.
+        /// The number of the first key to scan. Simulated clients identify keys by number.
         from: u64,
-        /// End key (exclusive).
+        /// The number of the key at which the scan ends (exclusive). Simulated clients identify keys by
+        /// number.
         to: u64,
         /// Maximum number of pairs.
         limit: u64,

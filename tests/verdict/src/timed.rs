@@ -1,4 +1,5 @@
-//! Events at a moment of virtual time.
+//! Defines `Timed`, which pairs a simulated event, such as a fault or a request, with the virtual time at
+//! which it happens.
 
 use serde::{Deserialize, Serialize};
 

@@ -8,13 +8,15 @@ use serde::{Deserialize, Serialize};
 pub struct TxnAct {
     /// The number of the client that runs the transaction, from 1. A client runs one transaction at a time.
     pub client: u64,
-    /// The set of keys that the transaction reads first, one by one.
+    /// The keys that the transaction reads one by one before it scans or writes, as a bit mask. Bit `n`
+    /// stands for key number `n`.
     pub reads: u64,
     /// Whether the transaction scans all keys after its reads.
     pub scans: bool,
     /// The set of keys that the transaction writes.
     pub writes: u64,
-    /// The subset of `writes` that the transaction deletes.
+    /// The keys that the transaction deletes, as a bit mask in which bit `n` stands for key number `n`. They
+    /// are a subset of `writes`.
     pub removes: u64,
     /// TTL of the transaction's locks, in virtual milliseconds. Once it has expired, other clients may assume
     /// that the transaction's client has crashed.
@@ -38,7 +40,8 @@ pub struct TxnAct {
     /// virtual milliseconds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub collects: bool,
-    /// The set of keys on which the transaction takes pessimistic locks after its reads.
+    /// The keys on which the transaction takes pessimistic locks after its reads, as a bit mask. Bit `n`
+    /// stands for key number `n`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub locks: u64,
 }

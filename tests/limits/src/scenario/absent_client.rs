@@ -31,7 +31,8 @@ const CLIENTS: usize = 40;
 /// The number of snapshot transfers that are started and then abandoned. It equals a store's default limit on
 /// incoming snapshots.
 const SNAPSHOTS: u64 = 16;
-/// The number of key-value pairs in each scan response that a vanished client leaves unread.
+/// The number of key-value pairs in each scan response. The scenario's clients request these scans and then
+/// go silent, without reading the responses.
 const PAIRS: u64 = 80;
 const VALUE_BYTES: usize = 50_000;
 const PREFIX: &str = "unread/";
@@ -110,9 +111,9 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the store has released the resources of the vanished clients. Returns how long it took to
-/// close their file descriptors, and how long until it accepted a snapshot again. A time is `None` if the
-/// wait timed out.
+/// Waits until the store has freed the file descriptors and the slots for incoming snapshots that
+/// unresponsive clients were holding. Returns two times: until the descriptors were closed, and until a slot
+/// was free, so that the store accepted a new snapshot. A time is `None` if the wait timed out.
 async fn wait(
     cluster: &Cluster,
     leader: usize,
@@ -160,7 +161,8 @@ struct Absent {
 }
 
 impl Absent {
-    /// Connects the clients, starts their requests, and then stops polling them.
+    /// Starts clients that connect, send requests and then go silent, as after a power loss. Their Tokio
+    /// runtime stops running, so their connections stay open but never respond.
     fn start(target: Target) -> Result<Absent> {
         let ((ready, is_ready), (end, is_end)) = (mpsc::channel(), mpsc::channel());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

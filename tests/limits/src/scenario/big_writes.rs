@@ -22,7 +22,8 @@ const TIME_MIN: Duration = Duration::from_secs(5);
 /// The number of equal periods into which the scenario's duration is divided. At least one write must succeed
 /// in each.
 const PARTS: u32 = 4;
-/// The pause before and after the writes, in which the cluster settles before its Raft term is read.
+/// How long the cluster is left to settle before and after the scenario's burst of large writes. The Raft
+/// term is read after each pause, to check that the burst caused no election.
 const SETTLE: Duration = Duration::from_secs(3);
 /// The client's timeout for a write.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -120,8 +120,9 @@ async fn come_back(cluster: &mut Cluster, absence: Absence, data: u64, rows: &mu
     Ok(())
 }
 
-/// Waits until the follower reaches the applied index that the leader had at the previous poll. Returns how
-/// long that took, and the peak size of the follower's directory.
+/// Waits until the follower has caught up, by polling the applied indexes of the follower and the leader. The
+/// follower has caught up when it reaches the index that the leader had one poll earlier. Returns how long
+/// that took, and the peak size of the follower's directory.
 async fn catch_up(cluster: &mut Cluster, follower: usize, began: Instant) -> Result<(Duration, u64)> {
     cluster.progress.step("the follower has returned");
     let (mut goal, mut largest) = (u64::MAX, 0);

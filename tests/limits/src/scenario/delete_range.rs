@@ -17,8 +17,8 @@ use crate::table::Rows;
 /// The number of keys in the scenario's first range deletion, during which other clients measure their
 /// latency.
 const KEYS: u64 = 2_000_000;
-/// The factor by which the scenario's second range deletion is smaller than its first. The second deletes
-/// `KEYS / AGAIN` keys, and the leader is killed meanwhile.
+/// The divisor for the size of the scenario's second range deletion, during which the leader is killed. The
+/// first deletion removes `KEYS` keys, and the second removes `KEYS / AGAIN`.
 const AGAIN: u64 = 4;
 const VALUE_BYTES: usize = 1000;
 const FIRST: &str = "range/";

@@ -25,8 +25,8 @@ const DISK_MIB: u64 = 420;
 const LARGER_DISK_MIB: u64 = 1500;
 const WRITERS: usize = 8;
 const VALUE_BYTES: usize = 64_000;
-/// How long no write must be acknowledged before the scenario treats the followers' disks as full and stops
-/// writing.
+/// If this much time passes without a successful write, the scenario considers the followers' disks full and
+/// stops writing.
 const REFUSED_FOR: Duration = Duration::from_secs(8);
 /// The maximum time spent writing to fill the followers' disks.
 const GIVE_UP: Duration = Duration::from_secs(120);
@@ -34,8 +34,8 @@ const GIVE_UP: Duration = Duration::from_secs(120);
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// How long reads are measured while writes are rejected.
 const READ_FOR: Duration = Duration::from_secs(10);
-/// The maximum number of times that the leader is killed in order to get the store with the large disk
-/// elected.
+/// The maximum number of times that the scenario kills the leader to force a new election. It needs the first
+/// store to win, because the other two have the small disks that it will fill.
 const KILLS_MAX: usize = 20;
 
 /// The time within which a write must be rejected while the disks are full, in milliseconds.
@@ -95,8 +95,9 @@ async fn fill_up(cluster: &mut Cluster, disks: &[SmallDisk], rows: &mut Rows) ->
     Ok(())
 }
 
-/// Repeatedly kills the leader until the store with the large disk is elected, which happens by chance. A
-/// graceful stop would not change the leader for long.
+/// Makes the first store the leader, because the other two have the small disks that the scenario will fill.
+/// Kills and restarts the current leader until the first store happens to win an election. It kills the
+/// leader because a graceful stop would not change the leader for long.
 async fn make_first_lead(cluster: &mut Cluster) -> Result<()> {
     for _ in 0..KILLS_MAX {
         let leader = cluster.leader().await?;

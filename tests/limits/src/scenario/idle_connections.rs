@@ -39,7 +39,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The kinds of idle connections.
 #[derive(Clone, Copy)]
 enum Idlers {
-    /// Clients that have sent one request.
+    /// Idle connections of clients that sent one request and nothing since.
     Clients,
     /// Connections that have never sent any data.
     Silent,

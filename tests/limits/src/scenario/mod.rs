@@ -35,7 +35,8 @@ pub enum Scenario {
     Sigterm,
     /// Disks of followers fill up.
     FullDisk,
-    /// Disk space must be freed after 400 MB are deleted, in each of four ways.
+    /// A store must free disk space after 400 MB are removed by point deletes, a range delete, MVCC garbage
+    /// collection, or moving regions away.
     DiskSpace,
     /// In a cluster with thirty regions, one store is killed, stopped or frozen, or its disk fills up.
     SickStore,

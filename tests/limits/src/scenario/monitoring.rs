@@ -37,7 +37,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// The time within which the status page, `tinykv-ctl status` and the alerts must show an outage, in seconds.
 const SHOWN_SECONDS: f64 = 30.0;
 
-/// An outage, with the headline, exit status and alerts that must report it.
+/// An outage that the scenario causes, and how monitoring must report it: the status page's headline (such as
+/// "The cluster is degraded"), the exit status of `tinykv-ctl status`, and the Prometheus alerts.
 struct Outage {
     name: &'static str,
     headline: &'static str,
@@ -101,8 +102,8 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     Ok(())
 }
 
-/// Splits the cluster into regions, writes to it and leaves it idle, and checks that nothing reports a
-/// problem.
+/// Checks that a healthy cluster raises no false alarms: no Prometheus alert fires, and `tinykv-ctl status`
+/// succeeds. The cluster is watched first during writes and region splits, and then while idle.
 async fn watch_healthy(bench: &Bench, cluster: &Cluster, watcher: &Watcher, rows: &mut Rows) -> Result<()> {
     let is_healthy = || watcher.status().ok().filter(|(status, _)| *status == Some(0)).ok_or(());
     launcher::retry(TIMEOUT, POLL, is_healthy).ok().context("the new cluster does not become healthy")?;
@@ -141,7 +142,8 @@ async fn watch_healthy(bench: &Bench, cluster: &Cluster, watcher: &Watcher, rows
     Ok(())
 }
 
-/// A Prometheus server that scrapes the cluster, and the command line of `tinykv-ctl` for it.
+/// The tools that monitor the cluster: a Prometheus server that scrapes it, and the program path and
+/// scheduler address needed to run `tinykv-ctl` against it.
 struct Watcher {
     _prometheus: Process,
     address: SocketAddr,

@@ -27,7 +27,8 @@ use crate::table::Rows;
 
 /// The prefix of the keys that are spread over many regions.
 const PREFIX: &str = "r/";
-/// The prefix of an equal number of keys that stay in one region.
+/// The prefix of the keys that all stay in one region. They are the baseline for an equally large set of keys
+/// that is spread over many regions.
 const UNSPLIT: &str = "one/";
 /// The numbers of regions at which request costs are measured.
 const COUNTS: [u64; 4] = [1, 10, 100, 1000];
@@ -37,7 +38,8 @@ const CLIENTS: usize = 64;
 const KEYS: u64 = 10_000;
 /// The duration of each measurement.
 const WORK: Duration = Duration::from_secs(6);
-/// The maximum ratio of a request's CPU time with a thousand regions to that with a single region.
+/// The maximum factor by which the CPU time per request may grow when the cluster has a thousand regions
+/// instead of one.
 const COST_MAX: f64 = 1.25;
 /// The numbers of idle regions that are measured.
 const IDLE: [u64; 2] = [1000, 10_000];
@@ -45,8 +47,8 @@ const IDLE: [u64; 2] = [1000, 10_000];
 const WATCH: Duration = Duration::from_secs(10);
 /// The maximum share of one CPU that a store with idle regions may use.
 const IDLE_CPU_MAX: f64 = 0.05;
-/// The time within which a store with the largest number of regions in `IDLE` must serve after a restart, in
-/// seconds.
+/// The time within which a restarted store must serve requests again, in seconds. It applies to the largest
+/// cluster measured, which has 10,000 idle regions.
 const START_MAX_S: f64 = 10.0;
 /// The limit on the 99th percentile of request latency during splits, in milliseconds.
 const SPLIT_P99_MS: f64 = 200.0;

@@ -2,9 +2,10 @@
 //! thirty regions.
 //!
 //! The settings are the defaults, so the balancer is active. A region that keeps its leader must reject no
-//! write, and the others must serve again within the documented time. Each region has its own writer, which
-//! talks to the stores directly, so that no retry hides a rejection. At the end of the full disk's turn, a
-//! fourth store joins and must receive all replicas of the full one.
+//! write. A region that loses its leader must serve again within the time allowed for an election or a leader
+//! transfer. Each region has its own writer, which talks to the stores directly, so that no retry hides a
+//! rejection. In the full-disk case, a fourth store joins at the end, and must take over all replicas from
+//! the store whose disk is full.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

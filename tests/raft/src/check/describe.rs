@@ -5,7 +5,8 @@ use raft::{Role, Status};
 
 use crate::disk::snapshot_id;
 
-/// Maximum number of entries that are listed in full. Of more, only the first and last are shown.
+/// Maximum number of log entries that a failure message lists in full. A longer list is shortened to its
+/// first and last entry.
 const ENTRIES_SHOWN: usize = 12;
 
 /// Returns the lowercase name of a role.

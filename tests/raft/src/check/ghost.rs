@@ -13,9 +13,10 @@ pub struct Committed {
     pub term: Term,
     /// Digest of the log up to and including the entry.
     pub chain: u64,
-    /// An estimate of the term in which the entry was committed. It is no later than the true term. It is no
-    /// earlier than the term of the first peer that was seen to apply the entry or to announce it as
-    /// committed.
+    /// An estimate of the term in which the entry was committed. The checker infers it from the peers that it
+    /// sees apply the entry or announce it as committed.
+    ///
+    /// The estimate is at least the term of the first such peer, and at most the true term.
     pub commit_term: Term,
 }
 

@@ -47,7 +47,7 @@ pub use peers::PEERS_MAX;
 /// The group's configuration, as far as the checker needs it.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// Peers of the group at the start.
+    /// Ids of the Raft group's voters when the test run begins.
     pub voters: Vec<u64>,
     /// The minimum election timeout, in ticks, as in `raft::Config`.
     pub election_ticks: u32,

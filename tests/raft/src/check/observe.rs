@@ -227,8 +227,8 @@ fn role(view: &mut View, pre: &Status, post: &Status) {
     }
 }
 
-/// Records the acknowledgements and other messages of a `Ready` that passed the checks in `view`, the
-/// checker's record of the peer.
+/// Remembers the messages of `ready`, including its acknowledgements of appends, for later checks. They are
+/// stored in `view`, the checker's record of the peer. Call this after `ready` has passed its own checks.
 pub fn handed_out(view: &mut View, ready: &Ready) {
     view.handed.acks.clear();
     view.handed.repeatable.clear();
@@ -245,8 +245,9 @@ pub fn handed_out(view: &mut View, ready: &Ready) {
     view.handed.first = false;
 }
 
-/// Returns whether a Raft peer produces messages of type `kind` only in reaction to an input. If such a
-/// message appears in a second `Ready` without new input, the peer has returned it twice.
+/// Returns whether the checker watches messages of type `kind` for wrong repeats. A peer sends these types
+/// only in reaction to an input, such as a tick or a message. If two consecutive `Ready`s contain the same
+/// such message with no input between them, the peer has a bug.
 pub fn is_repeatable(kind: MessageType) -> bool {
     use MessageType::*;
     matches!(
@@ -260,8 +261,8 @@ pub fn is_repeatable(kind: MessageType) -> bool {
     )
 }
 
-/// Returns a hash of a message without entries, with which the checker detects that two `Ready`s contain the
-/// same message.
+/// Returns a hash of a message's type, receiver, terms, indexes and `reject` flag. Log entries are not
+/// hashed. The checker compares these hashes to detect the same message in two `Ready`s.
 pub fn fingerprint(message: &Message) -> u64 {
     let Message { msg_type, to, term, index, log_term, commit, .. } = *message;
     let parts: [Term; 6] = [msg_type as u64, to, term, index, log_term, commit];

@@ -106,14 +106,14 @@ impl PerPeer {
         self.0.get(id as usize).copied().unwrap_or(0)
     }
 
-    /// Raises the value of peer `id` to at least `value`.
+    /// Sets the number that this table stores for peer `id` to `value`, unless it is already higher.
     pub fn raise(&mut self, id: u64, value: u64) {
         if let Some(number) = self.0.get_mut(id as usize) {
             *number = (*number).max(value);
         }
     }
 
-    /// Increments the value of every peer.
+    /// Adds 1 to every number in this table, which holds one counter per peer.
     pub fn count(&mut self) {
         self.0.iter_mut().for_each(|number| *number += 1);
     }

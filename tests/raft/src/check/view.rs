@@ -224,7 +224,8 @@ impl View {
         self.notes.iter().rev().find(|note| note.term <= term).filter(|note| note.term == term)
     }
 
-    /// Returns the record for the peer's current term, creating it if necessary.
+    /// Returns the checker's record of the peer's vote, campaign and replicated log in `term`, which is the
+    /// peer's current term. Creates the record if necessary.
     pub fn note_mut(&mut self, term: Term) -> &mut Note {
         if self.notes.last().is_none_or(|note| note.term < term) {
             self.notes.push(Note { term, ..Note::default() });
@@ -233,8 +234,9 @@ impl View {
         &mut self.notes[at]
     }
 
-    /// Records that the peer's log changed from index `from` on, so the next `Ready` must return those
-    /// entries for persisting. That `Ready` may also repeat earlier entries, back to index `lowest`.
+    /// Records that the peer's log has changed from index `from` on. The peer's next `Ready` must include
+    /// those entries, so that they are persisted. Its entries may start earlier than `from`, as early as
+    /// index `lowest`.
     pub fn mark_dirty(&mut self, lowest: Index, from: Index) {
         let handed = &mut self.handed;
         let mut low = lowest.min(from);

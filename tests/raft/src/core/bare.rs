@@ -12,7 +12,8 @@ use raft::{
 
 use crate::disk::Disk;
 
-/// A `Raft`, wrapped in test code that builds its `Ready`s.
+/// A test wrapper that builds `Ready`s for a `Raft`, as `RawNode` would. It lets tests run before students
+/// have implemented `RawNode`.
 #[derive(Clone, Debug, Hash)]
 pub struct Bare {
     raft: Raft<Disk>,
@@ -120,11 +121,11 @@ impl Bare {
         self.raft.log.storage_mut()
     }
 
-    /// Returns the entries that are not on disk yet. It does not query an empty log, because students
-    /// implement the log only in part 2ab of the course.
+    /// Returns the entries that are not on disk yet. If the log is empty, it calls no method of the log,
+    /// because the election tests (part 2aa) run before students have implemented those methods.
     ///
-    /// A follower may accept entries that it already has, which leaves the log unchanged. Whether a `Ready`
-    /// would then write them again is tested only in part 2ac.
+    /// Entries that the log reports as unstable but that are already on disk are skipped. This can happen
+    /// when a follower receives entries again. Only part 2ac tests whether they are needlessly rewritten.
     fn unstable_entries(&self, status: &Status) -> &[Entry] {
         if status.last.index == 0 {
             return &[];

@@ -25,7 +25,7 @@ pub use bare::Bare;
 pub enum CoreApi {
     /// `Raft`, driven directly.
     Bare,
-    /// `RawNode`.
+    /// The test drives the peer through `RawNode`, as a real store does.
     Raw,
 }
 
@@ -67,10 +67,11 @@ pub enum Input<'a> {
 pub enum Core {
     /// `Raft`, driven directly.
     Bare(Box<Bare>),
-    /// `RawNode`.
+    /// A peer that the test drives through `RawNode`, as a real store does.
     Raw(Box<RawNode<Disk>>),
-    /// A stand-in that holds only the peer's disk. It replays the recorded return values of a Raft
-    /// implementation instead of running one.
+    /// A stand-in that runs no Raft code, and is used to verify an earlier test run. Each call returns the
+    /// value that the real implementation returned in that run, read from a recording. The variant itself
+    /// holds only the peer's disk.
     Told(Box<Disk>),
 }
 

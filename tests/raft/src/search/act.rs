@@ -1,20 +1,24 @@
 //! The steps, such as delivering a message or crashing a peer, that a search over event orders can take.
 
-/// One step of a search: an action at one peer, and optionally a crash while the peer handles it.
+/// One step in a test that explores different orders of events in a Raft group. It is an action at one peer,
+/// and optionally a crash while the peer handles that action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step {
     /// The action to take.
     pub act: Act,
-    /// The point at which the peer crashes while it handles the resulting `Ready`, if it does.
+    /// The point at which the peer crashes while it processes the `Ready` that this step's action produces.
+    /// `None` means no crash.
     pub fuse: Option<Fuse>,
 }
 
-/// An action that a search can take. A single `u64` field is the id of the affected peer.
+/// An action that a test can take when it explores orders of events in a Raft group. In variants such as
+/// `Propose(u64)`, the number is the id of the affected peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
     /// The message identified by `key` is delivered. If `again` is set, a duplicate stays in the network.
     Deliver {
-        /// A hash of the message's contents, so that the step keeps its meaning when other steps are removed.
+        /// A hash of the message's contents, which identifies the message to deliver. Unlike a position in a
+        /// queue, it stays valid when a failing run is shrunk by removing other steps.
         key: u64,
         /// Whether a duplicate of the message stays in the network.
         again: bool,
@@ -42,7 +46,8 @@ pub enum Act {
     Crash {
         /// Id of the peer that crashes.
         node: u64,
-        /// Maximum number of unsynced writes that survive.
+        /// Maximum number of the peer's unsynced writes that are still on its disk after the crash. The rest
+        /// are lost.
         keep: u8,
     },
     /// The peer compacts its log up to its applied index.

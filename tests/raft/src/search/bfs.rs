@@ -21,8 +21,8 @@ pub struct Budget {
     pub requests: u8,
     /// Maximum number of crashes in one explored sequence of steps, including those in the middle of a step.
     pub crashes: u8,
-    /// Maximum total of heartbeat intervals, duplicated messages and disk stalls in one explored sequence of
-    /// steps.
+    /// Maximum number of miscellaneous events in one explored sequence of steps. Three kinds share this
+    /// limit: a heartbeat interval elapses, a message is duplicated, or a disk stalls.
     pub extras: u8,
     /// Maximum number of transitions that the search tries.
     pub transitions: u64,

@@ -58,7 +58,7 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// An empty set.
+    /// Creates an empty set of visited states.
     pub fn new() -> Seen {
         Seen { slots: vec![0; 1 << 12], count: 0 }
     }

@@ -56,7 +56,8 @@ pub struct SearchTest {
     pub walks: u64,
     /// The scenarios that are searched exhaustively.
     pub stories: &'static [Story],
-    /// The simulation in which a failing sequence of steps that this test has found is replayed.
+    /// The simulation test that is used to replay this test's failures. When this test finds a failing
+    /// sequence of steps, it converts the sequence into a run of that simulation.
     pub told: SimTest,
 }
 
@@ -115,7 +116,8 @@ impl Search for SearchTest {
         &self.told
     }
 
-    /// Runs the searches and walks. The result is determined by `base_seed`.
+    /// Runs the test: explores all event orders in each of its scenarios, and runs its random event
+    /// sequences. The same `base_seed` always gives the same result.
     fn run(&self, base_seed: u64, layers: Layers) -> (Verdict, Cost) {
         let mut cost = Cost::default();
         let verdict = search(self, base_seed, layers, &mut cost);

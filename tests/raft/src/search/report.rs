@@ -13,7 +13,7 @@ use crate::core::CoreApi;
 pub struct Told {
     /// The event log, with one line for each step of the run.
     pub lines: Vec<String>,
-    /// The run's failure, if it failed again.
+    /// The failure that occurred when a failing run was replayed, or `None` if the replay passed.
     pub wrong: Option<Wrong>,
     /// The run's violations of `Should` rules, which are recommendations and never fail a run.
     pub advice: Vec<Violation>,

@@ -13,9 +13,9 @@ use super::{Run, Wrong, act};
 use crate::sim::SimTest;
 use crate::sim::schedule::deliver;
 
-/// Converts the failing `run` of a search into a plan, the replayable description of a simulation run, that
-/// violates the same rule. Returns `None` if the simulation cannot reproduce the failure, because it lacks a
-/// step or takes it differently.
+/// Converts `run`, a failing sequence of steps found by exploring event orders, into a plan that the
+/// simulator can replay. The plan violates the same rule. Returns `None` if the simulator cannot reproduce
+/// the failure, because the simulator does not support one of the steps or executes it differently.
 pub fn plan(test: &SimTest, run: &Run, wrong: &Wrong, layers: Layers) -> Option<Plan> {
     let schedule = panics::catch(|| schedule(test, run, layers)).ok().flatten()?;
     let (start_term, start_logs) = match run.start {

@@ -1,4 +1,4 @@
-//! The kinds of events that a search may use.
+//! Defines which kinds of events a test may use when it explores different orders of events in a Raft group.
 
 /// The group size and the kinds of events that a search over event orders may use. No part of the course is
 /// tested with a feature that a later part introduces.
@@ -32,7 +32,7 @@ impl Scope {
     pub const REPLICATION: Scope = Scope { proposals: true, ..Scope::ELECTION };
     /// The events that the search test of part 2c uses: elections, proposals, compaction and snapshots.
     pub const SNAPSHOT: Scope = Scope { snapshots: true, ..Scope::REPLICATION };
-    /// The events that the search test of part 3a uses: those of part 2c, leader transfers and membership
-    /// changes.
+    /// The kinds of events whose orders are explored for part 3a of the course: elections, proposals,
+    /// compaction, snapshots, leader transfers and membership changes.
     pub const MEMBERSHIP: Scope = Scope { spares: 1, transfers: true, membership: true, ..Scope::SNAPSHOT };
 }

@@ -10,8 +10,9 @@ use super::bfs::{Allow, Budget, Goal};
 use super::figures::FIGURE_8;
 use super::world::{Start, World};
 
-/// A scenario that leads a Raft group through intermediate goals to a delicate state, and then tries all
-/// orders of events from there.
+/// A test scenario that first steers a Raft group into a state where bugs are likely, such as the middle of a
+/// leader transfer. It gets there in stages, such as electing a leader first. From that state, it tries all
+/// orders of events.
 #[derive(Clone, Copy, Debug)]
 pub struct Story {
     /// A short description of the scenario.
@@ -20,16 +21,19 @@ pub struct Story {
     pub start: Start,
     /// Whether each append carries at most one entry.
     pub single: bool,
-    /// The intermediate stages, each with its allowed actions and the goal that ends it.
+    /// The setup stages that steer the Raft group to the state from which all event orders are tried. Each
+    /// stage has the actions that it may take, and the condition that ends it.
     pub stages: &'static [(Allow, Goal)],
     /// The actions that are allowed in the exhaustive search that follows the scenario's last intermediate
     /// goal.
     pub allow: Allow,
-    /// The event limits of the exhaustive search that follows the scenario's last intermediate goal.
+    /// Limits on the scenario's final phase, which tries all orders of events once the group has reached the
+    /// desired state. They bound the number of elections, requests, crashes and so on.
     pub budget: Budget,
 }
 
-/// The event limits of each search that leads a scenario to its next intermediate goal.
+/// Limits on the events in one setup stage of a test scenario. Such a stage searches for a sequence of events
+/// that reaches a goal, such as an elected leader.
 pub const ON_THE_WAY: Budget =
     Budget { campaigns: 2, requests: 3, crashes: 0, extras: 3, transitions: 20_000 };
 
@@ -197,7 +201,8 @@ pub const CHANGE_RACE: Story = Story {
     budget: Budget { campaigns: 1, requests: 1, crashes: 0, extras: 1, transitions: 40_000 },
 };
 
-/// The scenario in which a leader transfer is in progress, and any action may follow.
+/// The scenario that elects a leader, starts a leader transfer, and then tries all orders of events, without
+/// restricting their kinds.
 pub const HAND_OVER: Story = Story {
     name: "a hand-over",
     start: Start::Fresh,

@@ -17,7 +17,7 @@ use crate::disk::mix;
 pub struct Rng(u64);
 
 impl Rng {
-    /// Creates the RNG for one walk.
+    /// Creates the RNG that chooses the events of one random test run.
     pub fn new(seed: u64) -> Rng {
         Rng(seed)
     }
@@ -43,8 +43,9 @@ impl Rng {
 pub struct Walker {
     rng: Rng,
     scope: Scope,
-    /// The priority of each link, by sender and receiver. The walk delivers a message from the link with the
-    /// highest priority that has one. If this is `None`, it chooses uniformly among all in-flight messages.
+    /// The priority of each network link, by sender and receiver. The next message to deliver is taken from
+    /// the highest-priority link that has one in flight. If this is `None`, it is chosen uniformly among all
+    /// in-flight messages.
     ranks: Option<[[u64; 8]; 8]>,
     /// The frequency of each kind of step.
     odds: Odds,

@@ -53,11 +53,11 @@ pub struct Flight {
 /// The initial state of a search.
 #[derive(Clone, Copy, Debug)]
 pub enum Start {
-    /// Empty logs.
+    /// Every peer starts with an empty log.
     Fresh,
     /// Each peer starts in the given term with the given log.
     Logs {
-        /// The term on every disk.
+        /// The initial term of every peer, which is stored on its disk before the run starts.
         term: Term,
         /// Terms of the entries, one list for each peer.
         logs: &'static [&'static [Term]],

@@ -110,7 +110,8 @@ impl World<'_> {
         })
     }
 
-    /// Completes a slow apply at peer `i`.
+    /// Applies the committed entries that peer `i` has held back to simulate a slow state machine. `life` is
+    /// the peer's start count when the delay began. If the peer has restarted since, nothing happens.
     pub fn on_apply_done(&mut self, i: usize, life: u64) -> Result<(), Stop> {
         if self.nodes[i].life != life || !self.nodes[i].apply_busy {
             return Ok(());
@@ -351,8 +352,8 @@ impl World<'_> {
         })
     }
 
-    /// Chooses whether `peer` is added as a learner or a voter. Half of the new peers start as learners, and
-    /// are promoted when added again.
+    /// Chooses whether a membership change adds `peer` as a learner or as a voter. A new peer becomes a
+    /// learner with probability one half. A peer that is already a learner is promoted to voter.
     fn joins_as(&self, i: usize, peer: u64) -> ConfChangeType {
         let learns =
             self.nodes[i].host.as_ref().is_some_and(|host| host.conf_state().learners.contains(&peer));
@@ -398,8 +399,9 @@ impl World<'_> {
         self.nodes.get(peer as usize - 1).is_some_and(|node| !node.gone && !node.leaving)
     }
 
-    /// Schedules the destruction of removed peers after peer `i` has applied a membership change. The delay
-    /// is random and at most `DESTROY_US`, or a quarter of that if peer `i` applied its own removal.
+    /// Handles a membership change that peer `i` has applied. Each peer that is no longer a member is
+    /// scheduled to be destroyed after a random delay of at most `DESTROY_US`. Peer `i` itself is destroyed
+    /// sooner if it was removed, since it knows of its removal.
     pub fn on_membership(&mut self, i: usize) {
         let conf_state = self.nodes[i].host.as_ref().map_or(ConfState::default(), Host::conf_state);
         let members = [conf_state.voters, conf_state.learners].concat();

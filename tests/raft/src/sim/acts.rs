@@ -36,7 +36,8 @@ enum Stage {
     Serve { command: Option<u64> },
     /// The group has converged, and must pass the checks of reads, idle traffic and leader transfer.
     Calm(Calm),
-    /// Third phase: the leader is about to crash, and will restart.
+    /// The run's last phase, which tests failover: the simulation crashes the leader, restarts it, and waits
+    /// for the group to converge.
     Fall { leader: usize, life: u64 },
     /// The run has finished.
     Over,
@@ -46,7 +47,7 @@ enum Stage {
 /// crash of the leader.
 pub struct Acts {
     stage: Stage,
-    /// Whether the leader crash of the last phase has happened.
+    /// Whether the simulation has already triggered the leader crash with which every run ends.
     fell: bool,
     /// Earliest virtual time at which the group can count as converged.
     settles_at: u64,
@@ -82,8 +83,9 @@ impl progress_timeout::Progress for Progress {
             || (self.term == before.term && replicates)
     }
 
-    /// Returns the best value of each counter so far. A leader's match and next indexes are reset in each
-    /// term, so those counters restart when the term changes.
+    /// Merges this measurement of the group's progress with the earlier one, `before`. Keeps the highest
+    /// applied, commit and match indexes, and the lowest next indexes. If the term has changed, the earlier
+    /// match and next indexes are discarded, because a new leader resets them.
     fn best(&self, before: &Progress) -> Progress {
         let applied = self.applied.max(before.applied);
         let committed = self.committed.max(before.committed);
@@ -96,7 +98,8 @@ impl progress_timeout::Progress for Progress {
 }
 
 impl Acts {
-    /// Creates the state for the start of a run, which begins with the phase in which faults are injected.
+    /// Creates the tracker of a simulation run's phases. It starts in the first phase, in which faults are
+    /// injected.
     pub fn new(knobs: &Knobs) -> Acts {
         let members: Vec<u64> = (1..=knobs.nodes).collect();
         let election_us = u64::from(knobs.election_ticks) * TICK_US;
@@ -159,7 +162,8 @@ impl Acts {
 }
 
 impl World<'_> {
-    /// Inspects the group, and moves to the next stage when the current one is complete.
+    /// Runs periodically to advance the simulation through its phases, such as injecting faults and waiting
+    /// for the group to converge. Starts the next phase if the current one is complete.
     pub fn on_watch(&mut self) -> Result<(), Stop> {
         self.queue.push(self.now + WATCH_US, Event::Watch);
         match self.acts.stage {
@@ -207,8 +211,9 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Starts `calm`, a check of reads, idle traffic or leader transfer without faults. If it is `None`,
-    /// starts the run's last phase, in which the leader crashes.
+    /// Starts the check `calm` on the fault-free group. There are three such checks: reads are confirmed, an
+    /// idle group sends few messages, and a leader transfer succeeds. If `calm` is `None`, starts the run's
+    /// last phase instead, in which the leader crashes.
     pub fn ask(&mut self, calm: Option<Calm>) -> Result<(), Stop> {
         if let Some(calm) = calm {
             self.enter(Stage::Calm(calm));
@@ -224,8 +229,8 @@ impl World<'_> {
         self.acts.progress_timeout.renew(self.now, progress);
     }
 
-    /// Starts the next stage once the group has converged after the faults: proposing a command or, in
-    /// election tests, watching that the leader stays.
+    /// Starts the phase that follows once the group has converged after the faults. In tests with proposals,
+    /// the group must then apply a new command. In election tests, it must keep its leader for a while.
     fn settled(&mut self) {
         if !self.test.profile.proposals {
             let Some(status) = self.leader().and_then(|i| self.nodes[i].status()) else { return };
@@ -261,7 +266,9 @@ impl World<'_> {
         self.begin_fall(leader as usize - 1)
     }
 
-    /// Proposes a command until a leader accepts one, then waits until every member has applied it.
+    /// Advances the phase in which every member must apply one new command. `command` is that command's
+    /// number, or `None` if no leader has accepted it yet. Proposes again if the proposal was rejected or
+    /// lost.
     fn serve(&mut self, command: Option<u64>) -> Result<(), Stop> {
         let served = command.is_some_and(|number| self.clients.is_applied(number));
         if served && self.agrees() {
@@ -296,9 +303,9 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Crashes the leader in the run's last phase. The crash was scheduled for one of the leader's I/O calls,
-    /// and is forced here if that call has not come. Moves to the next stage once the group has converged
-    /// again.
+    /// Advances the run's last phase, in which the leader crashes and restarts. The leader was set to crash
+    /// in the middle of its next few disk or network operations. If it is still running, this function
+    /// crashes it now. The phase ends once the group has converged again.
     fn fall(&mut self, leader: usize, life: u64) -> Result<(), Stop> {
         if self.nodes[leader].life == life && self.nodes[leader].is_up() {
             self.crash(leader, DOWN_MS)?;
@@ -419,8 +426,8 @@ impl World<'_> {
         (&laws::L4, leader.id, seen)
     }
 
-    /// Checks, at the end of a run with proposals, that no log has unexplained entries, and that every
-    /// accepted command was committed or replaced.
+    /// Runs the final checks of a run with proposals. No log may be longer than the accepted proposals and
+    /// each term's empty entry account for. Every accepted command must have been committed or replaced.
     fn check_end(&self) -> Result<(), Stop> {
         if self.test.profile.proposals {
             self.check_log_growth()?;

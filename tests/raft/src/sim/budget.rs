@@ -22,7 +22,8 @@ pub struct Budget {
     /// Number of consecutive `ready`/`advance` cycles of the current peer without new input or an entry to
     /// apply.
     rounds: u32,
-    /// The kinds of work in the last `ready`/`advance` round without progress, for the failure text.
+    /// What the peer's last `Ready` contained, while the peer keeps returning `Ready`s without making
+    /// progress. The failure message about such an endless loop lists these contents.
     held: Vec<&'static str>,
 }
 

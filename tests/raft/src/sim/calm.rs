@@ -29,13 +29,15 @@ pub enum Calm {
     Read { until: u64, confirmed: u64 },
     /// The group is idle. `sent` is the number of messages sent before the idle period.
     Quiet { until: u64, sent: u64 },
-    /// Leadership is being transferred to peer `to`.
+    /// Leadership is being transferred to peer `to`, which must be the leader by the virtual time `until`, in
+    /// microseconds.
     HandOver { until: u64, to: u64 },
 }
 
 impl World<'_> {
-    /// Starts the checks of reads, idle traffic and leader transfer, once every member has applied the first
-    /// command after the faults.
+    /// Starts three checks on the fault-free group: reads are confirmed, an idle group sends few messages,
+    /// and a leader transfer succeeds. It is called once the group has shown that it has recovered from the
+    /// faults, by applying a new command on every member.
     pub fn enter_calm(&mut self) -> Result<(), Stop> {
         // A removed peer that does not know of its removal may still campaign.
         let strangers = self.nodes.iter().any(|node| !node.gone && !self.acts.members().contains(&node.id));
@@ -54,8 +56,9 @@ impl World<'_> {
         self.ask(Some(Calm::Quiet { until, sent: self.net.count }))
     }
 
-    /// Continues `calm`, the check of reads, idle traffic or leader transfer that is in progress. Starts the
-    /// next check if it has passed, and fails the run if it has missed its deadline.
+    /// Advances `calm`, the check that is currently running on the fault-free group. The checks cover reads,
+    /// the message count of an idle group, and leader transfer. If the current check has passed, the next one
+    /// starts. If it has missed its deadline, the run fails.
     pub fn calm(&mut self, calm: Calm) -> Result<(), Stop> {
         // Each of these checks has its own deadline, which replaces the progress timeout.
         self.acts.be_patient(self.now);

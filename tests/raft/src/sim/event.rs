@@ -22,7 +22,8 @@ pub enum Event {
         /// The peer's start count when the sync began, which tells whether it has restarted since.
         life: u64,
     },
-    /// A slow apply is done.
+    /// The delay that simulates a slow state machine is over, so the peer applies its waiting committed
+    /// entries.
     ApplyDone {
         /// Position of the peer in the list of nodes, which is its id minus one.
         node: usize,
@@ -69,14 +70,14 @@ pub enum Event {
 /// The end of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// A crashed peer restarts.
+    /// The downtime after a crash ends, so the peer restarts.
     Crash {
         /// Position of the peer in the list of nodes, which is its id minus one.
         node: usize,
         /// The peer's start count when it crashed, which tells whether it has restarted since.
         life: u64,
     },
-    /// A paused peer resumes.
+    /// The pause of a peer's process ends, so the peer resumes.
     Pause {
         /// Position of the peer in the list of nodes, which is its id minus one.
         node: usize,

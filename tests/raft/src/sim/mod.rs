@@ -261,8 +261,9 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Records `step` before the step in progress, because a step-by-step replay must take it first. An
-    /// example is the step that makes the current write stall.
+    /// Inserts `step` into the run's recording, ahead of the step that is currently executing. This is for
+    /// causes that a replay must set up in advance. For example, a disk stall must be set up before the step
+    /// whose write it delays.
     fn took_before(&mut self, step: Step) {
         if let Some(recorder) = &mut self.recorder {
             recorder.took_before(step);

@@ -28,9 +28,9 @@ pub struct Flying {
 /// The key under which sent messages are stored while a run is replayed step by step: sender, receiver and
 /// message type.
 type PoolKey = (u64, u64, i32);
-/// The threshold for matching messages when a run is replayed step by step. Each delivery step describes a
-/// message, and each sent message gets a score for how much it differs from that description. Below this
-/// score, they differ only in details such as the commit index. At or above it, they are different messages.
+/// The difference score at which two messages count as different messages. A replay of a recorded run must
+/// find each recorded message among those actually sent, so it scores how much they differ. A lower score
+/// means that they differ only in details, such as the commit index.
 const ANOTHER: u64 = 256;
 
 /// The simulated network, which holds the messages in flight between the peers.
@@ -74,10 +74,12 @@ impl Net {
         self.pool.entry((flying.from, to, msg_type)).or_default().push((flying, false));
     }
 
-    /// Picks the message that a replayed delivery step should deliver, among those with the sender, receiver
-    /// and type in `key`. `distance` says how much a message differs from the one that the step describes.
-    /// Prefers that very message, even if it was already delivered, and otherwise takes the closest one that
-    /// is still in flight.
+    /// Finds the message to deliver when a recorded delivery is replayed. The candidates are the sent
+    /// messages with the sender, receiver and type in `key`, and `distance` scores how much each differs from
+    /// the recorded message.
+    ///
+    /// Returns the closest candidate. One that was already delivered qualifies only if it matches the
+    /// recorded message in all but details. It is then delivered again, as a duplicate.
     pub fn find(&mut self, key: PoolKey, distance: impl Fn(&Message) -> u64) -> Option<Flying> {
         let alike = self.pool.get_mut(&key)?;
         let rank = |(flying, delivered): &(Flying, bool)| (distance(&flying.message), *delivered);

@@ -32,7 +32,8 @@ pub struct Node {
     pub ready: Option<Box<Ready>>,
     /// Committed entries that the state machine has not applied yet.
     pub applying: Vec<Entry>,
-    /// Whether a slow apply is in progress.
+    /// Whether the peer is currently delaying the application of committed entries, to simulate a slow state
+    /// machine.
     pub apply_busy: bool,
     /// In a step-by-step replay, the number of the peer's writes that complete before one stalls.
     pub slow_disk_after: Option<u32>,
@@ -48,12 +49,14 @@ pub struct Node {
 /// count.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Draws {
-    /// Number of random decisions so far on whether a sync is slow.
+    /// Number of times that the simulation has randomly decided whether to delay an fsync of this peer. The
+    /// count is an input to the RNG, so that each decision gets a new random value.
     pub disk: u64,
-    /// Number of random decisions so far on whether an apply is slow.
+    /// Number of times that the simulation has randomly decided whether this peer applies committed entries
+    /// late. The count is an input to the RNG, so that each decision gets a new random value.
     pub apply: u64,
-    /// Number of the peer's ticks so far. It is the counter for the random draw that decides whether the
-    /// peer's storage reports its snapshot as temporarily unavailable.
+    /// Number of the peer's ticks so far. The count is an input to the RNG when the simulation decides
+    /// whether the peer's storage should report its snapshot as temporarily unavailable.
     pub ticks: u64,
 }
 

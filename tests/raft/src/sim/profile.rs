@@ -30,7 +30,9 @@ pub struct Profile {
     pub transfers: bool,
     /// Whether peers are added and removed.
     pub membership: bool,
-    /// Whether some runs enable pre-vote, check-quorum and lazy commit, as a real store does.
+    /// Whether some runs enable the Raft options that a real store uses: pre-vote, check-quorum and
+    /// `lazy_commit`. With the last, a new commit index waits for the next append or heartbeat instead of
+    /// getting its own message.
     pub modes: bool,
     /// Whether most runs enable pre-vote and check-quorum, and clients request reads continually. No graded
     /// test sets it.

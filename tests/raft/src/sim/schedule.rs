@@ -106,14 +106,16 @@ impl World<'_> {
         (node as usize).checked_sub(1).filter(|i| *i < self.nodes.len())
     }
 
-    /// Counts a sync of peer `i` in a step-by-step replay. Returns a delay if a `SlowDisk` step has made this
-    /// sync slow.
+    /// Decides whether the current fsync of peer `i` stalls, while a recorded run is replayed. The recording
+    /// says how many fsyncs complete before one stalls, and each call counts one off. Returns `Some` delay
+    /// for the one that stalls.
     pub fn scheduled_slow_disk(&mut self, i: usize) -> Option<u64> {
         count_down(&mut self.nodes[i].slow_disk_after)
     }
 
-    /// Counts an apply of peer `i` in a step-by-step replay. Returns a delay if a `SlowApply` step has made
-    /// this apply slow.
+    /// Decides whether peer `i` stalls in applying its current batch of committed entries, while a recorded
+    /// run is replayed. The recording says how many batches complete before one stalls, and each call counts
+    /// one off. Returns `Some` delay for the one that stalls.
     pub fn scheduled_slow_apply(&mut self, i: usize) -> Option<u64> {
         count_down(&mut self.nodes[i].slow_apply_after)
     }

@@ -30,10 +30,12 @@ pub struct Doing {
     pub message: Option<Box<Message>>,
     /// The delivered message's number within the run.
     pub number: u64,
-    /// Number of I/O calls completed during the current event.
+    /// Number of I/O calls that the peer has completed while handling the current simulation event, such as a
+    /// tick or a message delivery.
     pub seams: u64,
     /// Number of earlier `Ready`s during the current event.
     pub readies: u32,
-    /// Number of earlier apply batches during the current event.
+    /// Number of batches of committed entries that the peer has already applied while handling the current
+    /// simulation event, such as a tick or a message delivery.
     pub applies: u32,
 }

@@ -60,7 +60,8 @@ pub enum What<'a> {
 }
 
 impl World<'_> {
-    /// Returns the status of peer `i` before an input, if the run is being recorded.
+    /// Returns the current status of peer `i`, or `None` if the run is not being recorded. Call it before
+    /// passing the peer a tick or message, so that the event log can show what changed.
     pub fn before(&self, i: usize) -> Option<Status> {
         self.recorder.as_ref().and_then(|_| self.nodes[i].status())
     }

@@ -207,14 +207,15 @@ fn draw_operations(profile: &Profile, knobs: &Knobs, rng: &mut Rng) -> Vec<Timed
 /// Duration of one scripted lease scenario and its aftermath, in milliseconds.
 const DRILL_MS: u64 = 700;
 
-/// Adds a series of scripted scenarios that endanger a lease, with random timing. Each involves three peers:
+/// Adds a series of scripted scenarios that try to cause a stale lease read, with random timing. Each has
+/// these steps:
 ///
-/// - a recently deposed leader whose messages are still in flight;
-/// - the current leader, which the deposed one can hear;
-/// - a third peer, which no longer hears the leader and campaigns repeatedly, until the leader is cut off
-///   from all peers.
+/// 1. Leadership is transferred, and the old leader's messages may still be in flight.
+/// 2. The new leader is cut off from all peers except the old leader.
+/// 3. The other peers, which no longer hear the new leader, campaign repeatedly.
+/// 4. The new leader also stops hearing from the old leader.
 ///
-/// Nothing is proposed meanwhile, so the third peer's log allows it to win.
+/// Nothing is proposed meanwhile, so the logs of the campaigning peers are recent enough for them to win.
 fn draw_drills(
     knobs: &Knobs,
     rng: &mut Rng,

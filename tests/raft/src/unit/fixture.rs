@@ -62,14 +62,14 @@ pub enum Mode {
     Plain,
     /// Enables `Config::check_quorum`.
     CheckQuorum,
-    /// Also enables `ReadMode::Lease`.
+    /// Enables `Config::check_quorum` and `ReadMode::Lease`.
     Leases,
-    /// Also enables `Config::pre_vote`.
+    /// Enables `Config::check_quorum`, `ReadMode::Lease` and `Config::pre_vote`.
     PreVote,
 }
 
 impl Mode {
-    /// All modes, in ascending order.
+    /// All modes, ordered so that each enables one more Raft extension than the previous one.
     pub const ALL: [Mode; 4] = [Mode::Plain, Mode::CheckQuorum, Mode::Leases, Mode::PreVote];
 }
 

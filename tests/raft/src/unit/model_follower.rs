@@ -23,8 +23,9 @@ const SOUND_COMMIT: Promise = Promise::new(
 /// logs may match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hints {
-    /// The rejection names the follower's last entry if its log is too short, and otherwise the entry before
-    /// the rejected one.
+    /// The follower gives helpful hints when it rejects an append, so that the leader can skip back quickly.
+    /// If its log is too short, the hint is its last entry. Otherwise the hint is the entry before the
+    /// rejected one.
     Good,
     /// The rejection always names the entry before the rejected one, so the leader backs up one entry at a
     /// time.

@@ -56,9 +56,9 @@ fn engine_directories() {
     expect_rejected(&mut site, &[STORE, STANDALONE, "tinykv-ctl inspect data/store1"], NEWER);
 }
 
-/// Tests that a store rejects databases with a newer format version, even if their directory lacks the file
-/// `purpose`. Opening a database may reorganize its files, so the test compares the stored data and not the
-/// files.
+/// Tests that a store rejects databases with a newer format version, by reading the version in the databases
+/// themselves. The test deletes the data directory's marker file, `purpose`, which also records the version.
+/// Opening a database may reorganize its files, so the test compares the stored data and not the files.
 #[test]
 fn raftstore_data() {
     let mut site = site_of(latest());

@@ -1,8 +1,8 @@
 //! Tests that a rolling upgrade under load loses no acknowledged write, and that every restarted store
 //! catches up.
 //!
-//! `UPGRADE_FROM=dir` names the programs of the earlier release; `make upgrades` sets it. Without it, the
-//! cluster is upgraded from today's programs, which is a rolling restart.
+//! `UPGRADE_FROM=dir` names the directory with the binaries of the earlier release; `make upgrades` sets it.
+//! Without it, the cluster runs the current build both before and after, so the test is a rolling restart.
 
 use std::collections::BTreeMap;
 use std::io::Write;

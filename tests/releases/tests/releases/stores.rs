@@ -13,7 +13,8 @@ use server::config::Config;
 use crate::site::{Site, until};
 use crate::support::{FIRST, fixture, read, releases, site_of};
 
-/// Returns the output of `tinykv-ctl scan` for the keys from `a` to `last`.
+/// Returns the expected output of `tinykv-ctl scan` for test data whose keys are the letters from `a` to
+/// `last`, inclusive. Key `a` has the value `value of a`, and so on.
 fn letters(last: char) -> String {
     ('a'..=last).map(|key| format!("{key}\tvalue of {key}\n")).collect()
 }

@@ -31,7 +31,8 @@ pub fn read(file: &Path) -> String {
     std::fs::read_to_string(file).unwrap_or_else(|error| panic!("cannot read {}: {error}", file.display()))
 }
 
-/// Returns the path of one of today's programs. `cargo test --workspace` builds them all.
+/// Returns the path of the binary `name` as built from the current source tree. `cargo test --workspace`
+/// builds all binaries.
 pub fn program(name: &str) -> PathBuf {
     let program = Path::new(env!("CARGO_BIN_EXE_api-checks")).with_file_name(name);
     assert!(program.exists(), "{name} is not built: run `cargo build --workspace --bins`");

@@ -25,15 +25,15 @@ use modules::Crate;
 use crate::exceptions::is_excepted;
 use crate::tree::{Tree, complain};
 
-/// The dependency graph between one module's own file and its child modules. Each edge is keyed by the files
-/// of its two ends.
+/// The import graph within one module. Its nodes are the module's own file and each of its child modules,
+/// identified by file path. The map's key is the pair (importing node, imported node).
 type Graph<'a> = BTreeMap<(&'a str, &'a str), Edge>;
 
 /// A dependency of one module on another: the items that it uses, and where.
 struct Edge {
     /// The file and line of the first use.
     at: String,
-    /// The names of all used items.
+    /// The names of all items that the importing module uses from the other module.
     items: BTreeSet<String>,
 }
 

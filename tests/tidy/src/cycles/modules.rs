@@ -15,9 +15,10 @@ pub struct Crate(Vec<Module>);
 pub struct Use<'a> {
     /// The files from the crate root down to the one that uses the item.
     pub from: Vec<&'a str>,
-    /// The files from the crate root down to the one that defines the item.
+    /// The location of the item's definition in the module tree, as a list of files. It starts with the crate
+    /// root, and ends with the file that defines the item.
     pub to: Vec<&'a str>,
-    /// The line of the use.
+    /// The number of the source line that refers to the item, in the file that uses it.
     pub line: usize,
     /// The name of the item.
     pub item: String,
@@ -42,7 +43,7 @@ struct Module {
     extended: Vec<Path>,
 }
 
-/// What a path refers to.
+/// The module or item to which a Rust path, such as `crate::a::B`, resolves.
 enum Target {
     Module(usize),
     Item(usize, String),
@@ -60,7 +61,9 @@ impl Crate {
         krate
     }
 
-    /// Returns the uses that count as dependencies between files.
+    /// Returns every place where a file refers to an item that another file defines. Two cases are left out:
+    /// a parent module's re-export of a child's item, and a child's use of its parent's items if the child
+    /// has an `impl` block for one of the parent's types.
     pub fn uses(&self) -> Vec<Use<'_>> {
         let mut uses = Vec::new();
         for (id, module) in self.0.iter().enumerate() {

@@ -1,6 +1,7 @@
 //! Tests of the check for import cycles between modules, on small example crates.
 
-/// Returns the cycles of a crate with these files below `src`.
+/// Returns the import cycles between the modules of a test crate. `files` holds each file's path below `src`
+/// and its contents.
 fn cycles(files: &[(&str, &str)]) -> Vec<String> {
     let read = |path: &str| Some(files.iter().find(|(file, _)| path == format!("src/{file}"))?.1);
     super::cycles("src/lib.rs", &read).iter().map(|cycle| cycle.replace("src/", "")).collect()

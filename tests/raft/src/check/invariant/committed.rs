@@ -43,8 +43,8 @@ pub fn on_send(judge: &Judge, ghost: &mut Ghost, nodes: &[View], id: u64, messag
     rely(judge, ghost, nodes, id, index, message.term)
 }
 
-/// Checks that peer `id` may apply the entry at `at`. `digest` covers all entries that it has applied,
-/// including this one.
+/// Checks that peer `id` may apply the entry whose index and term are in `at`. `digest` is a hash of all
+/// entries that the peer has applied, including this entry.
 pub fn on_apply(
     judge: &Judge,
     ghost: &mut Ghost,

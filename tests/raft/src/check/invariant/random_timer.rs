@@ -36,7 +36,8 @@ impl Timeouts {
         self.seen += 1;
     }
 
-    /// Returns whether the timeouts look random, and the failure text to use if they do not.
+    /// Returns whether the election timeouts observed in this run look randomized, and the failure message to
+    /// report if they do not.
     pub fn verdict(&self) -> (bool, String) {
         let fixed = self.seen >= ENOUGH && self.all_equal;
         (

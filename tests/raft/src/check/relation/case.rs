@@ -24,8 +24,8 @@ pub struct Case<'a> {
     pub post: &'a Status,
     /// The peer's Raft implementation, in its state after the call.
     pub core: &'a Core,
-    /// The checker's view of the peer: its log before the call, its received messages including this one, and
-    /// its membership after the call.
+    /// The checker's record of the peer. The log in it is from before the call being checked. The membership
+    /// and the received messages in it already include the effect of that call.
     pub view: &'a View,
     /// The checker's history of the whole group.
     pub ghost: &'a Ghost,
@@ -44,8 +44,8 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// Returns the message that the call delivered, if it has type `kind` and its term equals the peer's term
-    /// after the call.
+    /// Returns the message that the peer has just handled, if it has type `kind` and carries the term that
+    /// the peer is now in.
     pub fn current(&self, kind: MessageType) -> Option<&'a Message> {
         self.message().filter(|message| message.msg_type() == kind && message.term == self.post.term)
     }
@@ -86,15 +86,16 @@ impl<'a> Case<'a> {
         )
     }
 
-    /// Returns whether the peer is the leader after the call, or led the same term until this call.
+    /// Returns whether the peer is the leader after the input being checked, or was the leader before it and
+    /// stepped down without changing its term.
     pub fn leads(&self) -> bool {
         let led = self.pre.role == Role::Leader && self.pre.term == self.post.term;
         led || self.post.role == Role::Leader
     }
 }
 
-/// Returns the index up to which the peer's log is known to match the leader's because of the message that
-/// this call delivered. Returns `None` if the call proves no match.
+/// Returns the index up to which a follower's log is proven to match the leader's by the append or snapshot
+/// that it has just handled. Returns `None` if the input proves no match.
 pub fn proved(case: &Case<'_>) -> Option<Index> {
     if case.leads() {
         return None;
@@ -128,7 +129,8 @@ fn matched(case: &Case<'_>, append: &Message) -> Option<Index> {
     })
 }
 
-/// Returns the index of the first entry of `append` that was not in the log before the call.
+/// Returns the index of the first entry of `append` that the peer did not have in its log before it received
+/// `append`.
 pub fn conflict(case: &Case<'_>, append: &Message) -> Option<Index> {
     let new = |entry: &&proto::eraftpb::Entry| {
         entry.index > case.view.log.base() && case.view.log.term(entry.index) != Some(entry.term)

@@ -32,8 +32,8 @@ pub fn knows_members(judge: &Judge, case: &Case<'_>) -> Verdict {
     })
 }
 
-/// Records which members the leader's messages in `ready` contact, and checks that it has contacted every
-/// member in time.
+/// Checks that the leader has left no member without a message for more than one heartbeat interval. Every
+/// append, heartbeat or snapshot in `ready` first resets the count of silent ticks for its receiver.
 pub fn on_ready(judge: &Judge, view: &mut View, id: u64, ready: &Ready) -> Verdict {
     use MessageType::{MsgAppend, MsgHeartbeat, MsgSnapshot};
     for message in &ready.messages {

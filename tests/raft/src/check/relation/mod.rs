@@ -31,7 +31,8 @@ use case::{conflict, holds};
 
 pub use case::{Case, proved};
 
-/// Checks that Raft allows the change of state that one call to a peer has caused.
+/// Checks one state transition of a peer against the rules of the Raft protocol. `case` holds the input, such
+/// as a tick or a message, and the peer's state before and after it.
 pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     if case.pre == case.post && case.change == Change::None && !must_act(case.input) {
         return Ok(());

@@ -46,8 +46,9 @@ fn is_promotable(view: &View, status: &Status) -> bool {
     view.group.voters.has(status.id) && view.handed.snapshot.is_none() && status.applied == status.commit
 }
 
-/// Updates the checker's two tick counts for a peer's election timer after a call: the ticks since the peer
-/// last had to reset the timer, and since it was last allowed to.
+/// Updates the checker's model of a peer's election timer after the peer has handled `input`. Some inputs
+/// must reset the timer, and others only may. The model therefore keeps two counts: the ticks since the last
+/// mandatory reset, and the ticks since the last permitted one.
 pub fn update(view: &mut View, input: Input<'_>, pre: &Status, post: &Status) {
     let changed =
         (pre.term, pre.role, pre.leader_id, pre.vote) != (post.term, post.role, post.leader_id, post.vote);

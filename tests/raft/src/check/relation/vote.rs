@@ -50,8 +50,9 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     })
 }
 
-/// Returns whether the peer's vote names another peer that already leads the term. Some Raft implementations
-/// record their leader as their vote, which is harmless because that leader has already won.
+/// Returns whether the peer has recorded a vote for another peer that has already won this term's election.
+/// Some Raft implementations set their vote to the leader when they start to follow it. This is harmless,
+/// because the election is over.
 fn follows_winner(case: &Case<'_>) -> bool {
     case.post.vote != case.id && case.ghost.leader_of(case.post.term) == Some(case.post.vote)
 }

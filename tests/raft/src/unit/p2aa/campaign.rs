@@ -242,9 +242,9 @@ const GOES_ON: Promise = Promise::new(
     "a single peer that voted for another candidate could prevent any leader from being elected",
 );
 
-/// Tests that a candidate still wins with a majority after a minority has rejected it. The test delivers the
-/// most rejections that still allow a majority, either before the granted votes or after the first of them,
-/// in groups of each size.
+/// Tests that a candidate still wins an election after a minority has rejected it. In groups of 3 to 7
+/// voters, the largest possible minority rejects the candidate, and the rest vote for it. The rejections
+/// arrive either first, or right after the first granted vote.
 pub fn refusal_is_no_defeat() -> Check {
     for voters in 3..=7_u64 {
         let majority = voters / 2 + 1;

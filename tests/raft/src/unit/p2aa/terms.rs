@@ -163,8 +163,8 @@ fn answers_in_term_3(role: Role, message: Message) -> Check<Vec<Message>> {
     Ok(peer.sends())
 }
 
-/// Returns whether `message` informs peer `to` of term 3. Local message types do not count, because their
-/// receiver rejects them.
+/// Returns whether `message` is addressed to peer `to` and carries term 3. Only message types that are meant
+/// for the network count. Types that a peer uses internally do not, because a receiver rejects them.
 fn tells_term_3(message: &Message, to: u64) -> bool {
     message.to == to && message.term == 3 && kinds::travelling().any(|kind| msg::is(message, kind))
 }

@@ -28,8 +28,9 @@ const FIGURE_7_FOLLOWERS: [(&str, &[Term]); 8] = [
     ("that shares nothing", &[2, 2, 3, 3]),
 ];
 
-/// Tests that every follower in figure 7 of the Raft paper ends up with the leader's log. The test covers
-/// both good and poor rejection hints.
+/// Tests that every follower in figure 7 of the Raft paper ends up with the leader's log. Each follower is
+/// tested twice: once its rejections tell the leader where its log ends, and once they make the leader back
+/// up one entry at a time.
 pub fn followers_of_figure_7_catch_up() -> Check {
     for (name, log) in FIGURE_7_FOLLOWERS {
         for model in [ModelFollower::new(2, log), ModelFollower::poor(2, log)] {
@@ -222,8 +223,9 @@ const NOT_CUT_OFF: Promise = Promise::new(
     "the later entries that the follower has acknowledged would be lost",
 );
 
-/// Tests that a follower does not truncate its log if the first half of the log is resent while its disk is
-/// unreadable. The follower may reject the append or panic.
+/// Tests that a disk read error does not make a follower truncate its log. The follower has four entries, and
+/// receives entries 1 and 2 again while it cannot read their terms from disk. It may reject the append or
+/// panic, but must not drop entries 3 and 4.
 fn unreadable_log_is_not_cut_off() -> Check {
     let mut peer = Setup::bare(1, 3).log(&[1; 4]).start()?;
     peer.core.storage_mut().terms_unreadable = true;

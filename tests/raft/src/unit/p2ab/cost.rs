@@ -17,7 +17,8 @@ use crate::unit::{Check, Promise, ensure, msg};
 const COPIES: usize = 4;
 /// Number of proposals per scenario.
 const PROPOSALS: usize = 50;
-/// Maximum number of deliveries before a leader and its follower must be idle.
+/// Maximum number of messages that the test delivers between a leader and its follower. If they are still
+/// exchanging messages after that, the test fails.
 const STORM: usize = 20_000;
 
 /// A leader, its follower 2, and the messages in flight between them, oldest first. Follower 3 never
@@ -72,8 +73,9 @@ impl Line {
         )))
     }
 
-    /// Fails unless the follower has the whole log, and was sent each proposed entry at most `COPIES` times
-    /// on average.
+    /// Checks that replication to the test's one responsive follower was complete and efficient. The follower
+    /// must have the leader's whole log. The leader must have sent it at most `COPIES` times as many entries
+    /// as were proposed.
     fn ensure_cheap(&self, promise: Promise, when: &str) -> Check {
         let Line { leader, model, sent, .. } = self;
         let held = model.entries().len();

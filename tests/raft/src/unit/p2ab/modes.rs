@@ -110,8 +110,9 @@ const LAZY: Promise = Promise::new(
     "a busy store would send twice as many messages as it needs",
 );
 
-/// Tests that with lazy commit, a leader sends no separate message to announce a commit. The test commits a
-/// proposal through one follower's acknowledgement, then lets heartbeat intervals pass.
+/// Tests that with `Config::lazy_commit`, a leader announces a new commit index only in its next append or
+/// heartbeat, and sends no extra message for it. The test commits a proposal through one follower's
+/// acknowledgement, then lets heartbeat intervals pass.
 pub fn lazy_commit_needs_no_messages() -> Check {
     let mut setup = Setup::bare(1, 3).log(&[1]);
     setup.config.lazy_commit = true;

@@ -118,8 +118,9 @@ pub fn answer_that_commits_nothing_is_no_news() -> Check {
     late_answer_to_a_probe_is_no_news()
 }
 
-/// Tests that a follower's first response of the term triggers no appends to other followers if the entry
-/// that it acknowledges is already committed.
+/// Tests that a leader does not broadcast appends when a response leaves its commit index unchanged. Follower
+/// 3 acknowledges entry 1, which commits it. When follower 2 later acknowledges the same entry, the leader
+/// has nothing new to announce, and must send no append to follower 3.
 fn late_answer_to_a_probe_is_no_news() -> Check {
     let mut peer = Setup::bare(1, 3).leader()?;
     peer.hears(msg::append_ok(3, 1, 1, 1))?;

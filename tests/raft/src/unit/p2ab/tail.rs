@@ -14,8 +14,12 @@ const LEAVES: Promise = Promise::new(
     "entries would be written repeatedly, or be acknowledged without being persisted",
 );
 
-/// A test case: the terms of the entries being written from index 2 on, the append that arrives during the
-/// write, the expected tail afterwards, and the terms of the expected log.
+/// A test case in which a follower may receive an append while it writes entries to disk. The fields are:
+///
+/// 1. the terms of the entries being written, from index 2 on;
+/// 2. the append that arrives during the write, if any;
+/// 3. the entries that must remain in memory, unpersisted, after the write;
+/// 4. the terms of all entries in the expected final log.
 type Case = (&'static [Term], Option<Message>, Vec<LogId>, &'static [Term]);
 
 /// Tests that only entries that were persisted are removed from the in-memory tail of the log. The test

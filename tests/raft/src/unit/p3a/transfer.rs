@@ -23,8 +23,9 @@ const AT_ONCE: Promise = Promise::new(
     "the transfer would be delayed unnecessarily",
 );
 
-/// Tests that a transfer target that is up to date is sent `MsgTimeoutNow` immediately. The test requests a
-/// transfer through the host's call and through a forwarded message.
+/// Tests that a transfer target that is up to date is sent `MsgTimeoutNow` immediately. The test requests the
+/// transfer in two ways: by calling `transfer_leader` on the leader, and by delivering a forwarded
+/// `MsgTransferLeader`.
 pub fn caught_up_target_is_told_at_once() -> Check {
     for by_message in [false, true] {
         let mut peer = leader(3)?;
@@ -226,8 +227,9 @@ const FORWARDED: Promise = Promise::new(
     "the request would be lost, or the wrong peer become leader",
 );
 
-/// Tests that a follower forwards a transfer request to its leader. The test asks a follower for a transfer
-/// to itself and to a third peer, through the host's call and through a message.
+/// Tests that a follower forwards a leader transfer request to its leader. The target is either the follower
+/// itself or a third peer. The request arrives either as a call to `transfer_leader` or as a
+/// `MsgTransferLeader`.
 pub fn follower_passes_the_request_on() -> Check {
     for target in [1, 3] {
         for by_message in [false, true] {
