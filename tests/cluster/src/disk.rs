@@ -62,7 +62,8 @@ struct Walk {
     /// The lower bound of the part of the key range that the iterator has not fetched yet.
     lower: Bound<Bytes>,
     upper: Bound<Bytes>,
-    /// The pairs fetched from the front, in order. All of them precede `lower`.
+    /// The key-value pairs that the iterator has prefetched from the start of its key range and not yet
+    /// returned, in key order.
     front: VecDeque<Pair>,
     /// The number of pairs to fetch next.
     fetch: usize,

@@ -6,7 +6,8 @@ use tikv_client::{CheckLevel, RawClient, TransactionClient, TransactionOptions};
 
 use crate::support::{Result, check};
 
-/// The number and size of values that must fit into one page of a scan.
+/// The test cases for large scans, as (number of values, bytes per value). In each case, one scan response
+/// must hold all the values.
 const PAGES: [(u32, usize); 2] = [(300, 40_000), (10_240, 4096)];
 /// A time that exceeds the client's lock TTL.
 const AFTER_LOCK_TTL: Duration = Duration::from_secs(5);

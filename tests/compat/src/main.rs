@@ -2,8 +2,8 @@
 //!
 //! - Without an argument: raw put, get, batches, scan, delete and compare-and-swap, first in one region, then
 //!   in several, during splits and leader transfers.
-//! - `txn`: the same with optimistic and pessimistic transactions. It needs its own cluster, since raw and transactional data cannot
-//!   share one.
+//! - `txn`: the same with optimistic and pessimistic transactions. It needs its own cluster, since raw and
+//!   transactional data cannot share one.
 //! - `raw-amid-kills`, `txn-amid-kills`: only puts or transfers, while the parent process kills stores.
 //! - `rejected`: checks that a cluster with TLS rejects clients without a valid certificate. It needs
 //!   `with-tls.sh`.
@@ -51,7 +51,7 @@ async fn raw(scheduler: String) -> Result<()> {
     families(&client).await?;
     swaps(&client).await?;
     ctl(&["region", "split", "--raw", "rust-batch-05", "rust-batch-25", "rust-m"])?;
-    println!("  the same requests across four regions");
+    println!("  batch requests and scans across four regions");
     batches(&client).await?;
     scans(&client).await?;
     amid_changes(&client).await?;

@@ -11,7 +11,8 @@ pub type Result<T> = std::result::Result<T, Box<dyn Error>>;
 /// How long clients keep running while stores are killed.
 pub const AMID_KILLS: Duration = Duration::from_secs(20);
 
-/// Returns the client's settings. It uses TLS if the environment has the certificates for `tinykv-ctl`.
+/// Returns the client's settings. It uses TLS if the environment variables `TINYKV_CACERT`, `TINYKV_CERT` and
+/// `TINYKV_KEY` are all set.
 pub fn config() -> Config {
     // By default, this client accepts no response above 4 MiB, from TiKV either.
     let config = Config::default().with_grpc_max_decoding_message_size(128 << 20);
@@ -39,9 +40,9 @@ pub fn ctl(args: &[&str]) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// Splits regions, and transfers the leadership of each half to another store. `kind` is the flag that
-/// selects raw or transactional keys. Parses `region show`, which prints the region's id and then a line for
-/// each peer.
+/// Uses `tinykv-ctl` to split regions at six keys that start with `prefix`. After each split, it transfers
+/// the leadership of the region that holds the split key to a follower. `kind` is the `tinykv-ctl` option
+/// that says whether the keys are raw or transactional.
 pub fn change_regions(kind: &str, prefix: &str) -> std::result::Result<(), String> {
     for n in 0..6 {
         let key = format!("{prefix}{n}");

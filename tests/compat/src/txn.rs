@@ -1,5 +1,6 @@
-//! Transactions, first in one region, then over several, while these split and change their leaders. Every
-//! second bank transfer is pessimistic.
+//! Tests of transactions. They run first in one region, and then across several regions while the regions
+//! split and change their leaders. In the bank transfer workload, about half of the transactions are
+//! pessimistic.
 
 use std::time::Instant;
 

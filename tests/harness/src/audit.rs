@@ -10,8 +10,9 @@ use crate::simulation::{Played, Simulation};
 /// diverge.
 const ATTEMPTS: usize = 6;
 
-/// Builds the failure report for a `plan` (the parameters, faults and requests of one run) that gave
-/// different runs. Repeats the run, recording its events, until two runs diverge, at most `ATTEMPTS` times.
+/// Builds the failure report for a simulation that is not deterministic: the same `plan` (parameters, faults
+/// and requests) has led to different results. To show where they differ, it reruns the plan up to `ATTEMPTS`
+/// times, and compares each run's events with those of the run before.
 pub fn explain(simulation: &dyn Simulation, plan: &Plan, layers: Layers, first: &Played) -> Failure {
     let mut before = simulation.play(plan, layers, true);
     let mut lines = Vec::new();

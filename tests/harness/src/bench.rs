@@ -12,16 +12,18 @@ use crate::simulation::Simulation;
 /// All checks disabled.
 const NO_CHECKS: Layers = Layers { relation: false, invariants: false, liveness: false, determinism: false };
 
-/// Prints the virtual seconds simulated per CPU second for each simulation, in groups of three and of five,
-/// and with and without checks. `members` is the heading's word for a group's members, such as `peers`. Also
-/// prints a digest of all runs, which a pure optimization must not change.
+/// Benchmarks each simulation, and prints a table of the virtual seconds simulated per CPU second. The
+/// columns are for Raft groups of three and of five members, and `members` is the word for them in the column
+/// titles, such as `peers`. Each simulation is measured with and without its correctness checks.
+///
+/// Also prints a digest of all runs, which a pure optimization must not change.
 pub fn print<'a>(
     members: &str,
     simulations: impl Iterator<Item = [Box<dyn Simulation + 'a>; 2]>,
     seeds: u64,
 ) {
     let mut digest = 0;
-    println!("simulated seconds per CPU second, in groups of  3 {members:<8}5 {members}");
+    println!("simulated seconds per CPU second by group size: 3 {members:<8}5 {members}");
     for sized in simulations {
         let name = sized[0].name();
         for (layers, with) in [(Layers::ALL, "all checks"), (NO_CHECKS, "no checks")] {
@@ -64,7 +66,7 @@ impl Stopwatch {
         Stopwatch { on_cpu: on_cpu_ns(), wall: Instant::now() }
     }
 
-    /// Returns the seconds elapsed since the start.
+    /// Returns the seconds measured since this stopwatch was started.
     fn seconds(&self) -> f64 {
         match (self.on_cpu, on_cpu_ns()) {
             (Some(before), Some(now)) => (now - before) as f64 / 1e9,

@@ -34,9 +34,9 @@ pub struct Messages {
 impl Messages {
     /// Records an append response from `peer`. `holds` is the acknowledged index, or `None` for a rejection.
     ///
-    /// A leader that sends one entry per append, with hundreds in flight, resends all of them whenever one is
-    /// reordered. That is wasteful but legal, so once the peer makes progress, the rejected appends and their
-    /// rejections no longer count towards the message limit.
+    /// A run fails if its peers send too many messages per second. But a correct leader may have hundreds of
+    /// small appends in flight, and resend them all when one is reordered. So once `peer` acknowledges a new
+    /// index, its earlier rejections and the rejected appends are subtracted from the message count.
     pub fn on_answer(&mut self, peer: u64, holds: Option<u64>) {
         let (most, refused) = self.answers.entry(peer).or_default();
         match holds {
@@ -49,7 +49,8 @@ impl Messages {
         }
     }
 
-    /// Counts a sent message in a group of `peers`. Returns a failure text if the message limit is exceeded.
+    /// Counts one sent message. Returns a failure text if the Raft group, which has `peers` members, has sent
+    /// more than `MESSAGES_PER_SECOND` messages per member in the current virtual second.
     pub fn spend(
         &mut self,
         now_us: u64,

@@ -12,14 +12,17 @@
 
 use std::cell::{Cell, RefCell};
 
-/// The way in which the current thread handles return values of the code under test.
+/// Whether calls to the code under test are simply run, recorded, or replayed from a recording. The grader
+/// records a test in one process, and verifies it by replaying it in another that lacks the student's code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// The code is called, and its return values are not recorded.
+    /// The code under test is called normally, and nothing is recorded.
     Used,
-    /// The code is called, and its return values are recorded.
+    /// The code under test is called, and its return values are recorded so that another process can verify
+    /// the test.
     Written,
-    /// The code is not called. Recorded return values are replayed instead.
+    /// The code under test is not called. Each call returns the value that was recorded for it in an earlier
+    /// run.
     Read,
 }
 
@@ -35,14 +38,16 @@ thread_local! {
 const ANSWERED: u8 = 1;
 const PANICKED: u8 = 0;
 
-/// Returns whether the current thread records the return values of the code under test, replays them, or does
-/// neither.
+/// Returns whether this thread simply runs the code under test, also records its return values, or reads them
+/// from a recording instead. The grader records a test and then replays it, to verify the result in a process
+/// that lacks the student's code.
 pub fn mode() -> Mode {
     MODE.get()
 }
 
-/// Returns the number of bytes of return values that were recorded or replayed so far. Search tests use it to
-/// stop before the recording becomes too large.
+/// Returns the size so far, in bytes, of the recording of what the code under test has returned. During a
+/// replay, it is the number of bytes consumed. Tests that search many states exhaustively use it to stop
+/// before the recording becomes too large.
 pub fn length() -> usize {
     match MODE.get() {
         Mode::Used => 0,
@@ -71,13 +76,14 @@ pub fn read(answers: Vec<u8>) {
     MODE.set(Mode::Read);
 }
 
-/// Returns the result of `ask`, a call to the code under test, or its recorded result in replay mode. `write`
-/// appends a result to the recording. `read` decodes one from the front, and returns `None` if the bytes are
-/// invalid.
+/// Runs `ask`, a call to the code under test, and returns its result. While a test is being recorded, `write`
+/// also appends the result to the recording.
+///
+/// While a recording is being replayed, `ask` is not run. Instead, `read` decodes the next result in the
+/// recording, or returns `None` if the bytes are invalid.
 ///
 /// # Panics
-/// If the code under test panics or panicked during recording, or if no valid result of this type is left to
-/// replay.
+/// If `ask` panics, or panicked when it was recorded. Also if the replay finds no valid result of this type.
 pub fn answer<T>(
     ask: impl FnOnce() -> T,
     write: fn(&T, &mut Vec<u8>),

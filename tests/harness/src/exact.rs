@@ -29,9 +29,9 @@ pub struct Promise {
 /// A violated requirement, as it is shown to the student.
 #[derive(Clone, Debug)]
 pub struct Fail {
-    /// The required behavior.
+    /// The behavior that the failed test requires of the code under test.
     pub promised: String,
-    /// The behavior that was observed instead.
+    /// The wrong behavior that the failed test observed.
     pub seen: String,
     /// The section of the Raft paper, the Raft thesis or the course book that states the requirement.
     pub section: &'static str,

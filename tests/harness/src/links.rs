@@ -20,7 +20,8 @@ pub struct LinkConditions {
     pub slow_ppm: u32,
     /// Probability, per million, that a message is lost. See [`Knobs`].
     pub loss_ppm: u32,
-    /// Probability, per million, that a message is duplicated. See [`Knobs`].
+    /// The probability that the network delivers a message twice, in parts per million. It comes from the
+    /// run's settings ([`Knobs`]).
     pub duplicate_ppm: u32,
 }
 
@@ -114,8 +115,8 @@ impl Links {
         self.cuts[link(from, to)] > 0
     }
 
-    /// Records that a fault starts (`cut` is true) or stops cutting the link from `from` to `to`. The link is
-    /// cut while any such fault is active.
+    /// Adds (`cut` is true) or removes one fault that blocks the link from `from` to `to`. Faults can
+    /// overlap, and the link stays blocked until all of them are removed.
     pub fn cut(&mut self, from: u64, to: u64, cut: bool) {
         let cuts = &mut self.cuts[link(from, to)];
         *cuts = if cut { *cuts + 1 } else { cuts.saturating_sub(1) };

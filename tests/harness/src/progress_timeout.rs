@@ -17,8 +17,9 @@
 /// same shortest timeout with a probability below 1/4, and such a tie costs at most two timeouts. A correct
 /// implementation therefore fails with a probability of at most 4⁻²⁵.
 const ELECTIONS: u64 = 50;
-/// Minimum time after the faults end before a group counts as converged, in microseconds. Until then, some
-/// peers may not have heard from the apparent leader for a while, and its messages may still be in flight.
+/// Minimum time after the faults end before a group counts as converged, in microseconds. Right after the
+/// faults, a leader can look stable although it is not: some followers may not have heard from it for a
+/// while, and could start an election before its next message arrives.
 pub const GRACE_US: u64 = 500_000;
 /// Interval at which the simulation inspects the group to decide whether the run's next phase can start, in
 /// virtual microseconds.
@@ -48,8 +49,9 @@ impl<P: Progress> ProgressTimeout<P> {
         ProgressTimeout { since: 0, best: now, most_us: ELECTIONS * election_us }
     }
 
-    /// Restarts the timeout at the virtual time `now_us` for a new phase of the run. Further progress is
-    /// measured against the counters `now`.
+    /// Restarts the wait for progress at the virtual time `now_us`, when a new phase of the run begins. `now`
+    /// holds the group's current progress counters, and only an increase over them counts as progress from
+    /// here on.
     pub fn renew(&mut self, now_us: u64, now: P) {
         (self.since, self.best) = (now_us, now);
     }

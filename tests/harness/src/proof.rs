@@ -88,7 +88,7 @@ pub fn of_exact_tests(suites: &Suites) {
             panic!("{}\n  promised: {}\n  seen: {}\n  {story}", finding.rule, finding.promised, finding.seen);
         }
         let written = evidence::written();
-        println!("{name}: the recorded return values of the code under test take {} bytes", written.len());
+        println!("{name}: recorded {} bytes of return values from the code under test", written.len());
         let judged = |answers: &[u8]| {
             evidence::read(answers.to_vec());
             panics::catch(|| exact::run(&name, test.about, body))
@@ -144,7 +144,7 @@ pub fn of_evidence(suites: &Suites, seed: u64) {
         evidence::write();
         let played = simulation.play(&plan, Layers::ALL, false);
         let written = evidence::written();
-        println!("{name}: the recorded return values of the code under test take {} bytes", written.len());
+        println!("{name}: recorded {} bytes of return values from the code under test", written.len());
         let judged = |plan: &Plan, answers: &[u8]| {
             evidence::read(answers.to_vec());
             let judged = panics::catch(|| simulation.play(plan, Layers::ALL, false)).ok()?;

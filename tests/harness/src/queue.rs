@@ -11,8 +11,8 @@ pub struct Queue<E> {
     made: u64,
 }
 
-/// Number of low bits of a queue key that hold the event's slot number. No run has more than `2^SLOT_BITS`
-/// pending events.
+/// Number of bits for an event's index in the queue's `events` vector. A heap entry packs that index into the
+/// low bits of a `u64`, below a sequence number. No run has more than `2^SLOT_BITS` pending events.
 const SLOT_BITS: u32 = 24;
 
 impl<E> Default for Queue<E> {

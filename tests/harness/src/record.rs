@@ -46,8 +46,9 @@ impl Recorder {
         self.steps.push(step);
     }
 
-    /// Inserts `step` into the recorded steps before the one in progress, because a replay must take it
-    /// first. An example is the step that makes the current write stall.
+    /// Records `step` as if it had come just before the step in progress. This is for faults that are chosen
+    /// in the middle of a step, such as a slow disk write. A replay has to set up such a fault before it runs
+    /// the step that the fault affects.
     pub fn took_before(&mut self, step: Step) {
         self.steps.insert(self.begun.min(self.steps.len()), step);
         self.begun += 1;

@@ -10,41 +10,45 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u64)]
 pub enum Stream {
-    /// Generating a run's plan: its parameters, faults and requests.
+    /// The random stream that generates a run's plan: its parameters, faults and requests.
     Plan = 1,
-    /// Choosing the seed from which a run's random delays and losses are derived.
+    /// The random stream that picks a run's second seed, from which its message delays and losses are
+    /// derived.
     Noise = 2,
-    /// The delay of a message.
+    /// The random stream that decides the delay of a message.
     Delay = 3,
-    /// Whether a message is lost, duplicated or slow.
+    /// The random stream that decides whether a message is lost, duplicated or slow.
     Fate = 4,
-    /// The delay of a duplicated message.
+    /// The random stream that decides the delay of a duplicated message.
     Copy = 5,
-    /// Whether a sync is slow, and how long it takes.
+    /// The random stream that decides whether a disk sync is slow, and how long it takes.
     Disk = 6,
-    /// Whether applying is slow, and how long it takes.
+    /// The random stream that decides whether applying committed entries is slow, and how long it takes.
     Apply = 7,
-    /// How many unsynced writes survive a simulated crash.
+    /// The random stream that decides how many unsynced writes survive a simulated crash.
     Keep = 8,
-    /// The `Config::seed` that a peer gets each time it starts, which determines its election timeouts.
+    /// The random stream for election timeouts. It supplies the `Config::seed` from which a peer derives
+    /// them, each time the peer starts.
     Timeout = 10,
-    /// When a peer's ticks start.
+    /// The random stream that decides the time of a peer's first tick.
     Phase = 11,
-    /// The peer that a client believes to be the leader, and the client's retry delay.
+    /// The random stream for a client's choices, such as which peer to try as the leader and how long to wait
+    /// before a retry.
     Client = 12,
-    /// Whether and when the sender is notified of a lost message.
+    /// The random stream that decides whether and when the sender is notified of a lost message.
     Report = 13,
-    /// Whether a peer's storage reports that its snapshot is not ready yet.
+    /// The random stream that decides whether a peer's storage reports that its snapshot is not ready yet.
     Busy = 14,
-    /// Details of a crash or of a removed peer's destruction, such as the I/O call at which the leader
-    /// crashes in the last phase.
+    /// The random stream for the details of injected crashes, such as how many more I/O calls a leader makes
+    /// before it crashes. It also decides how soon a removed peer is destroyed.
     Fuse = 16,
-    /// Which old message the simulated network delivers again, and with what delay.
+    /// The random stream that decides which old message the simulated network delivers again, and with what
+    /// delay.
     Stray = 17,
-    /// Whether a store's poller pauses after it has collected a batch of writes and before it writes them to
-    /// disk, and for how long.
+    /// The random stream that decides whether, and for how long, a store's poller pauses between collecting a
+    /// batch of writes and writing it to disk.
     Split = 18,
-    /// The delay or loss of a message to or from the scheduler.
+    /// The random stream that decides the delay or loss of a message to or from the scheduler.
     Scheduler = 19,
 }
 

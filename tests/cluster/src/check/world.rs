@@ -68,7 +68,8 @@ pub struct Store {
 }
 
 impl Store {
-    /// Returns the view of a store that has just started with these databases.
+    /// Returns the checker's model of a store that has just started. `raft` and `kv` are the contents of the
+    /// store's two databases, all of which count as durable.
     pub fn started(raft: BTreeMap<u64, Group>, kv: Mirror) -> Store {
         Store {
             is_running: true,

@@ -79,7 +79,8 @@ struct World<'a> {
     region: Region,
     /// The scheduler, in runs in which regions split and move.
     scheduler: Option<Scheduler>,
-    /// The restore guards and backups, in runs in which directories are lost or restored.
+    /// The backups of data directories, and each store's detector of data loss. `None` unless the run loses
+    /// or restores a directory.
     restores: Option<Restores>,
     /// The number of times that a peer has been started or destroyed so far.
     comings_and_goings: u64,
@@ -104,8 +105,8 @@ struct World<'a> {
     recorder: Option<Box<Recorder>>,
     /// The store and call that are currently running, for panic reports.
     doing: Place,
-    /// Whether the delays that are injected into the stores' processing still apply. False once the faults
-    /// have ended.
+    /// Whether the simulation slows down the stores' pollers and workers with random delays. It becomes
+    /// `false` when the run's fault injection phase ends.
     slow_machines: bool,
     /// The number of disk operations of each store at the time when the faults ended.
     disk_calls: Vec<u64>,
@@ -349,8 +350,8 @@ impl<'a> World<'a> {
         leaders
     }
 
-    /// Returns the index of a store that leads a region, if any. With several regions, virtual time
-    /// determines which region is used.
+    /// Returns the index of a store that leads a region, if any. With several regions, the choice moves on to
+    /// the next region every virtual millisecond.
     fn leader(&self) -> Option<usize> {
         let leaders = self.leaders();
         let turn = (self.now / 1_000) as usize % leaders.len().max(1);

@@ -15,9 +15,10 @@ use super::SUITES;
 /// The number of simulation events that the shrinker may spend on minimizing one run.
 const EVENTS_MAX: u64 = 150_000;
 
-/// A test wrapper for the shrinker, which minimizes failing runs. It runs the reference solution on each
-/// simplified run that the shrinker tries, and records any real failure. It also pretends that some runs
-/// fail, so that the shrinker keeps trying further simplifications.
+/// A wrapper around a simulation, for testing the shrinker, which minimizes failing runs. The reference
+/// solution must pass every simplified run that the shrinker generates, so the wrapper records any run that
+/// fails. The shrinker only continues from runs that fail, so the wrapper also reports invented failures to
+/// it.
 struct Pretender {
     simulation: &'static dyn Simulation,
     original: Plan,

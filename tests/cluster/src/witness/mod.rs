@@ -1,13 +1,13 @@
-//! Records evidence of what stores and their components do ([`harness::evidence`]), so that a result can be
-//! re-verified.
+//! Records what the stores under test do, so that the grader need not trust the process that runs a student's
+//! code ([`harness::evidence`]).
 //!
-//! Stores act mostly through side effects, so these are recorded along with each return value. The *verifier*
-//! is a process that contains none of the code under test. It replays the recorded side effects on its own
-//! disks, network and checkers.
+//! The recording holds each call's return value and its side effects, such as disk writes and sent messages.
+//! A second process, the *verifier*, contains none of the student's code. It repeats the test, and replays
+//! the recording on its own disks, network and checkers.
 //!
-//! A unit test follows one rule: anything that runs the code under test, or reads state that only that code
-//! changes, happens inside a [`call`], and correctness is decided outside it. When students run tests
-//! themselves, nothing is recorded and a `call` just runs its closure.
+//! A unit test must therefore wrap in a [`call`] everything that runs the code under test or reads state that
+//! only that code changes. Assertions belong outside the `call`, because the verifier skips what is inside.
+//! When students run tests themselves, nothing is recorded and a `call` just runs its closure.
 
 mod answers;
 
@@ -20,8 +20,8 @@ use bytes::Bytes;
 use harness::answer::Answer;
 use harness::evidence::{self, Mode};
 
-/// The marker type that selects this crate's implementations of `Answer`, the trait that serializes recorded
-/// results.
+/// A marker type, used as the type parameter of `Answer`, the trait that serializes recorded results. Rust's
+/// orphan rule requires such a local type before this crate can implement the trait for other crates' types.
 pub enum OfCluster {}
 
 /// A type that can be serialized into the recording (the *evidence*) from which the grader verifies a test
@@ -30,7 +30,8 @@ pub trait Evidence: Answer<OfCluster> {}
 
 impl<T: Answer<OfCluster>> Evidence for T {}
 
-/// A function that replays one serialized side effect.
+/// A function that decodes one recorded action of the code under test, such as a disk write, and performs it
+/// again.
 type Repeat = Box<dyn Fn(&[u8])>;
 
 thread_local! {
@@ -48,9 +49,11 @@ pub fn answer<T: Evidence>(ask: impl FnOnce() -> T) -> T {
     evidence::answer(ask, T::write, T::read)
 }
 
-/// Runs `ask`, and records its side effects and result. The process that verifies the recording does not run
-/// `ask`. It passes each side effect that was recorded before `ask` returned or panicked to `repeat`, and
-/// then reads the result.
+/// Runs `ask`, a call to the code under test. During grading, it also records the call's side effects and
+/// result, so that a second process can verify the test.
+///
+/// That second process does not run `ask`. It calls `repeat` on each recorded side effect, even if `ask` went
+/// on to panic, and then returns the recorded result.
 pub fn watch<T: Evidence, D: Evidence>(ask: impl FnOnce() -> T, repeat: &dyn Fn(D)) -> T {
     if evidence::mode() == Mode::Read {
         std::iter::from_fn(|| answer(|| None)).for_each(repeat);
@@ -68,7 +71,8 @@ pub fn note<D: Evidence>(side_effect: impl FnOnce() -> D) {
     }
 }
 
-/// A guard that records side effects until it is dropped, including by a panic.
+/// A guard that keeps the recording of side effects switched on while it lives. Dropping it ends the
+/// recording, so a panic ends it too.
 struct Watch;
 
 impl Watch {
@@ -101,10 +105,12 @@ pub struct Relay<D> {
 }
 
 impl<D: Evidence> Relay<D> {
-    /// Returns a relay whose side effects the verifier applies to `target` with `repeat`.
+    /// Creates a `Relay`, which records what the code under test does to `target`, such as a test's disk. The
+    /// grader's verifying process later calls `repeat` to perform each recorded action on its own `target`.
     ///
     /// # Panics
-    /// If called inside a [`call`], because the verifier does not run that code.
+    /// If called inside a [`call`]. The verifying process skips the closure of a `call`, so it would lack the
+    /// relay.
     pub fn to<T: 'static>(target: Weak<T>, repeat: impl Fn(&T, D) + 'static) -> Relay<D> {
         assert!(
             !IS_WATCHED.get(),
@@ -127,7 +133,8 @@ impl<D: Evidence> Relay<D> {
         Relay { id, side_effect: PhantomData }
     }
 
-    /// Records a side effect of the code under test on this relay's disk, network or client.
+    /// Records one action of the code under test on a test's disk, network or client, so that the grader can
+    /// replay it when it verifies the test.
     pub fn note(&self, side_effect: impl FnOnce() -> D) {
         note(|| {
             let mut written = Vec::new();
@@ -150,7 +157,8 @@ impl<T> Tested<T> {
         Tested(Some(object))
     }
 
-    /// Runs `ask` on the wrapped object inside a [`call`], which records the result for verification.
+    /// Runs `ask` on the object under test. It goes through [`call`], which records the result so that the
+    /// grader can replay the test without the student's code.
     pub fn call<A: Evidence>(&self, ask: impl FnOnce(&T) -> A) -> A {
         call(|| ask(self.inner()))
     }
@@ -161,14 +169,16 @@ impl<T> Tested<T> {
         call(|| ask(self.0.as_mut().expect(NOBODY)))
     }
 
-    /// Returns a reference to the wrapped object. Use it only inside a [`call`], because the object does not
-    /// exist when a recording is verified.
+    /// Returns a reference to the object under test. Use it only in a closure passed to [`call`]. The grader
+    /// replays each test in a process without the student's code, where the object does not exist and such
+    /// closures are skipped.
     pub fn inner(&self) -> &T {
         self.0.as_ref().expect(NOBODY)
     }
 
-    /// Returns the wrapped object. Use it only inside a [`call`], because the object does not exist when a
-    /// recording is verified.
+    /// Returns the object under test. Use it only in a closure passed to [`call`]. The grader replays each
+    /// test in a process without the student's code, where the object does not exist and such closures are
+    /// skipped.
     pub fn into_inner(self) -> T {
         self.0.expect(NOBODY)
     }

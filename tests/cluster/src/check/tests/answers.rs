@@ -1,4 +1,5 @@
-//! Tests of the rules on commands and responses: S12, S13, S14, S15.
+//! Tests of the checker's rules on commands and responses: every command gets exactly one response (rule
+//! S12), the response reports the true outcome (S13), and a read sees fresh (S14) and consistent (S15) data.
 
 use proto::errorpb::{Error, NotLeader, StaleCommand};
 

@@ -1,4 +1,10 @@
-//! Tests of the rules on applying entries: S1, S2, S3, S7, R5, R12, S13 (at most once), S20.
+//! Tests of the checker's rules on applying log entries. Failure reports cite each rule by the id shown here.
+//!
+//! - S1, S2: data and applied index change together, and equal applied indexes mean equal data.
+//! - S3: a store can restart after a power loss.
+//! - S7, S13: a command is validated when it is applied, and takes effect at most once.
+//! - S20: every record is written to the right database and key.
+//! - R5, R12: a committed entry never changes, and is durable on a majority.
 
 use ::kv::engine::{Cf, WriteBatch};
 

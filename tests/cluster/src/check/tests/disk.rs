@@ -1,4 +1,13 @@
-//! Tests of the rules on raftdb, regions and restarts: R3, R5, R6, R7, S3, S4, S6, S8, S9, S16, S20, S23.
+//! Tests of the checker's rules on the Raft log database (raftdb), regions and restarts. Failure reports cite
+//! each rule by the id shown here.
+//!
+//! - R3, R5: logs that share an entry are identical up to it, and a committed entry never changes.
+//! - R6, R7: the term, the commit index and the applied index never decrease.
+//! - S3: a store can restart after a power loss.
+//! - S4, S6: a store's regions do not overlap, and an epoch identifies one range and one membership.
+//! - S8, S9: a removed peer never comes back, and leaves nothing behind.
+//! - S16, S23: log entries are not deleted too early, and none remain after the end of the log.
+//! - S20: every record is written to the right database and key.
 
 use ::kv::engine::{Cf, WriteBatch};
 use ::kv::raftstore::meta::{keys, states};

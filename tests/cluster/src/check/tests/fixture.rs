@@ -177,7 +177,9 @@ impl Fixture {
         self.answer_snap_of(store, id, other, 6);
     }
 
-    /// Responds to a read with a snapshot that reports `term`.
+    /// Shows the checker that `store` responds to the read `id` with a database snapshot, labelled with the
+    /// Raft term `term`. The snapshot is taken from the engine `other`, or from the store's own data if that
+    /// is `None`.
     pub fn answer_snap_of(&mut self, store: u64, id: CommandId, other: Option<&MemEngine>, term: u64) {
         let place = self.checker.world.ghost.places.get(&id).map_or(0, |&(_, index)| index);
         let snapshot = other.map_or_else(|| self.engines[&store].kv.snapshot(), |engine| engine.snapshot());

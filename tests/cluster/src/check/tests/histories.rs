@@ -1,4 +1,6 @@
-//! Tests of the log order checker (H1 and H2), and of its agreement with the linearizability checker.
+//! Tests of the checker that compares the clients' history with the committed log. It requires that the log
+//! explains every response (rule H1), and that a write takes effect at most once (rule H2). The tests also
+//! check that it agrees with the linearizability checker.
 
 use std::collections::BTreeMap;
 

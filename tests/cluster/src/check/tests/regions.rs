@@ -1,4 +1,10 @@
-//! Tests of the rules on splits and membership changes: S2, S4, S6, S8, S9, S17, R12.
+//! Tests of the checker's rules on splits and membership changes. Failure reports cite each rule by the id
+//! shown here.
+//!
+//! - S2, S17: a region's data and metadata are the result of applying its log.
+//! - S4, S6: a store's regions do not overlap, and an epoch identifies one range and one membership.
+//! - S8, S9: a removed peer never comes back, and leaves nothing behind.
+//! - R12: a committed entry is durable on a majority.
 
 use ::kv::engine::{Cf, WriteBatch};
 use ::kv::raftstore::meta::keys;
@@ -55,8 +61,8 @@ fn put_region(batch: &mut WriteBatch, state: PeerState, region: &Region) {
     batch.put_msg(Cf::Raft, keys::region_state_key(region.id), &state);
 }
 
-/// Returns a fixture in which entries 6 and 7 put `a` and `z` and are applied everywhere, and entry 8 splits
-/// between them.
+/// Returns a fixture whose next log entry to apply, entry 8, splits the region between the keys `a` and `z`.
+/// All stores have already applied entries 6 and 7, which write these two keys.
 fn about_to_split() -> Fixture {
     let mut fixture = Fixture::with_entries(vec![put(1, "a", "1"), put(2, "z", "2"), split()]);
     (1..=3).for_each(|store| fixture.apply(store, 6, 7));

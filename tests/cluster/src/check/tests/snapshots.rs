@@ -1,4 +1,5 @@
-//! Tests of the rules on snapshots: S10, S11, and S3 after a crash during an installation.
+//! Tests of the checker's rules on Raft snapshots: a snapshot is installed atomically (rule S10), its file is
+//! kept as long as it is needed (S11), and a store can restart after a crash during the installation (S3).
 
 use ::kv::engine::{Cf, WriteBatch};
 use ::kv::raftstore::meta::keys;

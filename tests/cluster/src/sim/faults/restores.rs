@@ -1,10 +1,11 @@
-//! Directories that are lost, or restored from old copies: the scheduler's, a store's, or one of its
-//! databases.
+//! Faults in which data is lost or restored from an old backup. They hit the scheduler's directory, a store's
+//! directory, or one of a store's databases.
 //!
-//! In runs with such faults, every store has a [`RestoreGuard`] and exchanges reports with the scheduler, as
-//! the server does. A store that its guard rejects stays down, and the scheduler replaces it. A store that
-//! the guard lets through is held to the usual checks, so nothing else is needed to notice a lost write. No
-//! hole is involved in any of this, and no graded test draws these faults.
+//! In runs with such faults, every store detects data loss as the real server does: its [`RestoreGuard`]
+//! reports the store's progress to the scheduler. A store that is found to have lost data stays down, and the
+//! scheduler replaces it. Every other store must pass the simulation's usual checks, which notice a lost
+//! write that the guard has missed. Students write none of the code for this, and no graded test injects
+//! these faults.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,18 +30,20 @@ const RETRY_US: u64 = 20_000;
 /// guard, which detects that a store has lost data.
 #[derive(Default)]
 pub struct Restores {
-    /// Each store's restore guard, which detects that the store has lost data, by store index. A guard writes
-    /// its records to a private copy of raftdb, so that the checker does not mistake them for the raftstore's
-    /// writes. The records are copied to the store's disk when the store is down.
+    /// Each store's detector of data loss (`RestoreGuard`), by store index, with a private copy of raftdb in
+    /// which it saves the store's progress. The copy keeps the checker from mistaking these writes for the
+    /// raftstore's. When the store goes down, the saved progress is moved to its real disk, for the next
+    /// start to read.
     guards: BTreeMap<usize, (RestoreGuard, Arc<SimEngine>)>,
     store_copies: BTreeMap<usize, [Disk; 2]>,
-    /// Whether the restore guards are disabled, so that a store that has lost data starts undetected. A test
-    /// uses this to show that the faults do harm without the guards.
+    /// Whether the start-up check for lost data is disabled, so that a store restored from an old backup
+    /// rejoins the cluster undetected. A test uses this to show that the check is needed.
     is_unguarded: bool,
 }
 
 impl Restores {
-    /// Returns the initial state, or `None` if no fault in `plan` loses or restores a data directory.
+    /// Returns an empty `Restores`, which tracks backups and data loss during a run. Returns `None` if no
+    /// fault in `plan` loses or restores a data directory.
     pub fn of(plan: &Plan) -> Option<Restores> {
         let is_ours = |fault: &Timed<Fault>| matches!(fault.what, Fault::Store(StoreFault::Restore(_)));
         plan.faults.iter().any(is_ours).then(Restores::default)
@@ -133,7 +136,8 @@ impl World<'_> {
 }
 
 impl Restores {
-    /// Closes the restore guard of store `i`, which is down, and copies the guard's records to `disks`.
+    /// Shuts down the data loss detector (`RestoreGuard`) of store `i`, which is down. Copies the progress
+    /// that the detector has saved to the store's `disks`, so that the next start finds it there.
     fn close_guard(&mut self, i: usize, disks: &mut Disks) {
         let Some((_, private)) = self.guards.remove(&i) else { return };
         let mut batch = WriteBatch::new();
@@ -156,8 +160,9 @@ fn replace(disks: &mut Disks, part: RestoredPart, [raft, kv]: [Disk; 2]) {
     }
 }
 
-/// Sends the restore guard's report of store `id` to the scheduler, and passes the response to the guard.
-/// Returns `false` if the scheduler is still waiting for other stores.
+/// Reports the progress of store `id` to the scheduler, so that data loss can be detected, and passes the
+/// response to the store's detector, `guard`. Returns `false` if the scheduler cannot respond until other
+/// stores have reported too.
 fn report(
     guard: &mut RestoreGuard,
     scheduler: &mut Scheduler,
@@ -183,8 +188,8 @@ mod tests {
     use super::*;
     use crate::sim::scenarios::profile::RESTORES;
 
-    /// Runs a simulation. Returns whether it passes every check, and how many stores were rejected for having
-    /// lost data.
+    /// Runs a simulation, without the stores' start-up check for lost data if `is_unguarded` is set. Returns
+    /// whether the run passes, and how many stores that start-up check kept from starting.
     fn play(plan: &Plan, is_unguarded: bool) -> (bool, usize) {
         let mut world = World::new(plan, Layers::ALL);
         world.restores.as_mut().unwrap().is_unguarded = is_unguarded;

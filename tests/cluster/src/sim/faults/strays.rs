@@ -21,14 +21,15 @@ const WAY_US: u64 = 5_000;
 pub struct Strays {
     kept: Vec<Flying>,
     drawn: u64,
-    /// The number of old messages that are delivered again per million sent messages, while a replay fault is
-    /// active.
+    /// The probability that sending a message also makes the network redeliver an old one, in parts per
+    /// million. An injected fault sets it for a limited time.
     pub ppm: u32,
 }
 
 impl World<'_> {
-    /// Samples a message that is being sent, and occasionally replays an old one. Snapshots are exempt,
-    /// because their connections never duplicate.
+    /// May keep a copy of the message `sent` for later, and occasionally redelivers one of the copies kept so
+    /// far. Snapshot messages are skipped, because they travel over separate connections that never duplicate
+    /// them.
     pub fn stray(&mut self, sent: &Flying) {
         let usual = self.plan.knobs.store.beyond.stray_ppm;
         let ppm = usual.max(self.strays.ppm);

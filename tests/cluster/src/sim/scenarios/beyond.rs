@@ -47,8 +47,9 @@ pub fn draw_pollers(knobs: &mut Knobs, rng: &mut Rng) {
     beyond.split_us = rng.pick(&[100, 1_000, 5_000, 20_000]);
 }
 
-/// Randomly chooses clock and tick rates that differ between stores, within the bound that leases assume: no
-/// store's ticks are more than a tenth faster than another store's clock. Ticks may be arbitrarily slow.
+/// Randomly chooses two speeds for each store: that of its Raft ticks, which time elections, and that of its
+/// clock, which times leases. Leases assume bounded drift, so time counted in ticks runs at most 10% faster
+/// than any other store's clock. Ticks may be arbitrarily slow.
 pub fn draw_skew(knobs: &mut Knobs, rng: &mut Rng) {
     let nodes = knobs.nodes;
     knobs.aligned_ticks = rng.one_in(8);

@@ -1,5 +1,5 @@
-//! Generates the plan of a run (its settings, faults and requests) from a seed: a random base, and then the
-//! features that the test enables.
+//! Generates the plan of a run (its settings, faults and requests) from a seed. It first makes the random
+//! choices that all tests share, and then adds the features that the particular test enables.
 
 use harness::rng::{self, Rng};
 use verdict::Plan;
@@ -31,8 +31,8 @@ pub fn draw_plan(test: &StoreTest, seed: u64) -> Plan {
     plan
 }
 
-/// Adds features that the course does not cover to `plan`, the settings, faults and requests of one run.
-/// Depending on the test, they are a fixed scenario or a random choice.
+/// Extends a run's `plan` with settings, faults and requests for features that the course does not cover,
+/// such as leases or full disks. Some tests get a fixed scenario, and the others a random mix.
 fn draw_beyond(test: &StoreTest, seed: u64, plan: &mut Plan) {
     let mut rng = Rng::new(seed, rng::name(test.name) ^ rng::name("beyond"));
     match test.profile.story {

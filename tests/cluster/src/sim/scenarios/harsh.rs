@@ -58,8 +58,8 @@ fn replace_store(plan: &mut Plan, node: u64, at_us: u64) {
     plan.faults.push(Timed { at_us, what: Fault::Store(StoreFault::Lost { node }) });
 }
 
-/// Adjusts `plan` so that the scheduler can replace one lost store with the last store, which stays down
-/// until `at_us`.
+/// Adjusts `plan` so that the scheduler has a spare store with which to replace a lost one. The spare is the
+/// store with the highest id. It is kept down from the start of the run until `at_us`.
 fn prepare_replacement(plan: &mut Plan, at_us: u64) {
     let regions = &mut plan.knobs.store.beyond.regions;
     (regions.replicas, regions.places) = (3, true);

@@ -77,8 +77,8 @@ fn rival(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
     alone_us + cut_us
 }
 
-/// The length of the period without client writes before a follower's link is cut, in microseconds. A write
-/// in that period might not reach the follower, which could then not be elected.
+/// How long client writes pause before a follower is cut off from the leader, in microseconds. The scenario
+/// wants that follower to be elected next, which it could not be if it had missed a write.
 const QUIET_US: u64 = 10_000;
 
 fn writes_within(timed: &Timed<Operation>, (from_us, until_us): (u64, u64)) -> bool {
@@ -155,8 +155,8 @@ mod tests {
 
     use super::super::profile::{LEASES, PROFILES};
 
-    /// Checks the bound that leases assume: no store's ticks are more than a tenth faster than any store's
-    /// clock.
+    /// Tests that generated runs keep clock drift within the bound that leases assume. Time counted in a
+    /// store's Raft ticks, which trigger elections, may run at most 10% faster than any store's lease clock.
     #[test]
     fn clocks_differ_no_more_than_a_lease_allows() {
         let extensions = PROFILES.iter().filter(|test| test.profile.extensions);

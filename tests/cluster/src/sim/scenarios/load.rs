@@ -6,8 +6,8 @@ use verdict::{ClientRequest, Demand, Fault, Oddity, Operation, Plan, Request, St
 
 use super::beyond::{self, demand};
 
-/// The number of election timeouts for which clients may go unserved while a minority is faulty. It allows
-/// for several tied elections, and for a client that waits for a deposed leader.
+/// The longest time that clients may go without a response while a minority of stores is faulty, measured in
+/// election timeouts. It allows for several tied elections, and for a client that waits for a deposed leader.
 const ELECTIONS_WITHOUT_ANSWER: u64 = 20;
 
 fn gap_ms(plan: &Plan) -> u64 {
@@ -49,9 +49,9 @@ pub fn slow_store(plan: &mut Plan, rng: &mut Rng) {
     demand(plan, since_ms + for_ms, Demand::Running { since_ms: 0 });
 }
 
-/// Partitions one store of a large region while clients write. A snapshot transfer takes so long that the log
-/// limits would compact the entries after the snapshot. The store therefore catches up only if the leader
-/// retains those entries.
+/// Fills `plan` with a scenario in which one store is partitioned while clients keep writing, and then needs
+/// a large snapshot. Sending the snapshot takes so long that normal log compaction would meanwhile delete the
+/// entries that follow it. The store catches up only if the leader retains those entries.
 pub fn away_under_writes(plan: &mut Plan) {
     let (back_ms, by_ms) = (2_500, 9_500);
     let knobs = &mut plan.knobs;

@@ -37,8 +37,8 @@ pub struct Profile {
     pub extensions: bool,
     /// The changes that regions undergo.
     pub regions: Regions,
-    /// Whether some clients run transactions. This requires changing regions, because only those runs have a
-    /// scheduler to issue timestamps.
+    /// Whether some clients run transactions. If so, `regions` must not be `Regions::One`: transactions get
+    /// their timestamps from the scheduler, and a run with one fixed region has no scheduler.
     pub transactions: bool,
     /// Whether some of the transactions are pessimistic. Not part of the course.
     pub pessimistic: bool,
@@ -59,7 +59,8 @@ pub enum Regions {
     Splits,
     /// Regions split, and change their members and leaders.
     All,
-    /// Regions undergo all changes, and the scheduler also moves them. Not part of the course.
+    /// Regions split and change their members and leaders, and the scheduler also moves them between stores.
+    /// Not part of the course.
     Placed,
 }
 
@@ -82,16 +83,17 @@ pub enum Story {
     /// A short script of splits and membership changes, in which the seed selects the store and the disk
     /// operation at which power fails.
     RegionSweep,
-    /// Leaders are isolated and replaced while clocks drift. This and the following scenarios are not part of
-    /// the course.
+    /// Leaders are isolated and replaced while clocks drift, to test lease reads. Not part of the course.
     Leases,
-    /// One store is slow for a long time.
+    /// One store is slow for a long time. Not part of the course.
     SlowStore,
-    /// A follower of a large region returns from a partition under a steady write load.
+    /// A follower of a large region returns from a partition under a steady write load. Not part of the
+    /// course.
     AwayUnderWrites,
-    /// The disk of one store is nearly full for a while.
+    /// The disk of one store is nearly full for a while. Not part of the course.
     FullDisk,
-    /// Clients with very short timeouts flood the cluster with writes while a store is slow or isolated.
+    /// Clients with very short timeouts flood the cluster with writes while a store is slow or isolated. Not
+    /// part of the course.
     Flood,
 }
 

@@ -96,13 +96,13 @@ fn rests(timed: &Timed<Operation>) -> bool {
 /// The number of crash points that `power_sweep` tries on each store. Each is a power loss after a different
 /// number of disk operations.
 const BOUNDARIES: u64 = 750;
-/// The number of power losses that `named_places` tries at each fail point, a named place in the store's
-/// code. They differ in how often the store passes that place before it loses power there.
+/// The number of runs that test each fail point (a named place in the code) on each store. In run `n`, the
+/// store passes the fail point `n` times unharmed, and loses power the next time.
 const NAMED_PASSES: u64 = 60;
 /// The number of seeds needed to try a power loss at each disk operation of each store, one per seed.
 pub const SWEEP: u64 = 3 * BOUNDARIES;
-/// The number of seeds that `named_places` needs to try all of its power losses at every fail point on every
-/// store.
+/// The number of seeds needed to cut the power at every fail point (a named place in the code). There is one
+/// seed for each combination of store, fail point, and number of times that the store passes the point first.
 pub const NAMED: u64 = 3 * FailPoint::ALL.len() as u64 * NAMED_PASSES;
 
 /// Fills `plan` with a short fixed scenario for three stores, in which a store needs a snapshot if
@@ -130,8 +130,9 @@ fn power_sweep(snapshots: bool, seed: u64, plan: &mut Plan) {
     plan.operations = steady(plan, 1_300, 25);
 }
 
-/// Fills `plan` with the scenario of `power_sweep`, but a store loses power at a fail point (a named place in
-/// its code) instead of after a number of disk operations.
+/// Fills `plan` with a short fixed scenario for three stores, in which one store loses power at a fail point
+/// (a named place in its code). `seed` selects the store, the fail point, and how often the store passes it
+/// first.
 fn named_places(seed: u64, plan: &mut Plan) {
     power_sweep(true, 0, plan);
     let point = FailPoint::ALL[(seed / 3) as usize % FailPoint::ALL.len()];

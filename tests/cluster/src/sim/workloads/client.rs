@@ -331,7 +331,8 @@ impl World<'_> {
         self.queue.push(self.now + stall_us + 1 + way, Event::Answer { attempt });
     }
 
-    /// Fails the requests that were pending on a crashed store with a broken connection.
+    /// Reports a broken connection to each client that is still waiting for a response from the crashed
+    /// `store`. Only requests that the store accepted in its incarnation (start count) `life` are affected.
     pub fn break_connections(&mut self, store: usize, life: u64) {
         for at in 0..self.clients.all.len() {
             let Some(attempt) = self.clients.all[at].current.as_ref().and_then(|current| current.attempt)

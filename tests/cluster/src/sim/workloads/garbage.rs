@@ -1,5 +1,7 @@
-//! MVCC garbage collection in simulated clusters, using the production code. The safe point advances, stores
-//! learn of it at different times, and each then collects up to the previous safe point.
+//! MVCC garbage collection in simulated clusters, using the production code. A client advances the GC safe
+//! point from time to time, and stores learn of each new value at different times. A store therefore collects
+//! one step behind: when it learns of a new safe point, it deletes versions only up to the one before, which
+//! has had time to reach all stores.
 
 use kv::client::{Link, resolve_locks};
 use kv::txn::time;
@@ -39,8 +41,9 @@ pub async fn run(mut link_slot: SimLink, act: TxnAct) {
 }
 
 impl World<'_> {
-    /// Advances the safe point if it is higher and enough time has passed, and schedules its delivery to
-    /// every store.
+    /// Advances the GC safe point to `safe_point`, and schedules its delivery to every store. Does nothing if
+    /// `safe_point` is not above the current one, or if the last advance was less than `APART_US`
+    /// microseconds ago.
     pub fn move_safe_point(&mut self, txn_client: usize, safe_point: u64) {
         let known = self.txn_clients.safe_point;
         if safe_point <= known.now || (known.now > 0 && self.now < known.moved_us + APART_US) {

@@ -24,7 +24,8 @@ pub enum LinkRequest {
     Timestamp,
     /// A request for the end key of the region that holds this key.
     RegionEnd(Bytes),
-    /// An RPC to the region that holds this key.
+    /// A request to run an RPC and return its response. The key selects the region, and the `Serve` function
+    /// runs the RPC on the store that receives it.
     Answer(Bytes, Serve),
     /// A request to back off before the next retry. It holds the number of attempts made so far.
     Rest(u32),
@@ -54,7 +55,8 @@ pub enum LinkResponse {
 /// at a time.
 #[derive(Default)]
 pub struct LinkSlot {
-    /// The client's request, until the simulation takes it.
+    /// The request that the client code is waiting on. The simulation resets it to `None` when it starts to
+    /// handle the request.
     pub want: Option<LinkRequest>,
     /// The simulation's response, until the client takes it.
     pub got: Option<LinkResponse>,

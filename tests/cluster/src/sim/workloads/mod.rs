@@ -4,8 +4,8 @@
 //! |---|---|
 //! | `client.rs`, `request.rs`, `scan.rs`, `steady.rs` | clients of the raw API, and their requests |
 //! | `txn_client.rs`, `link.rs` | transaction clients, and the simulated link that [`kv::client`] runs on |
-//! | `money.rs`, `garbage.rs` | their programs: transactions and garbage collection |
-//! | `routing.rs` | the shipped region cache and retry logic, and how graded runs differ from them |
+//! | `money.rs`, `garbage.rs` | the transactions and garbage collections that the transaction clients run |
+//! | `routing.rs` | request routing and retries: the real client's policy, and the one of graded tests |
 //! | `reshape.rs` | splits, membership changes and leader transfers |
 
 pub(super) mod client;

@@ -1,16 +1,17 @@
 //! Routes simulated requests with the region cache and the retry logic of [`kv::client`].
 //!
-//! Simulations whose names start with `soak::shipped_` use that code as the gRPC client does. All others use
-//! the *graded* policy, which is frozen because it decides the runs of graded tests and of pinned seeds:
+//! There are two policies. Simulations whose names start with `soak::shipped_` use the *shipped* policy,
+//! which is that of the real gRPC client. All others use the *graded* policy. It must never change, because
+//! the seeds of graded tests and regression tests would then produce different runs.
 //!
-//! | case | shipped | graded |
+//! | case | shipped policy | graded policy |
 //! |---|---|---|
 //! | [`CachePolicy`] | `AskScheduler` | `ProbePeers` |
-//! | backoff | [`kv::client::backoff`] | random |
-//! | a busy store, a timeout, or an unknown outcome of anything but a raw read | evicts the region | keeps it |
-//! | the regions in an epoch error | are cached | are cached by every second client |
-//! | an entry that is too large | is not retried | is retried |
-//! | a full disk, or another rare region error | had no effect | has an unknown outcome |
+//! | the delay before a retry | is [`kv::client::backoff`] | is random |
+//! | after a busy store, a timeout, or an unknown outcome (except of a raw read), the region | is evicted from the cache | stays cached |
+//! | the regions listed in an epoch error | are cached | are cached by half of the clients |
+//! | a request whose log entry is too large | is not retried | is retried |
+//! | a request that meets a full disk or another rare region error | is known to have had no effect | may have taken effect |
 
 use kv::client::{CachePolicy, Failure, RegionCache, Route};
 use proto::errorpb;
@@ -38,8 +39,9 @@ impl Routing {
         Routing { cache, is_shipped, caches_epoch_errors: is_shipped || at.is_multiple_of(2) }
     }
 
-    /// Converts the `reply` to a failed attempt at store `store_id` into the kind of failure that decides
-    /// whether to retry. Updates the region cache if the attempt was routed through it.
+    /// Classifies the error `reply` that a request got from store `store_id`, so that the caller can decide
+    /// whether to retry. If the request was routed through the region cache (`route`), also updates the
+    /// cache.
     pub fn on_failure(
         &mut self,
         route: Option<&Route>,

@@ -27,7 +27,7 @@ use crate::sim::world::stop::Stop;
 const WAY_US: u64 = 1_500;
 /// The timeout of a request, in microseconds.
 const PATIENCE_US: u64 = 200_000;
-/// The maximum random backoff, in microseconds.
+/// The upper limit of the random delay before a transaction client retries a request, in microseconds.
 const REST_US: u64 = 40_000;
 
 type Program = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -98,7 +98,8 @@ impl TxnClients {
         self.all.iter().all(|txn_client| txn_client.program.is_none() && txn_client.todo.is_empty())
     }
 
-    /// Returns the position of the store that the request in `slot` is sent to.
+    /// Returns the destination of a request, as an index into the simulation's list of stores. `slot` is the
+    /// request's index in the table of transaction requests in flight.
     pub fn store_of(&self, slot: usize) -> usize {
         self.letters.get(slot).store
     }

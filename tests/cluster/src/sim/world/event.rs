@@ -9,12 +9,12 @@ use kv::raftstore::system::OpenRound;
 pub enum Event {
     /// A store's clock ticks. Each tick schedules the next one, even while the store is down.
     Tick {
-        /// The position of the store.
+        /// The index of the store in the simulation's list of stores.
         store: usize,
     },
     /// A store runs one iteration (*round*) of its Raft or apply poller, or one task of a background worker.
     Work {
-        /// The position of the store.
+        /// The index of the store in the simulation's list of stores.
         store: usize,
         /// The store's incarnation (start count) when the work was scheduled.
         life: u64,
@@ -33,7 +33,7 @@ pub enum Event {
     },
     /// The transport reports the outcome of a message to its sender.
     Report {
-        /// The position of the sending store.
+        /// The index of the sending store in the simulation's list of stores.
         store: usize,
         /// The store's incarnation (start count) when it sent the message.
         life: u64,
@@ -46,7 +46,7 @@ pub enum Event {
     },
     /// A client starts its next request, or retries the current one.
     Ask {
-        /// The position of the client.
+        /// The index of the client in the simulation's list of clients.
         client: usize,
     },
     /// A request arrives at a store.
@@ -61,14 +61,14 @@ pub enum Event {
     },
     /// An event for a transaction client.
     TxnClient {
-        /// The position of the transaction client.
+        /// The index of the transaction client in the simulation's list of transaction clients.
         txn_client: usize,
         /// The client's event.
         what: TxnClientEvent,
     },
     /// A client's request times out.
     Timeout {
-        /// The position of the client.
+        /// The index of the client in the simulation's list of clients.
         client: usize,
         /// The sequence number of the request among this client's requests.
         request: u64,
@@ -82,7 +82,7 @@ pub enum Event {
     End(End),
     /// A poller that was suspended in the middle of an iteration (*round*) finishes it.
     Finish {
-        /// The position of the store.
+        /// The index of the store in the simulation's list of stores.
         store: usize,
         /// The store's incarnation (start count) when the round began.
         life: u64,
@@ -94,7 +94,8 @@ pub enum Event {
         /// The index of the operation in the run's list of scheduled operations.
         index: usize,
     },
-    /// A liveness requirement, such as that clients are still served, is due to be checked.
+    /// It is time to check one of the run's liveness requirements, for example that clients are still being
+    /// served.
     Demand {
         /// The index of the requirement in the run's list of liveness requirements.
         index: usize,
@@ -108,7 +109,7 @@ pub enum Event {
     },
     /// The leaders on a store send region heartbeats to the scheduler.
     Heartbeat {
-        /// The position of the store.
+        /// The index of the store in the simulation's list of stores.
         store: usize,
     },
     /// The simulation checks whether the cluster makes progress, and moves the run to its next phase if
@@ -136,8 +137,8 @@ impl Duty {
     pub const ALL: [Duty; 5] = [Duty::Raft, Duty::Apply, Duty::Snapshot, Duty::Region, Duty::RaftLogGc];
 }
 
-/// An event for a transaction client. Each wait of a client has a number (`wish`), and events for an earlier
-/// wait are ignored.
+/// An event for a transaction client. The client numbers its requests and backoffs consecutively (`wish`), so
+/// that it can ignore a late event for one that is already over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TxnClientEvent {
     /// The client may start its next transaction.
@@ -164,7 +165,7 @@ pub enum TxnClientEvent {
     },
     /// A store learns of the GC safe point that the client advanced.
     SafePoint {
-        /// Position of the store.
+        /// The index of the store in the simulation's list of stores.
         store: usize,
     },
 }
@@ -174,41 +175,41 @@ pub enum TxnClientEvent {
 pub enum End {
     /// A store that is down restarts.
     Down {
-        /// The position of the store.
+        /// The index of the store in the simulation's list of stores.
         store: usize,
         /// The store's incarnation (start count) when it crashed.
         life: u64,
     },
     /// A paused store resumes.
     Pause {
-        /// The position of the store.
+        /// The index of the store in the simulation's list of stores.
         store: usize,
     },
-    /// A network partition heals.
+    /// The end of a network partition: the links that it cut work again.
     Cut {
         /// The index of the partition in the run's list of scheduled faults.
         index: usize,
     },
     /// A store's held-back messages are released.
     Clog {
-        /// The position of the store.
+        /// The index of the store in the simulation's list of stores.
         store: usize,
     },
-    /// A store's disk returns to normal speed.
+    /// The end of a slow-disk fault: the store's disk returns to normal speed.
     SlowDisk {
-        /// The position of the store.
+        /// The index of the store in the simulation's list of stores.
         store: usize,
     },
-    /// A store's apply poller returns to normal speed.
+    /// The end of a slow-apply fault: the store applies committed entries at normal speed again.
     SlowApply {
-        /// The position of the store.
+        /// The index of the store in the simulation's list of stores.
         store: usize,
     },
-    /// A period in which old messages are delivered again at a higher rate ends.
+    /// The end of a fault that made the network redeliver old messages more often than usual.
     Strays,
     /// Space is freed on a store's full disk.
     FullDisk {
-        /// The position of the store.
+        /// The index of the store in the simulation's list of stores.
         store: usize,
     },
 }

@@ -13,8 +13,8 @@ pub struct Limit {
     set: fn(&mut RaftStoreConfig, u64),
 }
 
-/// The store limits that ungraded long-running (soak) tests set at random. Most limits that graded tests vary
-/// are not in this list, because they have their own fields in a run's settings.
+/// The store configuration limits that ungraded long-running (soak) tests set at random. Graded tests vary
+/// some limits too, but mostly through separate fields in a run's settings, not through this list.
 #[rustfmt::skip]
 pub const LIMITS: &[Limit] = &[
     Limit { name: "raft_log_gc_bytes_limit", values: &[300, 2_000, 20_000], set: |config, value| config.raft_log_gc_bytes_limit = value },
@@ -36,7 +36,8 @@ pub const BYTE_LIMITS: &[Limit] = &[
     Limit { name: "apply_batch_bytes_max", values: &[1, 4_000], set: |config, value| config.apply_batch_bytes_max = value as usize },
 ];
 
-/// The limits that are never drawn at random. Specific scenarios set them to fixed values.
+/// The store configuration limits, such as the maximum size of a log entry, that only specific scenarios set.
+/// They get fixed values, and are never chosen at random.
 #[rustfmt::skip]
 const OF_STORIES: &[Limit] = &[
     Limit { name: "raft_entry_bytes_max", values: &[], set: |config, value| config.raft_entry_bytes_max = value },

@@ -27,8 +27,8 @@ const CALM_US: u64 = 2_000;
 
 /// The scheduler core and its messages in flight.
 pub struct Scheduler {
-    /// The scheduler's core logic. It is code under test, even at start-up, so every access goes through a
-    /// wrapper that records the results for the grader to verify.
+    /// The scheduler's core logic, which is code under test. The `Tested` wrapper records the result of every
+    /// call to it, so that the grader can verify the run without running that code.
     core: Tested<Core>,
     /// The messages in flight to and from the scheduler.
     words: Slab<SchedulerMsg>,

@@ -1,7 +1,9 @@
 //! The scheduler's real core logic on a simulated disk: it handles messages, saves its changes and restarts.
 //!
-//! The core is code under test. The simulation keeps it in a [`Tested`](crate::witness::Tested), so the
-//! process that verifies a recorded run never runs anything in this file.
+//! The core is code under test, so the simulation calls this file only through a
+//! [`Tested`](crate::witness::Tested), a wrapper that records each call's result. The grader's second
+//! process, which verifies the run, reads those results instead of making the calls. It therefore never runs
+//! anything in this file.
 
 use std::collections::BTreeMap;
 
@@ -56,8 +58,9 @@ pub struct Core {
     /// An upper bound on how far the scheduler's timestamps are ahead of its clock, in milliseconds. Each
     /// restart makes them jump forward.
     skipped_ms: u64,
-    /// The milliseconds that have been added to the scheduler's clock so that it catches up with its
-    /// timestamps. At most `skipped_ms`.
+    /// The total time by which the scheduler's clock has been moved forward, in milliseconds. Each restart of
+    /// the scheduler makes its timestamps jump ahead of its clock, and this offset closes the gap. It never
+    /// exceeds the sum of those jumps, `skipped_ms`.
     made_up_ms: u64,
 }
 
@@ -129,8 +132,9 @@ impl Core {
         self.load();
     }
 
-    /// Advances the scheduler's clock until it has caught up with the timestamps, which jump ahead at each
-    /// restart. Lock TTLs are measured in timestamps, so no lock would age while the clock is behind them.
+    /// Moves the scheduler's clock forward to match the timestamps that it issues. A restarted scheduler
+    /// skips ahead so that it never repeats a timestamp, and the timestamps' physical time then stands still
+    /// until the clock catches up. Lock TTLs are measured in that time, so no lock would expire meanwhile.
     pub fn heal(&mut self) {
         self.made_up_ms = self.skipped_ms;
     }
@@ -229,8 +233,9 @@ impl Core {
         self.restored_ms.is_none_or(|since_ms| self.cluster.check_informed(now_ms - since_ms).is_ok())
     }
 
-    /// Returns the physical time for new timestamps, in milliseconds. After a restore it can be ahead of the
-    /// clock, because it must respect the timestamp limits that stores have reported.
+    /// Returns the physical time for new timestamps, in milliseconds. It can be ahead of the clock if the
+    /// scheduler has restarted from a backup or an empty disk. The stores then report an upper bound on the
+    /// timestamps issued before, and new timestamps must not fall below it.
     fn time_ms(&mut self, now_ms: u64) -> u64 {
         let clock_ms = now_ms + self.made_up_ms;
         self.restored_ms.map_or(clock_ms, |since_ms| self.cluster.time_ms(clock_ms, now_ms - since_ms))

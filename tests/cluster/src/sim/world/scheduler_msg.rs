@@ -10,7 +10,7 @@ use scheduler::regions::RegionInfo;
 /// incarnation are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Process {
-    /// Position of the store.
+    /// The index of the store in the simulation's list of stores.
     pub store: usize,
     /// The store's incarnation: the number of times that it has been started.
     pub life: u64,
@@ -86,14 +86,14 @@ pub enum SchedulerMsg {
     },
     /// A transaction client's request for a timestamp.
     Now {
-        /// The position of the transaction client.
+        /// The index of the transaction client in the simulation's list of transaction clients.
         txn_client: usize,
         /// The client's sequence number for this request, which the response repeats.
         wish: u64,
     },
     /// The response to `Now`, with the timestamp.
     Timestamp {
-        /// The position of the transaction client.
+        /// The index of the transaction client in the simulation's list of transaction clients.
         txn_client: usize,
         /// The sequence number of the client's request that this message responds to.
         wish: u64,
@@ -102,7 +102,7 @@ pub enum SchedulerMsg {
     },
     /// A transaction client's lookup of the region that holds a key.
     Find {
-        /// The position of the transaction client.
+        /// The index of the transaction client in the simulation's list of transaction clients.
         txn_client: usize,
         /// The client's sequence number for this request, which the response repeats.
         wish: u64,
@@ -111,7 +111,7 @@ pub enum SchedulerMsg {
     },
     /// The response to a transaction client's region lookup (`Find`).
     Found {
-        /// The position of the transaction client.
+        /// The index of the transaction client in the simulation's list of transaction clients.
         txn_client: usize,
         /// The sequence number of the client's request that this message responds to.
         wish: u64,
@@ -120,16 +120,17 @@ pub enum SchedulerMsg {
     },
     /// A raw client's lookup of the region that holds a key, or the keys just below it.
     Where {
-        /// The position of the client.
+        /// The index of the client in the simulation's list of clients.
         client: usize,
         /// The key to look up.
         key: Bytes,
         /// Whether to look up the keys just below `key`, for a reverse scan.
         below: bool,
     },
-    /// The response to a raw client's region lookup (`Where`).
+    /// The scheduler's response to a client of the raw (non-transactional) API that has asked which region
+    /// holds a key.
     There {
-        /// The position of the client.
+        /// The index of the client in the simulation's list of clients.
         client: usize,
         /// The region and its leader, if the scheduler knows one.
         info: Option<RegionInfo>,

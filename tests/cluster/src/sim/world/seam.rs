@@ -88,7 +88,8 @@ pub struct StoreSeam {
     pub up: bool,
     /// Whether the store has crashed during the current event, so that its further calls have no effect.
     pub zombie: bool,
-    /// The number of further side effects after which the store crashes.
+    /// A countdown to an injected crash: the number of side effects, such as disk writes and sent messages,
+    /// that the store may still perform. `None` if no such crash is pending.
     pub fuse: Option<u64>,
     /// The number of further disk operations after which the store crashes.
     pub disk_fuse: Option<u64>,
@@ -295,7 +296,7 @@ fn batch_bytes(batch: &WriteBatch) -> u64 {
 
 /// The I/O hooks for one of a store's two disks.
 pub struct DiskSeam {
-    /// The store's hooks.
+    /// The hooks through which the simulation intercepts the store's disk and network operations.
     pub seam: Seam,
     /// The database on this disk.
     pub db: Db,

@@ -81,8 +81,8 @@ impl What<'_> {
 }
 
 impl World<'_> {
-    /// Returns the status of all peers of store `i`, so that `told_work` can later log what has changed.
-    /// Empty if the run produces no event log.
+    /// Returns the status of all peers of store `i` before a poller or worker runs, so that the changes can
+    /// be logged afterwards. Returns an empty list if the run produces no event log.
     pub fn before(&self, i: usize) -> Vec<PeerStatus> {
         if self.recorder.is_some() { self.peers(i) } else { Vec::new() }
     }
@@ -97,8 +97,8 @@ impl World<'_> {
         self.write_down((i, what.region()), kind, text, weighty);
     }
 
-    /// Adds to the event log how the peers of store `i` have changed from the statuses in `before` while the
-    /// poller or worker `duty` ran.
+    /// Logs what a poller or worker (`duty`) has just changed on store `i`. Compares each peer's current
+    /// status with its earlier one in `before`, and adds the differences to the event log.
     pub fn told_work(&mut self, i: usize, duty: Duty, before: Vec<PeerStatus>) {
         if before.is_empty() {
             return;

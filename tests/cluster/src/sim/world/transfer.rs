@@ -56,7 +56,9 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Opens the transfer on both stores. Returns the file's chunks, or `None` if either store rejects it.
+    /// Starts sending `snapshot` from store `from` to store `to`: the sender opens the snapshot's file, and
+    /// the receiver prepares to receive it. Returns the file's contents in chunks, or `None` if either store
+    /// fails to do so.
     fn open_ends(
         &mut self,
         number: usize,
@@ -79,7 +81,8 @@ impl World<'_> {
         Ok((is_taken == Some(true)).then_some(pieces))
     }
 
-    /// Drops the sender's and the receiver's handles of a transfer.
+    /// Ends the snapshot transfer `number` by dropping the sending store's and the receiving store's handles
+    /// to the snapshot file.
     fn close_ends(&mut self, number: usize, flying: &Flying) {
         for i in [flying.from, flying.to] {
             if let Some(machine) = &mut self.stores[i].machine {

@@ -131,8 +131,9 @@ impl Bench {
     /// Writes `first`, and writes `second` from another thread when the first write's sync begins. Returns
     /// every state that a power loss could leave right after the second write is acknowledged.
     pub fn write_two(&self, first: Vec<Modify>, second: Vec<Modify>) -> Check<Vec<Table>> {
-        /// The time to wait for the second write. A storage that serializes writes blocks it until the first
-        /// ends.
+        /// How long the first of two concurrent writes pauses in its sync to let the second one finish. The
+        /// pause needs a limit, because a storage that serializes writes blocks the second write until the
+        /// first ends.
         const PATIENCE: Duration = Duration::from_secs(1);
         let what = describe_modifies(&second);
         story::note(format!("while the next write syncs, another thread writes {what}"));
@@ -290,7 +291,7 @@ pub fn changed(mut table: Table, modifies: &[Modify]) -> Table {
     table
 }
 
-/// Formats a table for a report.
+/// Formats the key-value pairs in `table` as `cf/key=value`, for a test's failure message or event log.
 pub fn describe_table(table: &Table) -> String {
     if table.is_empty() {
         return "nothing".to_owned();

@@ -275,7 +275,8 @@ pub fn raw_scan_after_raw_put() -> Check {
     check_scan(&server, "default", "1", 10, &expected)
 }
 
-/// Tests that a scan omits deleted keys. Corresponds to TinyKV's `TestRawScanAfterRawDelete1`.
+/// Tests that a scan omits deleted keys. The original TinyKV course, in Go, calls this test
+/// `TestRawScanAfterRawDelete1`.
 pub fn raw_scan_after_raw_delete() -> Check {
     let server = Server::holding(&FIVE);
     server.delete("default", "3")?;

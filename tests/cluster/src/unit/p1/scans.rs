@@ -1,4 +1,5 @@
-//! Tests of the scan handler without a storage: bounds, limits and directions.
+//! Tests of the scan handler's bounds, limits and directions. The handler reads from a fixed in-memory table
+//! instead of a real storage.
 
 use bytes::Bytes;
 use kv::engine::Cf;

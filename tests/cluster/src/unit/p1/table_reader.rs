@@ -15,7 +15,7 @@ use crate::witness::call;
 /// A reader over a fixed table, with optional fault injection.
 pub struct TableReader {
     table: Table,
-    /// The number of pairs that its iterators have returned.
+    /// The number of key-value pairs that scans have read from this reader so far.
     taken: AtomicUsize,
     trouble: ReadFault,
 }
@@ -43,7 +43,8 @@ impl TableReader {
         TableReader { table, taken: AtomicUsize::new(0), trouble: ReadFault::None }
     }
 
-    /// Returns a reader over `table` without writing to the event log.
+    /// Returns a reader over `table` that injects the fault `trouble` into reads. Unlike `TableReader::of`,
+    /// this constructor does not print the data to the test's event log.
     pub fn silent(table: Table, trouble: ReadFault) -> TableReader {
         TableReader { table, taken: AtomicUsize::new(0), trouble }
     }
@@ -72,7 +73,8 @@ impl TableReader {
     }
 }
 
-/// Returns the region error that the reader injects.
+/// Returns the `RegionNotFound` error with which a `TableReader` fails its reads when a test injects a region
+/// error.
 pub fn elsewhere() -> Error {
     let message = "that key is in another region".to_owned();
     let region_not_found = Some(errorpb::RegionNotFound { region_id: 7 });

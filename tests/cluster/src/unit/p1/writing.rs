@@ -167,8 +167,8 @@ pub fn answered_means_durable() -> Check {
 }
 
 /// Tests that a write is durable when it is acknowledged, even if it started while the engine was syncing
-/// another write. In some cases both writes make the same change, so the second write finds its change
-/// already visible but not yet durable.
+/// another write. Two of the test cases delete the same data twice. The second delete then has nothing left
+/// to change, but must still not be acknowledged before the deletion is durable.
 fn two_at_once_are_durable() -> Check {
     let all = || Modify::DeleteRange { cf: Cf::Default, start: Bytes::new(), end: Bytes::new() };
     let cases = [

@@ -24,7 +24,8 @@ const NOW: u64 = 9;
 enum Outcome {
     /// The command succeeds, and its gets return these values.
     Done(&'static [&'static str]),
-    /// The command returns a snapshot whose default column family holds these pairs.
+    /// The test expects the applied entry to respond with a database snapshot whose default column family
+    /// holds these key-value pairs.
     View(&'static [(&'static str, &'static str)]),
     /// The command is rejected because its epoch does not match.
     OtherEpoch,

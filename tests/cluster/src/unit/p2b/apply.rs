@@ -370,8 +370,9 @@ pub fn pending_commands_by_the_table() -> Check {
     Ok(())
 }
 
-/// Calls `resolve`, and returns the positions in `waiting` of the commands that it dropped, found, marked
-/// stale, and left pending.
+/// Queues a proposal for each `(index, term)` in `waiting`, and calls `PendingProposals::resolve` for the
+/// committed entry at `index` and `term`. Returns four lists of positions in `waiting`: the proposals that
+/// the call dropped, returned as matching the entry, returned as stale, and left in the queue.
 fn resolves(waiting: &[(u64, u64)], index: u64, term: u64) -> [Vec<usize>; 4] {
     let calls: Arc<Mutex<Vec<usize>>> = Arc::default();
     let mut pending = PendingProposals::default();

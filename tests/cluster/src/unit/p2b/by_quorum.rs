@@ -187,8 +187,9 @@ pub(super) fn lease_is_shared() -> Check {
     Ok(())
 }
 
-/// Checks that lease reads stop once a split is proposed, because it may be committed elsewhere. Passes
-/// trivially until part 3b implements splits.
+/// Checks that lease reads stop once a split is proposed. Other stores may apply the split first and elect a
+/// leader for the new region, whose writes a lease read here would miss. Passes trivially until part 3b
+/// implements splits.
 pub(super) fn lease_is_not_shared_in_a_split() -> Check {
     let mut store = with_leases()?;
     let last = store.last_index();

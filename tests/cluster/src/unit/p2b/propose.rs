@@ -10,8 +10,8 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Promise, ensure};
 
-/// Submits a command, checks that the store rejects it on its own without proposing it, and returns the
-/// response.
+/// Submits a command, and checks that the store rejects it immediately, without appending it to the Raft log.
+/// Returns the error response.
 pub(in crate::unit) fn refused(
     store: &mut Store,
     promise: &Promise,

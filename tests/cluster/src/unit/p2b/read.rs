@@ -1,4 +1,4 @@
-//! Reads through the log.
+//! Tests of read commands that are replicated through the Raft log, as writes are.
 
 use kv::engine::Cf;
 use kv::raftstore::msg::RegionSnapshot;

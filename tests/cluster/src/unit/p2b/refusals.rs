@@ -1,4 +1,5 @@
-//! Tests of rejected commands: every kind of defect, rejection by Raft, and the effect on other commands.
+//! Tests of commands that a store must reject, such as those with the wrong store, peer, term, epoch or key,
+//! and those that Raft does not accept. They also check how a rejection affects the store's other commands.
 
 use harness::panics;
 use kv::engine::Cf;
@@ -17,7 +18,8 @@ use crate::unit::fixture::words::{
 };
 use crate::unit::{Check, Promise, ensure, story};
 
-/// A defect of a command. The variants are in the order in which they must be checked.
+/// A reason for a store to reject a command, such as a wrong term or epoch. The variants are in the order in
+/// which the store must check for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
     /// The command is addressed to store 9.
@@ -43,7 +45,8 @@ fn bounded() -> Setup {
     setup
 }
 
-/// Returns a command with these `faults`, for a peer in `term`.
+/// Returns a command that a peer in `term` must reject for each of the reasons in `faults`. The command holds
+/// the request `good`, or the request `outside` if `faults` asks for a key outside the region.
 fn faulty(faults: &[Fault], term: u64, (good, outside): (&Request, &Request)) -> RaftCmdRequest {
     let mut command = command(&[if faults.contains(&Fault::Key) { outside.clone() } else { good.clone() }]);
     let header = command.header.get_or_insert_default();

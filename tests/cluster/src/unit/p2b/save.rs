@@ -104,7 +104,8 @@ const SYNC: Promise = Promise::new(
     "a power loss would undo votes and acknowledgements that other peers rely on",
 );
 
-/// Checks that a sync is requested for a hard state, for entries, and for both.
+/// Checks that the peer storage asks for an fsync of raftdb (sets `sync_raft`) when it saves a `Ready` with a
+/// new hard state, new entries, or both.
 pub fn sync_is_asked_for() -> Check {
     let readys = [
         ready(Some(hard(8, TWO, 5)), Vec::new()),

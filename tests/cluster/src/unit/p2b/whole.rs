@@ -20,7 +20,8 @@ use crate::unit::fixture::words::{
 use crate::unit::{Check, Promise, ensure};
 
 /// Tests that reads that bypass the log are served once a quorum confirms them, and are rejected if the
-/// leader is deposed first. The test also runs the read index and lease checks in `by_quorum`.
+/// leader is deposed first. It also runs the further tests of read index and lease reads from the file
+/// `by_quorum.rs`.
 pub fn confirmed_reads_are_served() -> Check {
     let mut setup = Setup::new(3);
     setup.config.read_mode = ReadMode::Index;
@@ -144,7 +145,8 @@ const JOBS: Promise = Promise::new(
 );
 
 /// Tests that a leader runs its periodic jobs: the split check, and the consistency check if it is enabled.
-/// Also covers a one-peer region, whose peer becomes leader without ever being reported as a candidate.
+/// The jobs must also start in a one-peer region, whose peer wins its election at once, so that the store
+/// never sees it in the candidate role.
 fn leaders_look_after_their_regions() -> Check {
     for (peers, every, compares) in [(3, 0, false), (3, 1, true), (1, 1, true)] {
         let mut setup = Setup::new(peers);
@@ -316,9 +318,9 @@ const TURNS: Promise = Promise::new(
     "one region with many writes would delay all other regions of its store",
 );
 
-/// Tests that a region with many writes yields the apply poller to other regions. The test queues four
-/// batches of committed entries at the apply FSM, each larger than one region may write in one iteration of
-/// that poller.
+/// Tests that a region with many writes yields the apply poller to other regions. A region may write only a
+/// limited number of bytes per iteration of that poller. The test queues four batches of committed entries
+/// that each exceed the limit, and checks that one iteration does not apply them all.
 pub fn a_region_takes_turns() -> Check {
     let mut setup = Setup::new(3);
     setup.config.apply_round_bytes_max = 1_000;

@@ -287,8 +287,8 @@ const REMEMBERS: Promise = Promise::new(
     "the next deletion would start at index 1 again, and scan everything that was ever deleted",
 );
 
-/// Checks that whenever a batch deletes compacted log entries, the persisted index up to which the log is
-/// deleted covers those entries.
+/// Checks that the store persists how far it has deleted its compacted log. A write batch that deletes
+/// entries up to index `n` must record an index of at least `n`, unless an earlier batch has done so.
 pub fn deleted_index_is_kept() -> Check {
     let store = follower(12, &[(9, 6)])?;
     let mut told = 0;

@@ -211,7 +211,8 @@ pub fn old_snapshot_is_not_sent() -> Check {
     Ok(())
 }
 
-/// A fixture with a leader, the history of its data, and a follower (103) that lags behind the compacted log.
+/// A fixture with a leader that has compacted log entries that its follower, peer 103, still needs. It
+/// remembers the leader's data at each log index, to check snapshots against.
 struct LaggingFollower {
     store: Store,
     /// The term of each log entry and the data after applying it, by log index.
@@ -243,7 +244,8 @@ impl LaggingFollower {
         Ok(lagging)
     }
 
-    /// Records the data that a snapshot at the leader's last log index must contain.
+    /// Saves the current term and data in `history`, under the leader's last log index. The test later
+    /// compares a snapshot taken at that index with them.
     fn note(&mut self) {
         self.history.insert(self.store.last_index(), (self.store.term(), self.now.clone()));
     }

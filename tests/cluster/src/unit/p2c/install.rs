@@ -247,8 +247,8 @@ const GOES_ON: Promise = Promise::new(
     "Raft would wait to be told that the snapshot is applied, and return no more committed entries",
 );
 
-/// Tests that Raft and the leader are notified when the snapshot is installed, without any further message or
-/// tick.
+/// Tests that a follower that has installed a snapshot advances its Raft node's applied index and
+/// acknowledges the snapshot to the leader. Both must happen without any further message or tick.
 pub fn raft_is_told_that_it_is_applied() -> Check {
     let (mut store, snapshot) = (follower()?, snapshot());
     store.sends();

@@ -181,8 +181,9 @@ fn syncs_are_shared() -> Check {
     Ok(())
 }
 
-/// Tests that the log GC worker leaks no entries if power fails between any two of its writes and syncs, with
-/// each choice of surviving raftdb writes.
+/// Tests that the log GC worker still deletes all compacted entries if a power loss interrupts it and it runs
+/// again. The test cuts the power between the worker's disk operations, and varies which unsynced writes
+/// survive.
 pub fn worker_may_be_stopped_anywhere() -> Check {
     /// The approximate maximum number of power loss points to try.
     const CUTS_MAX: usize = 100;
@@ -231,8 +232,10 @@ pub fn worker_may_be_stopped_anywhere() -> Check {
     Ok(())
 }
 
-/// Checks that no log entry remains at or below the index recorded as deleted, and that none is missing after
-/// the truncated index. If the log GC worker has finished (`is_done`), the two indexes must be equal.
+/// Checks each region's log on disk against two persisted indexes: how far the log may be deleted (the
+/// truncated index), and how far the log GC worker claims to have deleted it. All entries after the first
+/// index must exist, and none up to the second. If the worker has finished (`is_done`), the two must be
+/// equal.
 fn check_entries(disks: &Disks, is_done: bool) -> Check {
     let image = disks.raft.image();
     for LogSetup { region_id, deleted, truncated, last } in MANY {

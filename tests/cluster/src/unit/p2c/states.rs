@@ -129,7 +129,8 @@ const NO_PEER: Promise = Promise::new(
     "a new peer could never join",
 );
 
-/// Tests that saving a snapshot initializes the states of an uninitialized peer.
+/// Tests that when an uninitialized peer saves a snapshot, it persists the snapshot's log position, applied
+/// index and region metadata.
 pub fn new_peer_gets_its_states() -> Check {
     let mut fixture = StorageFixture::created_by_a_message()?;
     fixture.saves(&ready(Some(hard(8, TWO, 0)), Vec::new()))?;
@@ -155,8 +156,9 @@ const TASK: Promise = Promise::new(
     "the peer would continue with partial data, or wait forever",
 );
 
-/// Tests that the region worker is asked to install a snapshot's data once the states are persisted, and
-/// again after a restart. The peer must wait until the installation ends.
+/// Tests that the region worker is asked to install a snapshot's data only after the snapshot's metadata (the
+/// Raft, apply and region states) is persisted, and again after a restart. The peer must wait until the
+/// installation ends.
 pub fn data_is_asked_for() -> Check {
     let mut fixture = peer()?;
     let (ctx, writes) = fixture.collects(&news(&[]))?;
@@ -340,7 +342,8 @@ pub fn snapshot_of_another_region_is_refused() -> Check {
     Cf::DATA.into_iter().try_for_each(data)
 }
 
-/// Checks that saving a snapshot writes no state into the data column family `cf`.
+/// Checks that saving a snapshot writes none of the peer's metadata (its Raft, apply and region states) into
+/// `cf`, a column family for user data.
 fn desk_is_clean(cf: Cf) -> Check {
     let mut fixture = peer()?;
     fixture.saves(&news(&[]))?;

@@ -25,8 +25,9 @@ const ALREADY: Promise = Promise::new(
      added",
 );
 
-/// Returns an empty store that first receives a message for peer `id` of the new region, and then a snapshot
-/// of the old region from before the split.
+/// Returns a store that started empty and has missed a split, in which region 8 was split off region 7. The
+/// store has received a heartbeat for peer `id` of region 8, and then a snapshot of region 7 from before the
+/// split.
 fn store_with_newcomer(id: u64) -> Check<Store> {
     let mut setup = Setup::new(3);
     setup.is_empty = true;
@@ -110,8 +111,9 @@ pub(super) fn split_follower() -> Check<Store> {
     Ok(store)
 }
 
-/// Checks that a snapshot of the old region is installed after a split only if its range does not overlap the
-/// new region.
+/// Checks that a snapshot cannot overwrite another region's keys. After region 8 is split off region 7, a
+/// follower receives a snapshot of region 7. It must install the snapshot only if the snapshot's key range
+/// does not overlap region 8.
 pub(super) fn snapshot_takes_no_keys_of_others(promise: &Promise) -> Check {
     for (end, expected) in [("", &[("p", "1")][..]), ("m", &[("a", "2"), ("p", "1")])] {
         let mut store = split_follower()?;

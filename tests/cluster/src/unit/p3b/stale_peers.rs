@@ -296,9 +296,9 @@ const REVIVED: Promise = Promise::new(
     "the peer would come back having forgotten its vote and the entries that it acknowledged",
 );
 
-/// Tests that a delayed message does not recreate a destroyed peer. The test sends a destroyed peer messages
-/// of the kinds that create a peer, and then sends one to its successor. It covers removal both through the
-/// log and by a tombstone message.
+/// Tests that a delayed message does not recreate a destroyed peer. Heartbeats for the destroyed peer must
+/// create nothing, but a heartbeat for a newer peer of the same region must create that peer. The test covers
+/// removal both through the log and by a tombstone message.
 pub fn late_words_revive_nobody() -> Check {
     for (is_told, since, next) in [(false, 2, 3), (true, 9, 9)] {
         let mut store = Setup::new(3).follower()?;

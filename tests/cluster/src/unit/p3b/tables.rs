@@ -138,8 +138,8 @@ fn cut(key: &str, region_id: u64, peers: u64) -> Cut {
     Cut { key: text(key), region_id, peer_ids }
 }
 
-/// Returns a split request for the split points `cuts`, sorted by key. Asserts that it passes the validation
-/// of a real command, because solutions may rely on that validation.
+/// Returns a split request for the split points `cuts`, sorted by key. Asserts that `Command::new` accepts it
+/// as well-formed, because students' code may assume that it only gets well-formed splits.
 fn split(mut cuts: Vec<Cut>, right_derive: bool) -> Split {
     cuts.sort_by(|a, b| a.key.cmp(&b.key));
     let split = Split { cuts, right_derive };

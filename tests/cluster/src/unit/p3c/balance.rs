@@ -175,8 +175,9 @@ const NEXT: Promise = Promise::new(
     "one store with a region that is too large to move would prevent all other stores from being balanced",
 );
 
-/// Tests that if no region of the most loaded store can move, the next store is tried. The test gives the
-/// fullest stores one region that is too large to move, and then many regions of which only one can move.
+/// Tests that the balancer keeps searching when a region is too large to move. In the first case, the fullest
+/// stores hold only such a region, so a region must move from a less loaded store. In the second, the
+/// balancer must find the one region among many that is small enough.
 pub fn the_next_store_is_tried() -> Check {
     let mut cluster = TestCluster::new(5).with(&[1, 2], 500);
     for _ in 0..10 {

@@ -28,7 +28,7 @@ const NEW: Promise = Promise::new(
     "the scheduler would never learn where some keys are",
 );
 
-/// Applies a heartbeat that must be accepted.
+/// Passes the region heartbeat `info` to the scheduler's region table, and fails the test if it is rejected.
 pub(super) fn learn(regions: &mut Tested<Regions>, info: &RegionInfo) {
     if let Some(why) =
         regions.call_mut(|regions| regions.update(info.clone()).err().map(|why| why.to_string()))

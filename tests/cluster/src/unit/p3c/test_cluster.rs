@@ -166,7 +166,8 @@ impl TestCluster {
         (FIRST_ID + 1..=self.last_id).contains(&id)
     }
 
-    /// Completes a move immediately.
+    /// Moves the peer of `region` from store `from` to store `to` in one step, and reports the changed region
+    /// to the scheduler.
     pub fn carry_out(&mut self, (region, from, to): (u64, u64, u64)) {
         let Some(mut info) = self.known(region) else { return };
         for peer in info.region.peers.iter_mut().filter(|peer| peer.store_id == from) {

@@ -59,8 +59,8 @@ const VALUES: Promise = Promise::new(
      start timestamp",
 );
 
-/// Tests that a value is put and deleted under its transaction's start timestamp, next to the values of other
-/// transactions.
+/// Tests that `put_value` stores a value under the key and the transaction's start timestamp, and that
+/// `delete_value` removes it again. Values of other keys and other transactions must stay unchanged.
 pub fn values_stand_at_the_start() -> Check {
     let others = [long_value("a", 3, &long('x')), long_value("b", 5, &long('y'))];
     let ((), after) = MvccRows::of(&others).after(5, |txn| txn.put_value(b"a", long('z').into()));

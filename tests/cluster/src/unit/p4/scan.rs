@@ -167,8 +167,9 @@ const LOCKED: Promise = Promise::new(
     "a scan would show half of a transaction that is being committed, or end at the first lock that it meets",
 );
 
-/// Tests that a scan reports a blocking lock and continues with the next key. The test scans keys with and
-/// without older values that are locked before and after the scan's timestamp.
+/// Tests that a scan reports a lock that blocks it, and continues with the next key. Some of the locked keys
+/// have a committed value, and some have none. A lock that is newer than the scan's timestamp must not block
+/// it.
 pub fn scan_tells_of_locks() -> Check {
     let rows = [
         write("a", 12, 10, Kind::Put, "a1"),

@@ -14,7 +14,8 @@ use crate::unit::{Check, Promise, ensure, story};
 /// The start time of the checked transaction, in milliseconds.
 const BEGAN_MS: u64 = 1_000;
 
-/// Checks the transaction's status `later_ms` milliseconds after it started.
+/// Runs a `CheckTxnStatus` request against the data in `rows`, `later_ms` milliseconds after the start of the
+/// transaction that it asks about. Returns the response and the data afterwards.
 fn ask(promise: &Promise, rows: &[Row], later_ms: u64) -> Check<(CheckTxnStatusResponse, MvccRows)> {
     let (lock_ts, current_ts) = (at_ms(BEGAN_MS) + 5, at_ms(BEGAN_MS.saturating_add(later_ms)));
     ask_at(promise, rows, lock_ts, current_ts)

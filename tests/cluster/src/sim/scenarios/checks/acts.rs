@@ -53,8 +53,9 @@ pub struct Acts {
     fell: bool,
     /// The earliest virtual time at which the cluster may count as having converged after the faults.
     settles_at: u64,
-    /// The time at which clients were given their latest set of reads and writes after the faults ended, or
-    /// `u64::MAX` if there is no such set.
+    /// The virtual time, in microseconds, at which the clients last began to check the recovered cluster by
+    /// reading every key and writing once each. `u64::MAX` before the first such check, and from the final
+    /// leader crash until the next one.
     pub serves_since: u64,
     progress_timeout: ProgressTimeout<Progress>,
     /// The reason why the cluster had not converged at the last check, and the number of times that the
@@ -99,7 +100,8 @@ impl progress_timeout::Progress for Progress {
 }
 
 impl Acts {
-    /// Returns the state at the start of a run.
+    /// Creates the driver that moves a run through its stages. It starts in the stage in which faults are
+    /// injected.
     pub fn new(knobs: &Knobs) -> Acts {
         // Retries, such as resending a snapshot, take longer on a store with long ticks.
         let slowest = knobs.tick_percent.iter().copied().max().unwrap_or(100).max(100);
@@ -205,8 +207,9 @@ impl World<'_> {
         self.acts.progress_timeout.renew(self.now, progress);
     }
 
-    /// Wakes hibernating regions with a periodic scan, because they do not notice on their own that their
-    /// leader is down.
+    /// Makes a client scan all keys at regular intervals, while the clients are idle and the cluster has not
+    /// converged. The scan wakes hibernating regions, which do not notice on their own that their leader is
+    /// down.
     fn wake_everybody(&mut self) {
         let is_time = self.now.is_multiple_of(WAKE_US);
         if is_time && self.are_clients_idle() && !self.agrees() {
@@ -234,7 +237,9 @@ impl World<'_> {
         }
     }
 
-    /// Advances to the next stage once every request has a response and the cluster has converged.
+    /// Drives the stage of a run in which clients read and write after the faults have ended. Once every
+    /// request has a response and the cluster has converged, it starts the final leader crash. If that crash
+    /// is already over, it starts the wait for log compaction.
     fn serve(&mut self) -> Result<(), Stop> {
         if let Some(request) = self.clients.unanswered.first()
             && self.layers.liveness
@@ -270,8 +275,9 @@ impl World<'_> {
         self.enter(Stage::Fall { leader, life });
     }
 
-    /// Crashes the leader at once if the power loss that was arranged for it has not happened yet, and then
-    /// waits for it to restart.
+    /// Drives the stage of a run in which the leader loses power while it handles the clients' final writes.
+    /// If the leader is still up once the clients are idle, or after 100 ms, this function crashes it. The
+    /// stage ends when that store has restarted.
     fn fall(&mut self, leader: usize, life: u64) {
         if self.stores[leader].life == life && self.stores[leader].is_up() {
             if self.now > self.acts.progress_timeout.since + 100_000 || self.are_clients_idle() {
@@ -308,8 +314,9 @@ impl World<'_> {
     }
 
     /// Returns whether this peer's log may stay uncompacted at the end of a run. This is allowed for
-    /// followers in runs with a scheduler. Only a leader proposes compactions, based on its own log, and a
-    /// leader that started from a snapshot may have too short a log to propose one.
+    /// followers in runs with a scheduler, which are the runs in which regions change. Only a leader proposes
+    /// compactions, based on its own log. A leader that was initialized from a snapshot may have too short a
+    /// log to propose one, although its followers' logs are long.
     fn may_rest(&self, peer: &PeerStatus) -> bool {
         self.scheduler.is_some() && peer.raft.role != Role::Leader
     }

@@ -43,8 +43,9 @@ impl World<'_> {
         }
     }
 
-    /// Counts one iteration of a poller or worker on store `i`. Fails the run if the store keeps working
-    /// without input and without applying an entry.
+    /// Counts one iteration of a poller or worker on store `i`, to detect a busy loop. Fails the run after
+    /// more than `ROUNDS` iterations in which the store gets no tick, message or request and applies no
+    /// entry.
     pub fn spend_round(&mut self, i: usize) -> Result<(), Stop> {
         let applied = self.applied(i);
         if applied != std::mem::replace(&mut self.stores[i].applied, applied) {

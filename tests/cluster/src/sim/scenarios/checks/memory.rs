@@ -2,8 +2,9 @@
 //! snapshot files, and checks them against the run's budget.
 //!
 //! The measurement is deterministic: it uses the lengths of messages and entries, not allocator statistics.
-//! Committed entries count only once they are sent to the apply FSM. Until then they wait on disk, where only
-//! the disk reserve bounds them.
+//! The measurement is deterministic: it uses the lengths of messages and entries, not allocator statistics. A
+//! committed entry is not counted while it waits on disk to be sent to the apply FSM. That backlog is limited
+//! only by the store's minimum of free disk space (`disk_reserve_bytes`).
 
 use std::collections::BTreeMap;
 
@@ -55,7 +56,8 @@ impl MemoryUsage {
         self.parts().iter().map(|(_, bytes)| bytes).sum()
     }
 
-    /// Formats the categories, largest first.
+    /// Formats the bytes used for each purpose (mailboxes, messages in flight, snapshot files and so on) as a
+    /// comma-separated list, largest first.
     pub fn in_words(self) -> String {
         let mut parts = self.parts();
         parts.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));

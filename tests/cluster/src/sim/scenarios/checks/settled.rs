@@ -125,7 +125,8 @@ impl World<'_> {
     }
 }
 
-/// Returns the first peer of a region that was removed, does not follow `leader`, or is missing.
+/// Compares a region's running `peers` with its `leader`, and returns the first problem found: a peer is no
+/// longer a member, a peer does not follow this leader, or a member has no running peer.
 fn strangeness(leader: &PeerStatus, peers: &[PeerStatus]) -> Option<NotConverged> {
     for peer in peers {
         if leader.region.peers.iter().all(|member| member.id != peer.peer.id) {
@@ -166,8 +167,8 @@ impl NotConverged {
         }
     }
 
-    /// Returns the rule that the cluster violates if it stays in this state, the store at fault, and a
-    /// description.
+    /// Describes this reason why the cluster has not converged, for a failure report. Returns the liveness
+    /// rule that is violated if the problem persists, the id of the store at fault, and a message.
     pub fn told(&self) -> (&'static Rule, u64, String) {
         match self {
             NotConverged::NoLeader(region) => (&laws::LEADER, 0, format!("region {region} has no leader")),
