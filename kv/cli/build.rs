@@ -30,7 +30,8 @@ fn main() -> Result<(), VarError> {
     Ok(())
 }
 
-/// Returns the files that change when the commit does.
+/// Returns the files that record which git commit is being built. Cargo must rerun this script when one of
+/// them changes.
 fn inputs(origin: &Origin) -> Vec<PathBuf> {
     match origin {
         Origin::Package(file) | Origin::Stamped(file) | Origin::Archive(file) => vec![file.clone()],

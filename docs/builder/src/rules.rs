@@ -54,7 +54,7 @@ pub struct Rule {
     pub layer: String,
     /// The sections of the book or the paper that state the rule.
     pub section: String,
-    /// The behaviour that the rule requires of every correct peer.
+    /// The requirement that this rule of the Raft checker states: how every correct Raft peer must behave.
     pub promised: String,
     /// The consequences of violating the rule.
     pub why: String,

@@ -41,8 +41,8 @@ fn a_make_target_is_a_definition() {
     assert_eq!(links::definition("all: docs\n\ndocs:\n\tcargo run\n", "docs"), Some(3));
 }
 
-/// Preprocesses a page with `text` in a tree that has one source file. Returns the resulting page and the
-/// problems found.
+/// Runs the book's preprocessor on a page whose Markdown is `text`. The page is in a temporary project with
+/// one source file, `code.rs`, that it can link to. Returns the resulting page and the problems found.
 fn prepared(text: &str) -> (String, Vec<String>) {
     let root =
         std::env::temp_dir().join(format!("book-test-{}-{}", std::process::id(), links::links(text).len()));

@@ -9,14 +9,17 @@ const DIGITS: usize = 7;
 /// The kind of source tree that is being built. Each variant holds the path from which its git commit is
 /// read.
 pub enum Origin {
-    /// A crate package, with the file in which cargo or `git archive` recorded the commit.
+    /// The source code is an unpacked `.crate` package. Holds the path of the file in which cargo or
+    /// `git archive` recorded the git commit that was packaged.
     Package(PathBuf),
-    /// A student's copy of the course, with the path of its `labs/stamped.toml`. That file names the course's
-    /// commit from which the copy was generated, which is used instead of the student's own commits.
+    /// The source code is a student's copy of the course. Holds the path of its `labs/stamped.toml`, which
+    /// names the course's git commit that the copy was generated from. The build reports that commit, not one
+    /// of the student's own.
     Stamped(PathBuf),
     /// A git checkout, with its top folder.
     Repository(PathBuf),
-    /// A tree without a repository, with the file in which `git archive` records the commit.
+    /// The source code is not in a git repository, as after unpacking a source archive. Holds the path of the
+    /// file in which `git archive` records the exported commit.
     Archive(PathBuf),
 }
 

@@ -1,4 +1,5 @@
-//! Tests of the shared options, and of finding the commit in each kind of tree.
+//! Tests of the command-line options that the programs share, and of how a build finds its git commit in a
+//! checkout, a source archive, a crate package or a student's copy of the course.
 
 use std::fs;
 

@@ -9,8 +9,9 @@
 //! | any other region error, or an unreachable store | evicts the region, and asks the scheduler again |
 //! | a broken connection or a timeout *after* a write was sent | retries only with [`Options::repeat_unknown`] |
 //!
-//! A region error guarantees that the request had no effect. `verdict.rs` lists the gRPC errors that do. A
-//! compare-and-swap with an unknown outcome is never retried, because the retry would see its own write.
+//! A region error guarantees that the request had no effect. Only some gRPC errors give the same guarantee,
+//! and `verdict.rs` lists them. A compare-and-swap with an unknown outcome is never retried, because the
+//! retry would see its own write.
 
 mod store;
 mod verdict;

@@ -302,8 +302,9 @@ impl Pd {
         check(answer.map_err(|status| self.unavailable(&status))?.into_inner().header)
     }
 
-    /// Returns the safe point of garbage collection (GC), or 0 if there is none. MVCC versions may have been
-    /// deleted if only transactions that started at or before this timestamp could read them.
+    /// Returns the safe point of garbage collection (GC), or 0 if there is none. The safe point is a
+    /// timestamp. GC keeps the MVCC versions that transactions with a later start timestamp can read, and may
+    /// have deleted the others.
     ///
     /// # Errors
     /// See [`Error`].

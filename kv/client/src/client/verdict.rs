@@ -34,13 +34,16 @@ fn reached(status: &Status) -> Reached {
 
 /// Classifies a failed request. Its outcome is unknown unless the error proves that it had no effect.
 ///
-/// | reached | code | result |
+/// | what happened | gRPC status code | result |
 /// |---|---|---|
-/// | nothing | any | no effect; retry |
-/// | the wire | any: tonic derives it from HTTP/2 errors, even `ResourceExhausted` from a GOAWAY | unknown |
-/// | the store | `InvalidArgument`, `Unimplemented`, `OutOfRange` | rejected before it was executed |
-/// | the store | `ResourceExhausted` | for a read: no effect; retry |
-/// | the store | any other | unknown |
+/// | no connection was established | any | no effect; retry |
+/// | the connection broke or timed out | any | unknown |
+/// | the store responded | `InvalidArgument`, `Unimplemented`, `OutOfRange` | rejected before it was executed |
+/// | the store responded | `ResourceExhausted` | for a read: no effect; retry |
+/// | the store responded | any other | unknown |
+///
+/// The code proves nothing after a broken connection, because tonic then makes it up from the HTTP/2 error.
+/// For example, a GOAWAY frame can become `ResourceExhausted`.
 pub(super) fn verdict(status: &Status, is_read: bool) -> Failure {
     let why = status.message().to_owned();
     match (reached(status), status.code()) {

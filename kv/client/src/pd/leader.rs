@@ -127,7 +127,7 @@ impl Leader {
         if *known.address != *leader
             && let Ok(channel) = connect(&leader, &self.security)
         {
-            log::info!("the scheduler at {leader} is the leader among the schedulers");
+            log::info!("the scheduler at {leader} is the leader among the schedulers; switching to it");
             (known.address, known.channel) = (leader.into(), channel);
         }
         true
