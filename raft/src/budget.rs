@@ -10,7 +10,8 @@ use crate::types::Index;
 /// The data size of a contiguous range of entries. Entries are added at the end and removed from the front.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Held {
-    /// The last index and the size of each group of entries that is removed together, in ascending order.
+    /// The log entries that are being counted, in groups and in log order. Each element is a group's last log
+    /// index and its size in bytes. A group is subtracted from the total as a whole.
     entries: VecDeque<(Index, u64)>,
     bytes: u64,
 }
@@ -28,7 +29,8 @@ impl Held {
         self.bytes += bytes;
     }
 
-    /// Adds `entries`, whose indexes must be set, so that they can be removed one by one.
+    /// Adds the sizes of `entries` to the total. Each entry is recorded separately under its log index, which
+    /// must be set, so that `free_to` can later subtract the entries up to any index.
     pub fn add_each(&mut self, entries: &[Entry]) {
         for entry in entries {
             self.add(entry.index, data_bytes(std::slice::from_ref(entry)));

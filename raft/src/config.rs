@@ -158,11 +158,12 @@ impl Config {
         }
     }
 
-    /// Returns the length of a lease in the leader's ticks, counted from the tick before the heartbeats that
-    /// established it.
+    /// Returns the length of a leader's lease, in the leader's ticks. The lease starts at the last tick
+    /// before the leader sent the heartbeats that established it.
     ///
-    /// A follower waits `election_ticks` ticks before it votes, but the first of them may come immediately. A
-    /// tenth of the rest is subtracted to allow for clocks that run faster than the leader's.
+    /// After a heartbeat, a follower does not vote for `election_ticks` ticks. Its next tick may come
+    /// immediately, so only `election_ticks - 1` full ticks are certain. The lease is 90 % of that, in case
+    /// the follower's clock runs faster than the leader's.
     pub fn lease_ticks(&self) -> u32 {
         let safe = u64::from(self.election_ticks.saturating_sub(1)) * 9 / 10;
         u32::try_from(safe).unwrap_or(u32::MAX)

@@ -7,10 +7,10 @@ use crate::types::Index;
 /// The limits on the appends with entries that are in flight to one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct InflightMax {
-    /// The maximum number of appends.
+    /// The maximum number of append messages that may be in flight to one peer.
     pub messages: usize,
-    /// The limit on their total entry data, in bytes. The append that crosses it is still sent, so that one
-    /// always fits.
+    /// The limit on the entry data in flight to one peer, in bytes. The append that crosses the limit is
+    /// still sent, so an append that is larger than the limit cannot block replication.
     pub bytes: u64,
     /// The number of heartbeat responses that a peer may send without acknowledging an append, before the
     /// leader treats the oldest append in flight as lost.
@@ -27,8 +27,9 @@ pub struct Inflight {
     /// The last index and the data size of each append, in ascending order.
     messages: VecDeque<(Index, u64)>,
     bytes: u64,
-    /// The number of heartbeat responses that the peer has sent without acknowledging an append, counted
-    /// while no more appends may be in flight.
+    /// The number of heartbeat responses that the peer has sent, without acknowledging an append, while the
+    /// window of in-flight appends was full. When it reaches `lost_after`, the oldest append is treated as
+    /// lost.
     doubts: u32,
     max: InflightMax,
 }
@@ -57,8 +58,8 @@ impl Inflight {
         }
     }
 
-    /// Records a heartbeat response that arrives while no more appends may be in flight. After `lost_after`
-    /// of them, treats the oldest append as lost, so that another can be sent.
+    /// Records a heartbeat response that arrived while the window of in-flight appends was full. After
+    /// `lost_after` such responses, treats the oldest append as lost, which makes room to send another.
     pub fn doubt_oldest(&mut self) {
         self.doubts += 1;
         if self.doubts >= self.max.lost_after {

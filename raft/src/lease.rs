@@ -9,8 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::quorum;
 use crate::types::{PeerId, Ticks};
 
-/// A peer's promise not to vote soon after it has heard from a leader. It is not persisted, so a restarted
-/// peer assumes that it has just made one.
+/// The promise on which leader leases depend: after hearing from a leader, a peer grants no vote until an
+/// election timeout has passed. The promise is not persisted, so a restarted peer behaves as if it had just
+/// heard from a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Promise {
     /// Ticks since this peer last heard from a leader of any term.
@@ -23,8 +24,8 @@ impl Promise {
         Promise { since_heard: Ticks(u32::MAX) }
     }
 
-    /// Returns the state of a peer that has just heard from a leader, and so must not vote for an election
-    /// timeout.
+    /// Returns the state of a peer that has just heard from a leader. Such a peer must not vote until an
+    /// election timeout has passed.
     pub fn just_given() -> Promise {
         Promise { since_heard: Ticks(0) }
     }

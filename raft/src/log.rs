@@ -34,7 +34,8 @@ pub struct RaftLog<S: Storage> {
     pub applied: Index,
     /// The sizes of the entries that were returned for applying but are not yet reported as applied.
     unapplied: Held,
-    /// The limit on the total size of `unapplied`, copied from [`Config`](crate::Config).
+    /// The limit on the total size, in bytes, of the entries that were returned to the caller for applying
+    /// and are not yet reported as applied. It is copied from [`Config`](crate::Config).
     pub(crate) max_unapplied_bytes: u64,
 }
 

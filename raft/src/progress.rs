@@ -138,8 +138,9 @@ impl Progress {
         self.inflight.free_to(index);
     }
 
-    /// Treats the oldest append in flight as lost if no more may be sent, so that lost responses cannot stall
-    /// replication. The append counts as lost only after `lost_after` such calls (see [`InflightMax`]).
+    /// Records a heartbeat response from this peer, if its window of in-flight appends is full. After
+    /// `lost_after` such responses (see [`InflightMax`]), the oldest append is treated as lost and leaves the
+    /// window. Otherwise, lost append responses could stall replication forever.
     pub fn free_oldest_inflight(&mut self) {
         if self.inflight.is_full() {
             self.inflight.doubt_oldest();

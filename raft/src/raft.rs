@@ -24,7 +24,8 @@ use crate::types::{Index, NONE, PeerId, Term, Ticks};
 /// Invariants ([`Raft::check`]):
 /// 1. A leader or candidate is a voter, unless it is a leader that is about to apply its own removal.
 /// 2. A leader or candidate (but not a pre-candidate) has voted for itself.
-/// 3. A leader has a progress for each member and for no other peer, and it has its whole log.
+/// 3. A leader tracks the replication progress of each member and of no other peer. Its own progress shows
+///    its whole log as matched.
 #[derive(Clone, Debug, Hash)]
 pub struct Raft<S: Storage> {
     pub(crate) config: Config,

@@ -124,11 +124,11 @@ impl<S: Storage> RawNode<S> {
     /// transfer, and for the rest of the term after it sends `MsgTimeoutNow`. A caller that has shared the
     /// lease with other threads must then revoke it, before it sends the messages of the next `Ready`.
     ///
-    /// For an age of `n`, the heartbeats were sent between the tick `n` ticks before the latest one and the
-    /// tick after that. From then on, no other peer is elected for `election_ticks - 1` ticks of the fastest
-    /// clock. [`Config::lease_ticks`](crate::Config::lease_ticks) subtracts a tenth as a margin. If ticks can
-    /// be late, for example because the process was paused, the caller must record the time of each tick and
-    /// measure the lease with its own clock.
+    /// Number the ticks, and let `t` be the latest. An age of `n` means that the heartbeats were sent between
+    /// ticks `t - n` and `t - n + 1`. After they were sent, no other peer is elected for `election_ticks - 1`
+    /// ticks of the fastest clock. [`Config::lease_ticks`](crate::Config::lease_ticks) subtracts a tenth from
+    /// that as a margin. If ticks can be late, for example because the process was paused, the caller must
+    /// record the time of each tick and measure the lease with its own clock.
     pub fn lease_age(&self) -> Option<Ticks> {
         self.raft.lease_age()
     }

@@ -16,9 +16,11 @@ use crate::types::{Index, PeerId};
 ///    entries are applied.
 ///
 /// Sending before the sync is unsafe. If a crash undoes a vote or an acknowledgement that was already sent,
-/// the group can elect two leaders or lose a committed entry. The exception is a leader whose term and vote
-/// are durable, if none of `entries` is committed. Its appends do not depend on its own write, provided that
-/// the write finishes before the next `step` (thesis §10.2.1).
+/// the group can elect two leaders or lose a committed entry.
+///
+/// As an exception, a leader may send its appends in parallel with its own disk write (thesis §10.2.1). This
+/// needs three conditions. The leader's term and vote are already durable. None of `entries` is committed
+/// yet. The caller finishes the write before it passes the next message to `step`.
 #[derive(Clone, Debug, Default)]
 pub struct Ready {
     /// Leader and role, if either changed since the last `Ready`. Not persisted.

@@ -48,7 +48,8 @@ pub struct Leader {
     /// An index at or after the last membership change in the log. No further change is accepted until this
     /// index is applied.
     pub pending_conf_index: Index,
-    /// The sizes of the uncommitted entries, or `None` before the first proposal of the term.
+    /// The size in bytes of each uncommitted entry, and their total, for the limit on uncommitted data. It is
+    /// `None` before the first proposal of the term.
     pub uncommitted: Option<Held>,
     /// The reads that wait for a quorum to confirm the leadership.
     pub reads: ReadQueue,

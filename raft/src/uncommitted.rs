@@ -56,8 +56,11 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Measures the uncommitted entries that a new leader has inherited from earlier leaders, for the limit
-    /// on uncommitted bytes. The empty entry of each new leader is not counted. A proposal above the limit is
-    /// accepted only if nothing counts as uncommitted, so such an entry would block it.
+    /// on uncommitted bytes.
+    ///
+    /// The empty entry that each new leader appends is skipped. A proposal that is larger than the limit is
+    /// accepted only while the count is zero. An empty entry would count as one byte, and so cause such a
+    /// proposal to be rejected.
     fn count_inherited(&self) -> Result<Held> {
         let mut held = Held::default();
         let (mut from, until) = (self.log.committed + 1, self.log.last_index() + 1);

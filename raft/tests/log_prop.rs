@@ -43,7 +43,7 @@ impl Model {
 /// One random operation on the log. Its numbers are clamped to the values that are valid when it runs.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Appends `count` entries as a leader, in a term that is `newer` higher than the highest term so far.
+    /// Appends `count` entries as a leader. Their term is the highest term so far plus `newer`.
     Append { count: usize, newer: u64 },
     /// Appends entries as a follower, after an entry at most `back` positions before the end of the log. With
     /// `wrong_term`, the term of that preceding entry does not match, so the append must be rejected.
@@ -62,8 +62,8 @@ enum Step {
     /// Writes the snapshot and entries that an earlier `TakeWrite` step copied, and reports them to the log
     /// as persisted.
     ReportWrite,
-    /// Replaces the log with a snapshot whose index is `ahead` entries after the commit index. Its term is at
-    /// least `newer` higher than the highest term so far.
+    /// Replaces the log with a snapshot. The snapshot's index is the commit index plus `ahead`. Its term is
+    /// at least the highest term so far plus `newer`.
     Restore { ahead: u64, newer: u64 },
     /// Compacts the entries that are applied and persisted, except for the last `back` of them.
     Compact { back: u64 },

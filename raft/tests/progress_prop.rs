@@ -62,8 +62,8 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 const MAX_INFLIGHT: usize = 3;
-/// The data size of one entry, in bytes. Two appends of two entries each reach the byte limit in `MAX`, but
-/// three appends of one entry each do not.
+/// The data size of one entry, in bytes. It is chosen so that four entries in flight reach the byte limit in
+/// `MAX`, and three do not.
 const BYTES: u64 = 10;
 const MAX: InflightMax = InflightMax { messages: MAX_INFLIGHT, bytes: 35, lost_after: 1 };
 

@@ -58,9 +58,12 @@ pub fn region(view: View<'_>, placement: &Placement, new_id: &mut dyn FnMut() ->
     Some(Operator::new(info, Kind::BalanceRegion, steps, view.now_ms))
 }
 
-/// Finds the first region on `sources` that can move to the first of `targets` that has no peer of it,
-/// without making that target more loaded than the source. Returns the region, the peer to remove, and the id
-/// of the target store.
+/// Finds a region to move from one of the stores `sources` to one of the stores `targets`. Both lists are
+/// tried in order.
+///
+/// A region's target is the first store in `targets` that has no peer of it. The region is skipped if the
+/// move would leave that target more loaded than the source. Returns the first region that can move, the peer
+/// to remove, and the id of the target store.
 fn first_move<'a>(
     view: View<'a>,
     placement: &'a Placement,

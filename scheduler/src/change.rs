@@ -10,15 +10,16 @@
 //! | `option/…` | a number | an administrator sets that option |
 //! | `store/…` | `metapb::Store` | a store registers or moves |
 //! | `region/…` | `metapb::Region` | a region's epoch changes |
-//! | `hold/…` | a timestamp and an expiry time | a program holds the safe point back |
-//! | `generation/…` | the highest generation that a store has reported | it rises |
+//! | `hold/…` | a timestamp and an expiry time | a program, such as a backup, asks that garbage collection not pass that timestamp |
+//! | `generation/…` | a store's generation: a counter on its disk, by which a store restored from an old copy is detected | the store reports a higher value |
 //! | `bootstrapped` | 1 | the cluster has regions that the scheduler may not know |
 //! | `key-format` | `recoverypb::KeyFormat` | it is decided |
 //! | `updates` | the revision of the decisions that stores keep a copy of | one of them changes |
 
 use crate::error::{Error, Result};
 
-/// A write to the persistent state. It must be durable before the response that caused it is sent.
+/// A write to the scheduler's persistent state. If a request causes the write, the write must be durable
+/// before the response is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The key to write.
@@ -37,9 +38,9 @@ pub const CLUSTER: &[u8] = b"cluster";
 pub const FORMAT_VERSION: u64 = 2;
 /// Key of the format's version.
 pub const FORMAT: &[u8] = b"format";
-/// The key of the revision number of the state that stores keep a backup of, such as the list of stores and
-/// the options. It sorts last, so that if a write is split into several parts, the revision is persisted
-/// after that state.
+/// The key of a revision number. Every store keeps a backup of part of the scheduler's state, such as the
+/// store list and the options, and this number is the version of that part. The key sorts last, so that if a
+/// write is split into several batches, the number is persisted after the state that it describes.
 pub(crate) const REVISION: &[u8] = b"updates";
 /// The key that is present if the cluster already has regions, so that the first region must not be created
 /// again.
@@ -50,8 +51,9 @@ pub(crate) const KEY_FORMAT: &[u8] = b"key-format";
 /// The prefix of the keys of holds, which are expiring requests to keep the GC safe point at or below a
 /// timestamp.
 pub(crate) const HOLD: &[u8] = b"hold/";
-/// The prefix of the keys that record each store's generation, a counter that rises while the store writes
-/// and so reveals a store that was restored from an old copy.
+/// The prefix of the keys that record the highest generation that each store has reported. A generation is a
+/// counter on the store's disk that only increases. A store that reports a lower value than the recorded one
+/// must have been restored from an old copy.
 pub(crate) const GENERATION: &[u8] = b"generation/";
 /// Key of the id allocator.
 pub(crate) const IDS: &[u8] = b"ids";

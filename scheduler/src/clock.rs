@@ -12,7 +12,8 @@ const SLEW_PERCENT: u64 = 99;
 pub struct Clock {
     /// The time to which this clock was last set forward, in milliseconds since 1970.
     reached_ms: u64,
-    /// The reading of the monotonic clock, in milliseconds, when this clock was last set forward.
+    /// The reading of the operating system's monotonic clock, in milliseconds, at the moment when
+    /// `reached_ms` was set. The time that has passed since then is measured from this reading.
     monotonic_ms: u64,
 }
 

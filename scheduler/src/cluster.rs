@@ -62,12 +62,13 @@ const REGION_KEY_BYTES_MAX: usize = 64 << 10;
 /// The state of a cluster. The caller must persist the result of [`Cluster::take_changes`] before it responds
 /// to a request.
 ///
-/// A cluster goes through these states:
+/// A new cluster waits until N stores have registered with `put_store`, where N is the number of replicas. It
+/// then creates region 1, which covers all keys and has a peer on each of those stores. The `conf_ver` and
+/// `version` of that region's epoch are both 1.
 ///
 /// ```text
-///             put_store            put_store of the last of N
-///   empty ───────────────▶ waiting ───────────────────────────▶ bootstrapped: region 1 covers all keys,
-///                                                                has a peer on each of the N stores, epoch 1.1
+///         first store registers              Nth store registers
+///   empty ─────────────────────▶ waiting ─────────────────────▶ bootstrapped
 /// ```
 pub struct Cluster {
     config: ClusterConfig,
@@ -234,11 +235,12 @@ impl Cluster {
         self.stores(false).filter(is_there).cloned().collect()
     }
 
-    /// Lets the new store `store` take over an address at which other stores are registered. Checks that
-    /// those stores are dead, and decommissions them, on the assumption that their disk was replaced.
+    /// Lets the new store `store` register at an address at which older stores are registered. Checks that
+    /// the older stores are dead, and decommissions them, on the assumption that their disk was replaced.
     ///
-    /// They keep the address, because TiKV's Go client fails on a store without one. That is safe: every
-    /// request and Raft message names the store that it is meant for.
+    /// The address is not erased from the older stores' records, because TiKV's Go client fails on a store
+    /// without an address. Sharing it is safe: every request and Raft message names the id of the store that
+    /// it is meant for.
     fn take_address(&mut self, store: &Store, now_ms: u64, dead_after_ms: u64) -> Result<()> {
         let owners = self.others_at_address(store);
         for owner in &owners {
@@ -313,7 +315,7 @@ impl Cluster {
     }
 
     /// Allocates ids for `count` regions that will be split off `region`, each with as many peers as `region`
-    /// has. Unused ids are never reused.
+    /// has. If the split does not happen, these ids are not allocated again.
     ///
     /// # Errors
     /// [`Error::RegionNotFound`]; [`Error::Stale`] if the epoch of `region` is outdated; [`Error::Invalid`]

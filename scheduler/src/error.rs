@@ -37,7 +37,7 @@ pub enum Error {
         store_id: u64,
         /// The address at which the store is registered.
         registered: String,
-        /// The new address in the request.
+        /// The address at which a store is trying to register, in the rejected `PutStore` request.
         address: String,
         /// The time since the store's last heartbeat, in milliseconds.
         silent_ms: u64,
@@ -56,7 +56,7 @@ pub enum Error {
         store_id: u64,
         /// The address at which the store is running.
         registered: String,
-        /// The new address in the request.
+        /// The address at which a second process is trying to register with the same store id.
         address: String,
     },
     /// The store cannot be decommissioned, because too few stores would remain for all replicas.
@@ -86,7 +86,8 @@ pub enum Error {
     Stale {
         /// The id of the heartbeat's region.
         region_id: u64,
-        /// A description of the newer information.
+        /// The reason why the heartbeat is stale: a description of the newer region state that the scheduler
+        /// knows.
         what: String,
     },
     /// No known region contains this key. This happens briefly after a split, until both halves have sent a

@@ -1,15 +1,14 @@
 //! Tracks store heartbeats, and decides whether a store at a new address has moved or is a copy.
 //!
 //! A copied directory contains the store's identity. Two processes with one identity could vote twice, or
-//! acknowledge entries that they do not have. The scheduler tells a move from a copy by watching the old
-//! address:
+//! acknowledge entries that they do not have. When a store asks to register at a new address, the scheduler
+//! tells a move from a copy by watching for heartbeats from the old address:
 //!
-//! ```text
-//!                 asks from another address
-//!   registered ────────────────────────────▶ asked ──── silent for long enough ──────▶ granted: it has moved
-//!                                              │
-//!                                              └─ heard twice since the question ────▶ refused: it runs where it was
-//! ```
+//! | heartbeats from the old address | conclusion | the request is |
+//! |---|---|---|
+//! | none for long enough | the store has moved | granted |
+//! | two since the request | the store still runs there, so the requester is a copy | rejected |
+//! | otherwise | none yet | to be retried |
 //!
 //! Two heartbeats are required, because one may have been in flight when its sender died. A request is
 //! therefore rejected only on evidence that the original is alive, and never because of a delay.
@@ -30,8 +29,7 @@ pub struct Liveness {
     stores: BTreeMap<u64, Heard>,
     /// The last time at which any store made contact.
     at_ms: u64,
-    /// The time from which the scheduler measures the lack of heartbeats of a store that has never made
-    /// contact.
+    /// The time that stands in for the last heartbeat of a store from which the scheduler has never heard.
     since_ms: u64,
 }
 
@@ -52,14 +50,17 @@ struct Heard {
 /// The decision about a store that registers from a new address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Move {
-    /// The store at the registered address is dead, so the address may change.
+    /// The store may register at the new address, because its old address has sent no heartbeat for long
+    /// enough.
     Granted,
-    /// The store at the registered address may still be alive. The caller should retry.
+    /// The scheduler cannot tell yet whether the store still runs at its old address. The store should retry
+    /// its registration at the new address later.
     Undecided {
         /// The time since the store's last heartbeat, in milliseconds.
         silent_ms: u64,
     },
-    /// The store at the registered address is alive, so the requester is a copy.
+    /// The store is still running at its old address. The process that wants to register at the new address
+    /// must be running on a copy of the store's directory, and is rejected.
     Refused,
 }
 
@@ -83,7 +84,8 @@ impl Liveness {
         restarted_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) < within_ms)
     }
 
-    /// Returns the milliseconds by which a store's last heartbeat precedes the last contact with any store.
+    /// Returns for how many milliseconds store `id` has sent no heartbeat. The time is measured up to the
+    /// last moment at which the scheduler heard from any store, rather than up to now.
     pub fn behind_ms(&self, id: u64) -> u64 {
         self.silent_ms(id, self.at_ms)
     }

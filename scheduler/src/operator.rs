@@ -113,7 +113,8 @@ const SLOWEST_COPY: u64 = 1_000;
 pub enum Progress {
     /// The leader should execute this instruction, which may be a repetition.
     Next(Instruction),
-    /// There is no instruction now: a new peer is catching up, or no peer can take over leadership.
+    /// The scheduler has no instruction for the region's leader now. The operator is waiting for a new peer
+    /// to catch up, or for a peer that can take over leadership.
     Waits,
     /// All steps are complete.
     Finished,

@@ -59,7 +59,7 @@ pub struct Tunable {
     pub what: &'static str,
     /// The lowest and the highest accepted value, inclusive.
     pub range: (u64, u64),
-    /// Reads the value.
+    /// Reads this option's current value from an `Options`.
     pub get: fn(&Options) -> u64,
     /// Sets the value, which must lie in `range`.
     pub set: fn(&mut Options, u64),

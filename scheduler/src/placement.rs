@@ -94,8 +94,9 @@ impl Placement {
     /// Starts the moves that the region balancer proposes. If a region does not fit on its target, the
     /// balancer sees that store as full for the rest of this pass, and so chooses another.
     ///
-    /// The pass ends at a region that has a peer on a store that is not working. That peer may soon have to
-    /// be replaced, perhaps on the very store that the move would leave. The next pass starts elsewhere.
+    /// The pass ends if the balancer proposes a region that has a peer on a store that is not working. That
+    /// peer may soon need a replacement, and the store that the balancer wants to move the region off may be
+    /// the place for it. The repair would then undo the move. The next pass starts at a different region.
     fn balance_regions(&mut self, view: View<'_>, new_id: &mut dyn FnMut() -> u64) {
         let mut stats = view.stats.clone();
         while let Some(operator) = balance::region(View { stats: &stats, ..view }, self, new_id) {

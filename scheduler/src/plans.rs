@@ -65,12 +65,13 @@ impl Plans {
         }
     }
 
-    /// Returns the expected total weight of a store's regions, in bytes.
+    /// Returns the total size, in bytes, of the regions that a store will hold once all running operators
+    /// have finished. Each region counts as at least 1 MiB.
     pub fn weight(&self, store_id: u64) -> i64 {
         self.of(store_id).weight
     }
 
-    /// Returns the expected number of leaders on a store.
+    /// Returns the number of leaders that a store will have once all running operators have finished.
     pub fn leaders(&self, store_id: u64) -> i64 {
         self.of(store_id).leaders
     }

@@ -65,8 +65,9 @@ pub struct Regions {
 #[derive(Clone, Debug, PartialEq)]
 struct Former {
     info: RegionInfo,
-    /// The key up to which newer regions cover this replaced region's range. Remembering it avoids a scan of
-    /// the whole range for each heartbeat when a region has split into thousands.
+    /// A cursor in the old region's key range: all keys before it already belong to newer regions. The next
+    /// check for full coverage resumes here. Without it, a region that has split into thousands would be
+    /// scanned from its start on every heartbeat.
     covered: Bytes,
 }
 

@@ -14,11 +14,12 @@ pub fn has_lost(view: View<'_>, info: &RegionInfo) -> bool {
     info.region.peers.iter().any(|peer| !view.is_alive(peer.store_id))
 }
 
-/// Returns the steps that repair a region's replicas, or `None` if no repair is needed or possible now.
+/// Returns the steps that repair a region's replicas, or `None` if no repair is needed or possible now. A
+/// peer counts as *lost* if its store is down or is being decommissioned.
 ///
 /// | state of the region | steps |
 /// |---|---|
-/// | a lost peer, and enough other voters | remove the lost peer; if it still works and another voter does not, remove that one |
+/// | a lost peer, and enough other voters | remove the lost peer; but if it is a healthy voter on a store that is being decommissioned, and another voter has failed, remove the failed voter instead |
 /// | too few voters on live stores | promote a learner that has caught up, or add and promote a new peer; then remove a lost peer |
 /// | too many voters | remove one |
 /// | enough voters, and a learner from an unfinished move | remove the learner |

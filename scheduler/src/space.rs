@@ -1,11 +1,12 @@
 //! Disk space: whether a region fits on a store, and how much must leave a store that is short of space.
 //!
-//! Two levels of free space keep replicas from moving back and forth:
+//! Each store has a *reserve*, the disk space that it must keep free. The *margin* is one and a half times
+//! the reserve. Using two thresholds keeps replicas from moving back and forth:
 //!
-//! | level | what happens |
-//! |---|---|
-//! | the store's reserve | Below it, the store's replicas move away. Only a repair may fill a store down to it. |
-//! | the *margin*, one and a half reserves | Replicas move away until it is free. No other move fills a store beyond it. |
+//! - When a store's free space falls below the reserve, the scheduler moves replicas off the store. It moves
+//!   enough of them to raise the free space to the margin.
+//! - A store receives a replica only if its free space stays at or above the margin. For a repair, it is
+//!   enough that the reserve stays free.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +45,8 @@ fn margin(stats: &StoreStats) -> u64 {
     stats.reserve_bytes.saturating_add(stats.reserve_bytes / 2)
 }
 
-/// The stores that have less free disk space than their reserve, by id. This is not persisted.
+/// The stores whose free disk space is below the amount that they must keep free, by store id. This is not
+/// persisted.
 #[derive(Debug, Default)]
 pub(crate) struct Shortages(BTreeMap<u64, Shortage>);
 
@@ -72,7 +74,8 @@ impl Shortages {
         }
     }
 
-    /// Returns a peer of the region that should move, because its store must free more space.
+    /// Returns a voter of the region that should move because its store is low on disk space. A store
+    /// qualifies only if the replicas that are already leaving it will not free enough space.
     pub fn peer_to_move(&self, view: View<'_>, info: &RegionInfo) -> Option<Peer> {
         let must_free = |peer: &&Peer| {
             let known = self.0.get(&peer.store_id).zip(view.stats.get(&peer.store_id));

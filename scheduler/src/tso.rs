@@ -22,9 +22,11 @@ pub const AHEAD_MS: u64 = 3000;
 pub struct Tso {
     /// The physical time of the last timestamp. It is not persisted.
     physical: u64,
-    /// The number of timestamps allocated in that millisecond. It is not persisted.
+    /// The logical part of the last timestamp: the number of timestamps allocated in the millisecond
+    /// `physical`. It is not persisted.
     logical: u64,
-    /// The exclusive upper bound of the reserved time, in milliseconds. It is persisted under the key `tso`.
+    /// An exclusive upper bound on the physical time of all allocated timestamps, in milliseconds. It is
+    /// persisted under the key `tso`, so that a restarted scheduler continues above every earlier timestamp.
     saved: u64,
 }
 
@@ -40,8 +42,9 @@ impl Tso {
         self.physical
     }
 
-    /// Allocates `count` consecutive timestamps and returns the *last* one. The caller owns its logical value
-    /// and the `count - 1` values below. `now_ms` is the system time in milliseconds since 1970.
+    /// Allocates `count` consecutive timestamps and returns the *last* one. They all have the same physical
+    /// part. If the result's logical part is `n`, the caller may use the logical parts from `n - count + 1`
+    /// to `n`. `now_ms` is the system time in milliseconds since 1970.
     ///
     /// # Errors
     /// [`Error::Invalid`] if `count` is 0 or does not fit into one millisecond.

@@ -69,13 +69,15 @@ impl View<'_> {
         keeps_up && is_settled && self.is_working(store_id)
     }
 
-    /// Returns the milliseconds for which a change in a store's condition must last before regions move
-    /// because of it. This applies to a restart, which may be one of many, and to a lack of disk space.
+    /// Returns the time, in milliseconds, for which the scheduler waits before it reacts to a change in a
+    /// store. A restarted store receives no leaders or replicas for this long, because it may restart again.
+    /// A store must also be short of disk space for this long before replicas move off it.
     pub fn settling_ms(&self) -> u64 {
         self.options.disconnected_ms / 2
     }
 
-    /// Returns whether a store may receive a replica: it may receive a leader, and it has free disk space.
+    /// Returns whether a store may receive a new replica. The store must have free disk space, and must pass
+    /// `takes_leaders`: it is working, is not busy, and has not just been restarted.
     pub fn takes_regions(&self, store_id: u64) -> bool {
         self.has_room(store_id) && self.takes_leaders(store_id)
     }

@@ -10,7 +10,8 @@ use scheduler::cluster::ClusterConfig;
 use scheduler::health::{ClusterState, Health, RegionState, StoreCondition};
 use scheduler::regions::RegionInfo;
 
-/// The time after which a missing report counts as a failure.
+/// The time without a heartbeat, in milliseconds, after which the health check counts a store or region as
+/// failed.
 const TIMEOUT_MS: u64 = 10_000;
 
 /// A cluster whose stores and leaders send a heartbeat every second.
@@ -19,7 +20,8 @@ struct Fixture {
     now_ms: u64,
     /// The heartbeats of the running stores.
     stores: Vec<StoreStats>,
-    /// The heartbeats of the regions. A region reports only while its leader's store runs.
+    /// The heartbeat that the fixture sends to the scheduler for each region. It is sent only while the store
+    /// of the region's leader is running.
     regions: Vec<RegionInfo>,
 }
 
@@ -73,7 +75,8 @@ impl Fixture {
         self.stores.retain(|stats| stats.store_id != store_id);
     }
 
-    /// Replaces the scheduler by one that has loaded its state.
+    /// Simulates a restart: replaces the scheduler with a new one, loaded from the state that the old one has
+    /// persisted.
     fn restart_scheduler(&mut self) {
         let changes = self.cluster.take_changes().into_iter().map(|change| (change.key, change.value));
         let pairs = std::collections::BTreeMap::from_iter(changes).into_iter();

@@ -29,7 +29,7 @@ const TELL_MAX: u64 = 100;
 const DOWN_MS: u64 = 60_000;
 /// The free space that each store tries to keep, in bytes.
 const RESERVE_BYTES: u64 = 256 * MIB;
-/// The time after which the space of a removed replica returns, in milliseconds.
+/// The delay, in milliseconds, between the removal of a replica and the freeing of its disk space.
 const RECLAIM_MS: u64 = 60_000;
 
 struct Simulation {
@@ -50,7 +50,8 @@ struct Simulation {
     whole_at_ms: BTreeMap<u64, u64>,
     /// The capacity in bytes of each store whose disk is not unlimited.
     disks: BTreeMap<u64, u64>,
-    /// The replicas that have been removed: their store, their size, and when their space returns.
+    /// The removed replicas. Each is a store id, a size in bytes, and the time in milliseconds at which that
+    /// disk space becomes free.
     garbage: Vec<(u64, u64, u64)>,
     draws: ChaCha8Rng,
 }
@@ -61,7 +62,8 @@ impl Simulation {
         Simulation::crowded(stores, 3, regions, seed)
     }
 
-    /// Creates `stores` stores, with `regions` regions on the first `full` of them.
+    /// Creates an unbalanced cluster with `stores` stores and `regions` regions. The parameter `full` is the
+    /// number of stores that hold replicas. The remaining stores are empty.
     fn crowded(stores: u64, full: usize, regions: u64, seed: u64) -> Simulation {
         let mut cluster = Cluster::new(ClusterConfig { cluster_id: 7, replicas: 3 });
         cluster.set_options(Options { down_ms: DOWN_MS, ..Options::default() });
@@ -228,8 +230,8 @@ impl Simulation {
         }
     }
 
-    /// Sends a region heartbeat and executes the instruction, unless it is lost. Returns whether the region
-    /// changed.
+    /// Sends a region's heartbeat to the scheduler, and executes the instruction in the response, if any. One
+    /// instruction in ten is dropped, to simulate a lost response. Returns whether the region changed.
     fn tell(&mut self, region_id: u64) -> bool {
         let dead = self.dead.clone();
         let info = self.regions.get_mut(&region_id).expect("it is one of ours");

@@ -35,7 +35,9 @@ pub mod tikvpb {
     include!(concat!(env!("OUT_DIR"), "/tikvpb.rs"));
 }
 
-/// The server side of `Tikv` once more, with each request decoded as a [`fields::Checked`] message.
+/// A second generated server for the gRPC service `Tikv`. It differs from the one in `tikvpb` in that it
+/// decodes each request as a [`fields::Checked`] message, which also carries the result of checking the
+/// request's fields.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]
 pub mod checked {
     include!(concat!(env!("OUT_DIR"), "/checked/tikvpb.rs"));

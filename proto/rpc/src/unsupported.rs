@@ -3,7 +3,8 @@
 use tonic::Status;
 use tonic::codegen::http;
 
-/// The missing features. Each comes with words that occur in the paths of its RPCs.
+/// The features of TiKV and PD that TinyKV does not implement. Each element pairs the words that identify a
+/// feature's RPCs, by occurring in their gRPC paths, with the feature's description for the error message.
 const FEATURES: [(&[&str], &str); 9] = [
     (&["Coprocessor", "MPP"], "the coprocessor, which TiDB needs"),
     (&["Keyspace"], "keyspaces, so use API V1"),

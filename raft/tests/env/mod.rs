@@ -54,8 +54,8 @@ struct Node {
     /// The `Ready` that was taken and has not been passed to `advance` yet. Used only if the script runs each
     /// step of a `Ready` with a command (`manual`).
     held: Option<Ready>,
-    /// The committed entries that a `Ready` has returned and that are not applied yet. Used only if the
-    /// script runs each step of a `Ready` with a command (`manual`).
+    /// The committed entries that a `Ready` has returned and that are not applied yet. Used only in `manual`
+    /// mode, in which the test script has separate commands to persist, send and apply a `Ready`.
     to_apply: Vec<Entry>,
     app: App,
 }
@@ -194,7 +194,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs step 2 of a `Ready`: queues its messages in the network.
+    /// Queues the messages of `ready` in the simulated network.
     fn send(&mut self, ready: &Ready) {
         for message in &ready.messages {
             self.say(brief(message).to_string());
@@ -202,7 +202,7 @@ impl Cluster {
         }
     }
 
-    /// Runs step 3 of a `Ready`: applies the committed `entries` to the state machine of peer `id`.
+    /// Applies the committed `entries` to the state machine of peer `id`.
     fn apply(&mut self, id: PeerId, entries: &[Entry]) -> Result<()> {
         for entry in entries {
             self.safety.on_apply(id, self.nodes.get(&id).map_or(0, |node| node.app.applied), entry)?;

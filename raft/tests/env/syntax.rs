@@ -73,8 +73,9 @@ pub enum Command {
         #[arg(key)]
         leader: Option<PeerId>,
     },
-    /// Starts or restarts peer `id` with a prepared log: `disk 2 terms=1/1/4 term=7`. The log has one entry
-    /// for each element of `terms`, and every entry has `fill` as its data.
+    /// Starts or restarts peer `id` with prepared storage. For example, `disk 2 terms=1/1/4 term=7` gives
+    /// peer 2 three log entries, of terms 1, 1 and 4, and the current term 7. The optional argument `fill`
+    /// sets the data of every entry.
     Disk {
         id: PeerId,
         #[arg(key, optional)]

@@ -123,8 +123,8 @@ fn no_peer_sends_what_is_local() {
     assert!(!node.has_ready());
 }
 
-/// Checks that a heartbeat response with a timestamp in the future gives the leader no lease. A response
-/// repeats the send time of its heartbeat, so this leader cannot have sent that heartbeat.
+/// Checks that a heartbeat response with a timestamp in the future gives the leader no lease. A valid
+/// response echoes the time at which the leader sent the heartbeat, so a time in the future must be false.
 #[test]
 fn answers_from_the_future_give_no_lease() {
     let config = Config { check_quorum: true, read_mode: raft::ReadMode::Lease, ..Config::new(1) };

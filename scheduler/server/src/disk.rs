@@ -126,8 +126,8 @@ fn others_in(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(entries.collect::<io::Result<Vec<PathBuf>>>()?.into_iter().filter(is_other).collect())
 }
 
-/// Deletes a half-created database. The directory is synced first, so that the marker file survives a crash
-/// during the deletion.
+/// Deletes a half-created database, except for its lock file and the marker file that labels it as
+/// half-created. The directory is synced first, so that the marker survives a crash during the deletion.
 fn clear(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()?;
     for entry in others_in(path)? {

@@ -46,7 +46,8 @@ const STABLE: Duration = Duration::from_secs(5);
 pub struct Candidate {
     /// The etcd cluster that all schedulers share.
     pub etcd: Etcd,
-    /// The gRPC service, which this candidate switches between leading and following.
+    /// This scheduler's gRPC service. It is put into leader mode when the scheduler wins the election in
+    /// etcd, and into follower mode when the scheduler stops leading.
     pub service: Service,
     /// The address that this scheduler advertises.
     pub address: String,

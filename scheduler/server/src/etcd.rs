@@ -5,11 +5,12 @@
 //! | `tinykv/leader` | the leader's address | when its lease ends |
 //! | `tinykv/member/…` | a scheduler's address | when its lease ends |
 //! | `tinykv/writes` | empty; the key's version counts the leader's writes | when a new leader is elected |
-//! | `tinykv/state/…` | the keys that [`scheduler::change`] lists | only by the core's changes |
+//! | `tinykv/state/…` | the keys that [`scheduler::change`] lists | only when the leader deletes that piece of state |
 //!
-//! The scheduler that creates `tinykv/leader` leads until that key is deleted. Each write is conditional on
-//! the key's creation revision and on the number of earlier writes. A delayed write from a deposed leader
-//! therefore has no effect, and neither has a late duplicate of a retried write.
+//! The scheduler that creates `tinykv/leader` leads until that key is deleted. Each write is an etcd
+//! transaction with two conditions. First, `tinykv/leader` must still be the key that this leader created, so
+//! a delayed write from a deposed leader has no effect. Second, the counter `tinykv/writes` must have the
+//! expected value, so a late duplicate of a retried write has no effect either.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -56,7 +57,7 @@ const ANSWER_BYTES_MAX: usize = 256 << 20;
 /// The maximum number of changes in one transaction. By default etcd allows 128 operations, and the write
 /// counter needs one.
 const CHANGES_MAX: usize = 127;
-/// The maximum size of the changes in one transaction, in bytes.
+/// The maximum total size, in bytes, of the scheduler state that is written in one etcd transaction.
 const CHANGES_BYTES_MAX: usize = 1 << 20;
 
 /// A client for one etcd cluster. It switches to the next member when one does not respond. Cloning it is
@@ -64,7 +65,7 @@ const CHANGES_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone)]
 pub struct Etcd {
     nodes: Arc<[Node]>,
-    /// The index of the member in use, modulo the number of members.
+    /// Selects the etcd server that requests currently go to: it is `nodes[current % nodes.len()]`.
     current: Arc<AtomicUsize>,
     is_tls: bool,
 }
@@ -78,7 +79,7 @@ struct Node {
 /// A scheduler that is registered in etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// A unique id: the revision at which its key was created.
+    /// The scheduler's unique id. It is the etcd revision at which the scheduler created its key in etcd.
     pub id: u64,
     /// The address that the scheduler advertises.
     pub address: String,
@@ -91,7 +92,7 @@ pub struct Members {
     pub leader: Option<Member>,
     /// All schedulers whose lease has not expired.
     pub all: Vec<Member>,
-    /// The id of the cluster that they serve, once it has been created.
+    /// The id of the TinyKV cluster that the schedulers serve, or `None` if it has not been created yet.
     pub cluster_id: Option<u64>,
 }
 
@@ -243,7 +244,8 @@ impl Etcd {
             return status;
         }
         tonic::Status::unavailable(
-            "it closed the connection. If it requires TLS, use https:// and pass --cacert, --cert and --key",
+            "it closed the connection. If it requires TLS, use https:// and pass --cacert, --cert and --key \
+             to connect to etcd",
         )
     }
 

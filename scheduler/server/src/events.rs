@@ -15,7 +15,7 @@ use crate::control;
 use crate::health::store_problem;
 use crate::service::Service;
 
-/// The interval between two checks.
+/// The interval at which the scheduler checks its stores and operators for changes to log.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Logs events whenever this scheduler is the leader, until `stopped` becomes true.

@@ -1,8 +1,11 @@
 //! Prevents web pages from sending requests to the scheduler through a visitor's browser.
 //!
 //! The scheduler serves gRPC and its status pages on one port, so it accepts HTTP/1.1. Any web page can make
-//! a browser send an HTTP/1.1 POST there. Browsers use HTTP/2 only with TLS, where the scheduler selects
-//! HTTP/1.1 for them. They also cannot send gRPC's content type to another origin. gRPC requires both.
+//! a browser send an HTTP/1.1 POST there. This module therefore accepts a gRPC call only if it uses HTTP/2
+//! and has gRPC's content type.
+//!
+//! A web page can meet neither condition. Browsers use HTTP/2 only with TLS, and there the scheduler selects
+//! HTTP/1.1 for them. They also cannot send gRPC's content type to another origin.
 
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, Version, header};

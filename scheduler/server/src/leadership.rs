@@ -9,8 +9,8 @@
 //!
 //! | response | waits until this is durable |
 //! |---|---|
-//! | timestamps | the time reserved for them |
-//! | all others | all decisions: ids, stores and options |
+//! | timestamps | an upper bound on all timestamps so far, from which a restarted scheduler continues |
+//! | all others | all earlier changes to allocated ids, stores and options |
 //!
 //! No response waits for the data of region heartbeats, because leaders send that again if it is lost.
 //!
@@ -62,10 +62,11 @@ impl Lease {
 /// The kind of state that must be durable before a response is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestsOn {
-    /// The response contains timestamps, so it waits until their persisted upper bound is durable.
+    /// The response contains timestamps. It waits until an upper bound on them is on disk, so that a
+    /// restarted scheduler cannot allocate them again.
     Time,
-    /// The response waits until all decisions other than timestamps, such as ids, stores and options, are
-    /// durable.
+    /// The response waits until all earlier changes to state such as allocated ids, stores and options are on
+    /// disk. It does not wait for the upper bound on timestamps.
     Decisions,
 }
 
@@ -90,11 +91,11 @@ struct Core {
     queue: Option<mpsc::Sender<Batch>>,
     /// The sequence number of the latest batch of state changes that was queued for the disk.
     last: u64,
-    /// The sequence number of the latest batch of changes that raises the persisted upper bound of
-    /// timestamps.
+    /// The sequence number of the last queued disk write that raises the upper bound on timestamps. A
+    /// response with timestamps waits until that write is durable.
     last_of_time: u64,
-    /// The sequence number of the latest batch of changes that contains a decision, such as reserved ids, a
-    /// store's registration or an option.
+    /// The sequence number of the last queued disk write that changes state such as reserved ids, a store's
+    /// registration or an option. A response without timestamps waits until that write is durable.
     last_decision: u64,
 }
 

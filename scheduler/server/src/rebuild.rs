@@ -13,7 +13,7 @@ use scheduler::cluster::{Cluster, ClusterConfig};
 
 use crate::durable::{Durable, read_cluster};
 
-/// The longest wait for the store that is asked for the cluster's id.
+/// The timeout for fetching the cluster id from a running store, when `--rebuild` names that store's address.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the cluster id for the value of `--rebuild`. `source` is either the id itself, or the address of a

@@ -150,7 +150,8 @@ pub async fn start_with(options: Options, security: Security, rebuilt: Option<u6
     Ok(Running { addr, stop, ended })
 }
 
-/// Waits until a single scheduler is asked to stop or its leadership fails, and then closes its storage.
+/// Waits until an unreplicated scheduler, which runs without etcd, must stop, and then closes its storage. It
+/// must stop on a shutdown request, or after an error such as a failed disk write.
 async fn work_alone(leadership: Arc<Leadership>, mut stopped: watch::Receiver<bool>) -> Result<()> {
     let outcome = tokio::select! {
         _ = stopped.wait_for(|stopped| *stopped) => Ok(()),

@@ -30,7 +30,8 @@ use crate::leadership::{Decided, Leadership, Lease, RestsOn};
 /// The longest time that a request waits while a scheduler that has just started is still collecting the
 /// stores' reports of the ids and timestamps in use. It is below the 3 s timeout of TinyKV's clients.
 const WAIT_FOR_REPORTS: Duration = Duration::from_millis(2500);
-/// The interval at which a waiting request checks whether enough stores have reported.
+/// The polling interval of a request that waits for a newly started scheduler to become ready. The scheduler
+/// is ready once enough stores have told it which ids and timestamps are already in use.
 const CHECK_AGAIN: Duration = Duration::from_millis(10);
 /// The lag of the system clock behind the scheduler's timestamps, in milliseconds, at which a warning is
 /// logged.
@@ -71,8 +72,9 @@ struct Role {
 }
 
 impl Service {
-    /// Creates a service that knows no leader yet and advertises `address`. A store may change its address
-    /// after `store_dead_after` without a heartbeat.
+    /// Creates a service that knows no leader yet and advertises `address`. The service lets a store register
+    /// at a new address only after `store_dead_after` without a heartbeat from the old one, so that two
+    /// copies of a store never run at once.
     pub fn new(address: String, store_dead_after: Duration) -> Service {
         Service::with_scheme("http", address, store_dead_after)
     }
@@ -185,9 +187,11 @@ impl Service {
         decided.settle().await.map_err(stops)
     }
 
-    /// Waits until enough stores have reported the ids and timestamps in use, and then runs the closure
-    /// `question` on the cluster state. Requests that allocate or decide something use this, because a
-    /// scheduler that has just started may have outdated state until then.
+    /// Runs the closure `question` on the cluster state, after waiting until that state can be trusted.
+    ///
+    /// A scheduler that has just started may have loaded an outdated state. It therefore waits until the
+    /// stores, normally at least a majority, have reported upper bounds on the ids and timestamps allocated
+    /// so far. Requests that allocate ids or timestamps, or that change stores or options, use this function.
     pub(crate) async fn ask_informed<T>(
         &self,
         question: impl FnOnce(&mut Cluster, u64) -> T,
@@ -211,7 +215,9 @@ impl Service {
         Ok(())
     }
 
-    /// Returns [`Cluster::time_ms`], and logs when the system clock falls behind it or catches up.
+    /// Returns the scheduler's time for new timestamps, in milliseconds ([`Cluster::time_ms`]). That time
+    /// never goes back, so it can be ahead of the system clock. Logs a message when the system clock falls
+    /// far behind, and another when it has caught up.
     pub(crate) fn time_ms(&self, cluster: &mut Cluster, now: u64) -> u64 {
         let system_ms = now_ms();
         let time_ms = cluster.time_ms(system_ms, now);

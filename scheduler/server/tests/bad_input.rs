@@ -1,4 +1,4 @@
-//! Tests against the real scheduler program that no single request can disable a cluster.
+//! Checks that no single request can disable a cluster. These tests run the real scheduler program.
 //!
 //! `TINYKV_PROGRAMS=dir` tests the scheduler of another build, such as that of an earlier release.
 

@@ -30,7 +30,7 @@ use tonic::{Code, Status};
 
 /// The number of concurrent clients.
 const CLIENTS: usize = 4;
-/// The minimum number of responses between two kills.
+/// The number of responses that the clients must receive before the test kills the next scheduler leader.
 const PROGRESS: u64 = 200;
 /// The number of timestamps in one request.
 const AT_ONCE: u32 = 7;
@@ -49,7 +49,8 @@ struct Shared {
     done: AtomicBool,
     /// The number of kills so far.
     round: AtomicU64,
-    /// The number of leader kills that preceded the latest request that has received a response.
+    /// The highest `round` in which a client has sent a request that succeeded. A round is the number of
+    /// scheduler leaders killed so far, so this shows whether the service has recovered from the last kill.
     answered: AtomicU64,
     /// The total number of responses.
     count: AtomicU64,

@@ -12,9 +12,11 @@ use proto::metapb::StoreState;
 use super::{Cluster, is_tombstone};
 use crate::error::{Error, Result};
 
-/// A store counts as not running if its last heartbeat is this many milliseconds older than the scheduler's
-/// latest contact with any store. Such a store may be decommissioned even if no other store can take its
-/// replicas yet.
+/// The time without a heartbeat, in milliseconds, after which decommissioning treats a store as not running.
+/// It is measured up to the last time that the scheduler heard from any store, rather than up to now.
+///
+/// A running store may be decommissioned only if enough stores remain for all replicas. A store that is not
+/// running is exempt, because its replicas are already unavailable.
 const SILENT_MS: u64 = 5000;
 
 impl Cluster {
@@ -69,8 +71,9 @@ impl Cluster {
         }
     }
 
-    /// Returns whether every key is in a region whose leader has sent a heartbeat to this scheduler. Until
-    /// then, an outdated or rebuilt scheduler may not know that a store still holds replicas.
+    /// Returns whether this scheduler's region map is up to date: every key is in a region whose leader has
+    /// sent it a heartbeat. A scheduler that started from an old or rebuilt state may lack some regions. A
+    /// store could then look empty, and be marked as a tombstone, although it still holds replicas.
     fn is_routing_current(&self) -> bool {
         let (regions, led) = self.count_regions();
         let may_be_outdated = !self.reports.generations.is_empty() && self.is_bootstrapped();

@@ -1,18 +1,19 @@
-//! Reports of stores, which repair a scheduler whose state is an old copy or was lost.
+//! Repairs a scheduler whose state was lost or restored from an old copy, using reports that the stores send.
 //!
-//! A scheduler cannot tell from its own state whether that is the newest. So every store keeps a copy of what
-//! must not go back, and sends it with its heartbeats:
+//! A scheduler cannot tell from its own state whether that state is the newest. So every store keeps a backup
+//! of the values that must never be rolled back, and reports it with its heartbeats:
 //!
-//! | the store keeps | the scheduler |
+//! | in the store's backup | what the scheduler does with it |
 //! |---|---|
-//! | [`Limits`] on ids and timestamps, and the GC safe point | continues above them |
-//! | [`Decisions`]: stores, tombstones, options | adopts them if their revision is higher than its own |
+//! | [`Limits`]: upper bounds on allocated ids and timestamps, and the GC safe point | It raises its own values to at least these. |
+//! | [`Decisions`]: the list of stores, their tombstones, and the options | It adopts them if their revision is higher than its own. |
 //!
 //! After a start, the scheduler allocates and decides nothing until enough stores have reported
-//! ([`Cluster::check_informed`]). Regions need no copy, because their leaders send heartbeats.
+//! ([`Cluster::check_informed`]). Regions need no backup, because their leaders send heartbeats.
 //!
-//! The same exchange works in the other direction. The scheduler remembers each store's *generation*, a
-//! counter that rises while the store writes. A store that reports a lower one was restored from an old copy.
+//! The reports also reveal outdated stores. Each store has a *generation*, a counter on its disk that only
+//! increases, and the scheduler remembers the highest value. A store that reports a lower one was restored
+//! from an old copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,21 +37,26 @@ const WAIT_FOR_MAJORITY_MS: u64 = 10_000;
 /// The highest id or counter that the scheduler accepts from a store. No real counter reaches it, and it
 /// leaves room for further increments without overflow.
 const COUNTER_MAX: u64 = 1 << 53;
-/// The highest time that a report may carry, in milliseconds: the year 2248. Timestamps end in the year 3084.
+/// The highest time that the scheduler accepts from a store, in milliseconds since 1970. It lies in the year
+/// 2248, which leaves ample room before timestamps overflow in the year 3084.
 const TIME_MS_MAX: u64 = 1 << 43;
 
 /// What the scheduler tracks about the stores' periodic reports, from which it detects whether its own state
 /// or a store's directory is an old copy.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
-    /// The revision number of the state that stores keep a backup of, such as the list of stores and the
-    /// options. It rises when that state changes, and is persisted.
+    /// The version number of the part of the scheduler's state that is backed up on the stores. That part
+    /// includes the list of stores and the options. The number rises when that part changes, and is
+    /// persisted.
     pub(super) revision: u64,
-    /// The highest generation that each store has reported, by store id. A generation is a counter that rises
-    /// while the store writes, so a lower one reveals an old copy of the store. It is 0 for a store whose
-    /// release does not send it. The map is persisted.
+    /// The highest generation that each store has reported, by store id. The map is persisted.
+    ///
+    /// A generation is a counter on the store's disk that only increases. A store that reports less than the
+    /// value here must therefore have been restored from an old copy. The value is 0 for a store of an older
+    /// release that sends no generation.
     pub(super) generations: BTreeMap<u64, u64>,
-    /// The stores that have reported the ids and timestamps in use since the scheduler started.
+    /// The ids of the stores from which this scheduler process has received a report. A report tells the
+    /// scheduler which ids and timestamps may already have been allocated.
     heard: BTreeSet<u64>,
     /// Whether enough stores have reported the ids and timestamps in use since the scheduler started. Until
     /// then, it allocates and decides nothing.
@@ -65,7 +71,8 @@ pub(super) struct Reports {
      {heard} have reported, and the stores {missing:?} have not. Start those stores"
 )]
 pub struct Uninformed {
-    /// The number of stores that have reported.
+    /// The number of stores that have told the scheduler, since its start, which ids and timestamps are in
+    /// use.
     pub heard: usize,
     /// The ids of the known stores that have not reported yet.
     pub missing: Vec<u64>,
@@ -120,21 +127,22 @@ impl Cluster {
         Ok(())
     }
 
-    /// Records contact with a store. A scheduler that has just started waits for stores to report the ids and
-    /// timestamps in use. Stores of older releases send no such report, so any contact with one ends the wait
-    /// for it.
+    /// Records that the store `store_id` has contacted the scheduler. A scheduler that has just started waits
+    /// for each store to report which ids and timestamps are in use. A store of an older release never sends
+    /// that report, so this call counts such a store as having reported.
     pub fn on_contact(&mut self, store_id: u64) {
         if self.reports.generations.get(&store_id) == Some(&0) {
             self.reports.heard.insert(store_id);
         }
     }
 
-    /// Updates the scheduler's state from a store's report, which carries the store's backup of that state
-    /// and so repairs a scheduler that is outdated. The caller then builds the response with
-    /// [`Cluster::respond_to`].
+    /// Updates the scheduler's state from a store's periodic report. Stores keep a backup of the scheduler's
+    /// most important state, so a report can repair a scheduler that is outdated. The caller then builds the
+    /// response with [`Cluster::respond_to`].
     ///
-    /// Returns `false`, and changes nothing, if the store has a newer copy of the scheduler's decisions and
-    /// must report again with that copy. `now_ms` is the scheduler's monotonic time in milliseconds.
+    /// A report may carry only the revision number of the backup, without its contents. If that revision is
+    /// newer than the scheduler's, this function changes nothing and returns `false`. The store must then
+    /// send the report again, with the contents. `now_ms` is the scheduler's monotonic time in milliseconds.
     ///
     /// # Errors
     /// [`Error::Invalid`] for a report of another cluster, or with impossible contents.
@@ -187,8 +195,10 @@ impl Cluster {
         Ok(store_id)
     }
 
-    /// Replaces the scheduler's decisions (stores, options and key format) with the newer copy that the store
-    /// `store_id` has sent. A tombstone stays a tombstone, and no store's generation decreases.
+    /// Replaces the scheduler's list of stores, options and key format with the newer backup that the store
+    /// `store_id` has sent. Two things are never rolled back: a store that is a tombstone stays one, and no
+    /// store's generation decreases. A generation is the counter that detects a store restored from an old
+    /// copy.
     fn adopt(&mut self, decisions: &Decisions, store_id: u64) -> Result<()> {
         let pairs = decisions.pairs.iter().map(|pair| (pair.key.to_vec(), pair.value.to_vec()));
         let newer = Cluster::load(pairs).ok().flatten().filter(|newer| newer.config.replicas > 0);
@@ -198,7 +208,8 @@ impl Cluster {
         })?;
         log::warn!(
             "the scheduler's state is outdated or was lost: store {store_id} has a copy of it at revision \
-             {}, and the scheduler had only revision {}. The scheduler continues from the store's copy",
+             {}, and the scheduler had only revision {}. The scheduler continues from the store's copy \
+             (every store keeps a backup of the scheduler's state, and a higher revision is newer)",
             decisions.revision,
             self.reports.revision
         );
@@ -228,8 +239,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// Builds the response to a store's report. Call this after [`Cluster::learn_from`] has accepted the
-    /// report and [`Cluster::check_informed`] has passed. `time_ms` comes from [`Cluster::time_ms`].
+    /// Builds the response to the periodic report in which a store sends its backup of the scheduler's state.
+    /// The response brings that backup up to date.
+    ///
+    /// The scheduler's own state must be current first: [`Cluster::learn_from`] must have accepted the
+    /// report, and [`Cluster::check_informed`] must have confirmed that enough stores have reported.
+    /// `time_ms` is the scheduler's time, from [`Cluster::time_ms`].
     pub fn respond_to(&mut self, report: &ReportRequest, time_ms: u64) -> ReportResponse {
         let store = report.store.clone().unwrap_or_default();
         // A rebuilt scheduler does not know the stores if none of them had a copy of the decisions.
@@ -330,8 +345,9 @@ impl Cluster {
     /// up to `highest_id` are not allocated again.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if either value is far above all allocated ids. A real epoch grows no faster than
-    /// ids are allocated. Accepting a false one would make all real heartbeats of its region look stale.
+    /// [`Error::Invalid`] if either value is far above all allocated ids. The same bound works for epochs,
+    /// because they grow no faster than ids are allocated. If the scheduler accepted an epoch that is too
+    /// high, it would reject all later heartbeats of that region as stale.
     pub fn check_in_use(&mut self, highest_id: u64, highest_epoch: u64) -> Result<()> {
         let (highest, most) = (highest_id.max(highest_epoch), self.ids.next() + 1000 * BLOCK);
         if highest > most {

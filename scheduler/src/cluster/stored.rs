@@ -96,8 +96,8 @@ impl Cluster {
         let allocated = self.tso.physical() * LOGICAL_MAX;
         if self.gc_safe_point > allocated {
             log::warn!(
-                "the GC safe point {} was in the future and is now {allocated}: restart the stores, so that \
-                 they use the lowered safe point",
+                "the GC safe point {} was in the future and has been lowered to timestamp {allocated}: \
+                 restart the stores, so that they use the lowered safe point",
                 self.gc_safe_point
             );
             self.gc_safe_point = allocated;

@@ -1,4 +1,6 @@
-//! Timestamps and the GC safe point, with the bounds that keep one client from disabling all transactions.
+//! Allocates timestamps and advances the GC safe point. Requests for either are checked against limits.
+//! Otherwise, one client could push the timestamps or the safe point far into the future, and so break the
+//! transactions of all clients.
 
 use proto::pdpb::Timestamp;
 
@@ -9,7 +11,8 @@ use crate::tso::LOGICAL_MAX;
 
 /// Requests for more timestamps than this are rejected while timestamps are far ahead of the clock.
 const SMALL_BATCH: u32 = 256;
-/// How far large batches may push the timestamps ahead of the clock, in milliseconds.
+/// The furthest that timestamps may run ahead of the clock, in milliseconds, before the scheduler rejects
+/// requests for many timestamps at once.
 const LEAD_MS_MAX: u64 = 60_000;
 /// The maximum TTL, in milliseconds, of a hold: a request to keep the GC safe point from advancing. A program
 /// that needs more time renews its hold.

@@ -133,9 +133,11 @@ impl Assessor<'_> {
         }
     }
 
-    /// Returns the key ranges that no known region covers, ignoring any that a recent split has left. Shortly
-    /// after a start, their regions may just not have sent a heartbeat yet. The list is then empty, and the
-    /// boolean says whether such ranges exist.
+    /// Returns the key ranges that no known region covers, except for gaps that a recent split has left.
+    ///
+    /// Shortly after the scheduler starts, a gap may only mean that a region has not sent its first
+    /// heartbeat. In that period, this function returns no ranges, and sets the boolean if there are gaps.
+    /// Afterwards, the boolean is always false.
     fn gaps(&self) -> (Vec<(Bytes, Bytes)>, bool) {
         let has_just_split = |info: &RegionInfo| {
             self.evidence.regions.get(&info.region.id).is_some_and(|it| !self.has_timed_out(it.version_ms))
@@ -169,8 +171,9 @@ impl Assessor<'_> {
     }
 }
 
-/// Returns the overall health of the cluster. If a store or region has not sent its first heartbeat yet, the
-/// result is *unknown* rather than *degraded*, because there may be an outage.
+/// Returns the overall health of the cluster. A store or region that has not sent its first heartbeat yet may
+/// be fine or may be down. The result is then *unknown*, because *degraded* would claim that all data is
+/// still available.
 fn overall(health: &Health, has_unreported_range: bool) -> ClusterState {
     let conditions = || health.stores.iter().map(|store| store.condition);
     if health.unavailable_regions() > 0 {

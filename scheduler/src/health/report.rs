@@ -11,7 +11,7 @@ use super::state::{ClusterState, Fault, RegionState, StoreCondition};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Health {
-    /// The overall result.
+    /// The health of the cluster as a whole, such as healthy, degraded or unavailable.
     pub state: ClusterState,
     /// The number of voters that each region should have.
     pub replicas: usize,
@@ -78,13 +78,13 @@ pub struct GcStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GcHold {
-    /// The name of the holder, such as a backup or a transaction.
+    /// The name of the program that is delaying garbage collection, such as a backup or a transaction.
     pub name: String,
     /// The timestamp that the safe point must not pass.
     pub safe_point: u64,
     /// The age of the timestamp `safe_point`, in milliseconds.
     pub age_ms: u64,
-    /// The milliseconds until the hold expires, unless it is renewed.
+    /// The milliseconds until this request to delay garbage collection expires, unless it is renewed.
     pub expires_in_ms: u64,
 }
 
@@ -94,7 +94,8 @@ impl Health {
         self.leaders.values().sum()
     }
 
-    /// Returns the number of working leaders on a store.
+    /// Returns the number of regions that have a working leader on the store `store_id`. A leader is working
+    /// if its store is running, its heartbeat is not overdue, and its region has a quorum.
     pub fn leaders_on(&self, store_id: u64) -> usize {
         self.leaders.get(&store_id).copied().unwrap_or_default()
     }
@@ -120,7 +121,8 @@ impl Health {
         self.count_faults(|fault| matches!(fault, Fault::Down | Fault::Unresponsive))
     }
 
-    /// Returns the number of voters in unhealthy regions that run, but need a snapshot to catch up.
+    /// Returns the number of voters, across all unhealthy regions, that are running but need a snapshot to
+    /// catch up.
     pub fn lagging_peers(&self) -> usize {
         self.count_faults(|fault| fault == Fault::Lagging)
     }

@@ -84,7 +84,8 @@ pub enum RegionState {
     OutOfSpace,
     /// The region serves, but has fewer working voters than are configured.
     UnderReplicated,
-    /// No leader has reported since the scheduler started, which was only a moment ago.
+    /// The region's state is not known yet. The scheduler has only just started, and has received no
+    /// heartbeat from the region's leader.
     Unknown,
 }
 

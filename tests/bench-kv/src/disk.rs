@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 
 /// The duration of the fsync measurement.
 const TRIAL: Duration = Duration::from_millis(500);
-/// Length of a write: about that of a log entry with a value of 128 bytes.
+/// The data that is appended before each fsync. It is about as long as a log entry with a 128-byte value.
 const WRITE: [u8; 256] = [0x5a; 256];
 
 /// Returns how many small appends per second can be fsynced sequentially.

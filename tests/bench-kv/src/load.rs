@@ -119,7 +119,7 @@ impl Sample {
     }
 }
 
-/// Writes each of the `KEYS` keys that puts and gets use once.
+/// Preloads the cluster: writes a value for each of the `KEYS` keys that the put and get workloads access.
 pub async fn fill(cluster: &impl Cluster) -> Result<()> {
     let clients = clients(cluster, FILLERS).await?;
     let mut tasks = JoinSet::new();

@@ -26,13 +26,14 @@ pub struct Panel {
     pub title: &'static str,
     /// The name of the parameter along the panel's axis, such as `entries in the log`.
     pub axis: &'static str,
-    /// Names of the values along the axis.
+    /// The labels on the chart's x axis: one for each value of the varied parameter, such as the log length.
     pub names: Vec<String>,
-    /// For each Raft library that is compared, the nanoseconds per entry at each value along the axis.
+    /// One line of the chart for each Raft library: its nanoseconds per entry at each value of the varied
+    /// parameter, such as the log length.
     pub lines: Vec<(Contender, Vec<f64>)>,
 }
 
-/// Measures the cost by log length, by cluster size and by follower lag.
+/// Measures how each Raft library's time per log entry grows with log length, cluster size and follower lag.
 pub fn measure() -> Vec<Panel> {
     vec![
         panel("Cost per entry, by log length", "entries in the log", &LENGTHS, |who, length| {
@@ -73,7 +74,7 @@ fn name(value: u64) -> String {
 /// Prints the numbers behind the chart's `panels` as text.
 pub fn print(panels: &[Panel]) {
     for panel in panels {
-        println!("{}, in nanoseconds (batches of {BATCH} entries)", panel.title);
+        println!("Benchmark: {}, in nanoseconds (batches of {BATCH} entries)", panel.title);
         print!("  {:<22}", panel.axis);
         panel.names.iter().for_each(|name| print!("{name:>9}"));
         println!();

@@ -1,5 +1,5 @@
-//! Benchmarks TinyKV's Raft core against the `raft` crate (raft-rs, called the peer), with the same message
-//! loop.
+//! Benchmarks TinyKV's Raft core against raft-rs (the `raft` crate), with the same message loop. In this
+//! program's file names and options, `ours` means TinyKV and `peer` means raft-rs.
 //!
 //! `make bench-raft` prints a table, draws `target/bench/raft.svg`, and ends with one line for each batch
 //! size. `ratio batch-64 1.7` means that TinyKV commits 1.7 times as many entries per second as raft-rs.

@@ -21,7 +21,7 @@ const KEPT: u64 = 1_024;
 pub enum Contender {
     /// TinyKV's Raft core.
     Ours,
-    /// raft-rs with its default settings.
+    /// The library that TinyKV is compared with, raft-rs, with its default settings.
     Peer,
     /// raft-rs with `batch_append`.
     PeerBatched,

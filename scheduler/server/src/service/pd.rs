@@ -346,7 +346,7 @@ impl Pd for Service {
                 None => log::info!("Store {id} at {} has joined the cluster.", address.escape_debug()),
                 Some(old) if old != address => {
                     log::info!(
-                        "Store {id} has moved from {} to {}.",
+                        "Store {id} has moved from address {} to address {}.",
                         old.escape_debug(),
                         address.escape_debug()
                     )

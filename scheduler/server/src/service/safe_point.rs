@@ -5,10 +5,12 @@ use tonic::{Request, Response, Status};
 
 use super::{Service, log_change};
 
-/// The maximum TTL of a service's hold on the safe point, in seconds. TiDB's tools ask for longer ones, and
-/// renew them.
+/// The longest time, in seconds, for which one request of a service such as a backup can hold back the GC
+/// safe point. A longer TTL is reduced to this rather than rejected. TiDB's tools ask for longer TTLs, but
+/// they repeat the request periodically, which extends the time.
 const SERVICE_TTL_S_MAX: u64 = 24 * 3600;
-/// The service that PD reports as the oldest if no other service holds the safe point back.
+/// PD's name for the garbage collector. The response to `UpdateServiceGCSafePoint` names the service with the
+/// lowest safe point, and uses this name if no other service holds garbage collection back.
 const GC_WORKER: &str = "gc_worker";
 
 impl Service {
@@ -32,7 +34,8 @@ impl Service {
         Ok(Response::new(UpdateGcSafePointResponse { header, new_safe_point }))
     }
 
-    /// Serves `UpdateServiceGCSafePoint`. A service's safe point is a hold with the service's name.
+    /// Serves `UpdateServiceGCSafePoint`, with which a service such as a backup keeps the GC safe point from
+    /// passing a timestamp for a limited time. The request is recorded under the service's name.
     pub(super) async fn hold_for_service(
         &self,
         request: &UpdateServiceGcSafePointRequest,

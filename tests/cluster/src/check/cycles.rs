@@ -22,11 +22,13 @@ use super::{Verdict, Violation};
 /// A transaction that appends its id to lists stored under keys, as its client observed it.
 #[derive(Clone, Debug, Default)]
 pub struct Appender {
-    /// The id that the transaction appends.
+    /// The transaction's id. Each key holds a list of ids, and the transaction appends this id to the lists
+    /// that it writes.
     pub name: u64,
     /// Whether the client was told that the transaction had no effect.
     pub has_failed: bool,
-    /// The lists that the transaction read before it wrote.
+    /// The keys that the transaction read before it wrote, each with its value: the list of the ids of the
+    /// transactions that had appended to that key.
     pub reads: Vec<(Bytes, Vec<u64>)>,
 }
 
@@ -159,8 +161,9 @@ impl Graph {
 mod tests {
     use super::*;
 
-    /// Returns a transaction with this id and these reads. Its appends are inferred from the reads of other
-    /// transactions.
+    /// Returns a test transaction with the id `name`. `reads` holds each key that it read, with the list of
+    /// transaction ids that it found there. Writes need not be listed: if a key's list contains an id, the
+    /// checker concludes that this transaction appended to the key.
     fn txn(name: u64, reads: &[(&'static str, &[u64])]) -> Appender {
         let reads = reads.iter().map(|(key, list)| (Bytes::from(*key), list.to_vec())).collect();
         Appender { name, has_failed: false, reads }

@@ -30,7 +30,8 @@ pub struct Committed {
     pub commit_term: Term,
     /// The entry's command, or `None` if it has none or cannot be decoded.
     pub request: Option<RaftCmdRequest>,
-    /// Whether the command is valid for the region at that index, and so takes effect.
+    /// Whether the entry's command takes effect. It does if it is valid for the region as the region is when
+    /// the entry is applied.
     pub is_effective: bool,
 }
 
@@ -99,8 +100,7 @@ impl Group {
         &self.regions[count.saturating_sub(1)].1
     }
 
-    /// Returns every version of the region's metadata that applied at an index from `from` to `to`,
-    /// inclusive.
+    /// Returns every version of the region's metadata that was current at some log index in `from..=to`.
     pub fn regions_within(&self, from: Index, to: Index) -> impl Iterator<Item = &Region> {
         let first = self.regions.partition_point(|&(since, _)| since <= from).saturating_sub(1);
         self.regions[first..]
@@ -141,7 +141,8 @@ impl Group {
         self.log.get(index.checked_sub(self.base + 1)? as usize)
     }
 
-    /// Returns the term of the committed entry at `index`, or the base term at the base index.
+    /// Returns the term of the committed entry at `index`. This also works for `self.base`, the index just
+    /// before the first entry that the checker tracks.
     pub fn term(&self, index: Index) -> Option<Term> {
         if index == self.base { Some(self.base_term) } else { self.committed(index).map(|entry| entry.term) }
     }
@@ -249,11 +250,11 @@ pub struct Ghost {
     pub places: BTreeMap<CommandId, (u64, Index)>,
     /// Commands, by id.
     pub commands: BTreeMap<CommandId, Command>,
-    /// The id of the peer that was last removed from each store and region, by store id and region id. Peer
-    /// ids increase, so this is also the highest removed id.
+    /// Maps a store id and a region id to the id of that region's peer that was last removed from that store.
+    /// Peer ids increase, so this is also the highest removed id.
     pub tombstones: BTreeMap<(u64, u64), u64>,
-    /// The id of the last removed peer whose apply state has also been deleted, by store id and region id.
-    /// This is a subset of `tombstones`.
+    /// Maps a store id and a region id to the id of that region's last peer that was removed from that store
+    /// and whose apply state was deleted too. Every key of this map is also in `tombstones`.
     pub buried: BTreeMap<(u64, u64), u64>,
     /// The store and region of each command whose callback a running store dropped. Dropping a callback is
     /// legal only if the command's peer is then destroyed.

@@ -37,7 +37,7 @@ pub struct Applied {
     pub changes: Vec<Change>,
 }
 
-/// One change of an entry.
+/// One change that applying a log entry made to the key-value data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A key was set, or removed.
@@ -80,10 +80,11 @@ pub(super) fn applied<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<Applie
     log
 }
 
-/// Checks `history` against the applied `log`.
+/// Checks the `history` that clients observed against the `log` of applied entries.
 ///
 /// # Errors
-/// A violation of H1 or H2, which describes what the log holds instead.
+/// A response that the log does not explain (rule H1), or a write that is in the log too often, not at all,
+/// or at the wrong time (rule H2). The violation describes both what the client saw and what the log holds.
 pub fn check(history: &History, log: &[Applied]) -> Verdict {
     let replay = Replay::of(history, log);
     let places = match_writes(history, log)?;
@@ -112,8 +113,8 @@ pub fn check(history: &History, log: &[Applied]) -> Verdict {
     Ok(())
 }
 
-/// A record of how far into the log clients have seen, counted in entries whose effects appeared in
-/// responses. A later request that sees fewer entries is a stale read.
+/// Tracks the longest prefix of the log whose effects clients have already seen in responses. A read that
+/// starts later and sees only a shorter prefix is stale.
 #[derive(Default)]
 struct Shown<'a> {
     /// The highest number of log entries whose effects any response has shown.
@@ -245,8 +246,8 @@ impl<'a> Replay<'a> {
         )))
     }
 
-    /// Returns the smallest number of applied log entries, at least `known`, after which the data matches the
-    /// read's result.
+    /// Finds the log prefix that explains a read: applying the prefix gives the data that the read returned.
+    /// Returns the length of the shortest such prefix that has at least `known` entries.
     fn read(&self, operation: &Operation, answer: &Answer, known: usize) -> Result<usize, Violation> {
         let fits = |place: usize| match (&operation.call, answer) {
             (Call::Get { key }, Answer::Value(value)) => self.value(key, place) == value.as_ref(),

@@ -71,9 +71,9 @@ impl Checker {
         Checker::default()
     }
 
-    /// Returns a checker for a new cluster whose leaders serve reads locally under a lease. Such a leader may
-    /// lag behind what another store has applied, but must not miss anything that a client could have
-    /// observed.
+    /// Returns a checker for a new cluster whose leaders serve reads locally under a lease. The rule for
+    /// stale reads is then weaker. A read need not reflect every entry that some store has applied, only the
+    /// entries whose effects may already have reached a client.
     pub fn with_lease_reads() -> Checker {
         let mut checker = Checker::default();
         checker.world.lease_reads = true;

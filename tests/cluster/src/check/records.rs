@@ -32,19 +32,21 @@ struct Records {
     lock: Option<Lock>,
     /// The write records, by the timestamp in their key.
     writes: BTreeMap<u64, Write>,
-    /// The start timestamps of the key's values in the default column family, which are too long to be
-    /// inlined.
+    /// The start timestamps under which this key has a value in the default column family. A value is stored
+    /// there if it is too long to fit into its lock or write record.
     values: BTreeSet<u64>,
 }
 
-/// The outcome of each transaction, by start timestamp: the timestamp of the first commit or rollback record
-/// that replaced one of its locks.
+/// Maps each transaction's start timestamp to its commit timestamp, or to the start timestamp itself if it
+/// was rolled back. The outcome is taken from the first record that replaced one of the transaction's locks.
 type Ends = BTreeMap<u64, u64>;
 
-/// Checks the log entries of transactions, in order.
+/// Replays the applied `log`, and checks that each entry changes the locks, write records and values of
+/// transactions as the Percolator protocol allows.
 ///
 /// # Errors
-/// [`RECORDS`], at the first entry that makes an illegal transition.
+/// A violation of the rule [`RECORDS`], at the first entry that breaks the protocol. An example is an entry
+/// that removes a prewritten lock without a commit or rollback record.
 pub fn check<'a>(log: impl IntoIterator<Item = &'a Applied>) -> Verdict {
     let (mut keys, mut ends) = (BTreeMap::<Vec<u8>, Records>::new(), Ends::new());
     for entry in log {
@@ -172,7 +174,8 @@ mod tests {
     use super::*;
 
     /// Parses a test's description of a change, such as `lock a 5` or `commit a 5 7`: the action, the key,
-    /// the start timestamp and the commit timestamp. Values are never inlined.
+    /// the start timestamp and the commit timestamp. The resulting locks and write records never contain the
+    /// value, which the action `value` stores separately.
     fn change(words: &str) -> Change {
         let words: Vec<&str> = words.split_whitespace().collect();
         let (key, start_ts) = (words[1].as_bytes(), words[2].parse().unwrap());
@@ -192,8 +195,9 @@ mod tests {
         Change::Set(DataKey { cf, key: key.into() }, value)
     }
 
-    /// Returns the violation that `entries` cause, if any, after transaction 5 has locked `a` and `b` and
-    /// committed `a` at timestamp 7.
+    /// Runs the checker on a test log, and returns the text of the first violation, if any. In the log,
+    /// transaction 5 locks `a` and `b` and commits `a` at timestamp 7, and then `entries` follow. `entries`
+    /// has `;` between log entries and `,` between an entry's changes, as in `commit b 5 7, unlock b 5`.
     fn said(entries: &str) -> Option<String> {
         let all = format!("lock a 5, value a 5, lock b 5, value b 5; commit a 5 7, unlock a 5; {entries}");
         let entry = |words: &str| Applied {

@@ -1,9 +1,11 @@
 //! The rules that a store must follow, with the explanations that failure reports show.
 //!
 //! `S` rules check a store's side effects: writes, syncs, messages and responses. `H` rules check the history
-//! that clients observed. Liveness, and conditions that hold only once the cluster has converged, are the
-//! `SL` rules among the simulation's laws. Raft's own guarantees (`R1` to `R14`) are defined in
-//! `raft_tests::check::rules`. A store can violate them even with a correct Raft core, by writing, syncing
+//! that clients observed.
+//!
+//! Two more groups are defined elsewhere. The `SL` rules, in `sim/world/laws.rs`, cover liveness and
+//! conditions that hold only once the cluster has converged. Raft's own guarantees (`R1` to `R14`) are in
+//! `raft_tests::check::rules`. A store can violate those even with a correct Raft core, by writing, syncing
 //! and sending in the wrong order.
 
 use harness::rules;

@@ -140,7 +140,8 @@ fn tell(command: &Command) -> String {
     format!("{kind} of region {} that it received at {}", command.region_id, milliseconds(command.at))
 }
 
-/// Returns the name of `error` if it guarantees that the command has no effect, now or later.
+/// Classifies a store's error response to a command. Some errors, such as `NotLeader`, guarantee that the
+/// command has not taken effect and never will. Returns the name of such an error, and `None` for any other.
 fn kind(error: &errorpb::Error) -> Option<&'static str> {
     let kinds = [
         ("NotLeader", error.not_leader.is_some()),
@@ -252,9 +253,12 @@ struct Window {
 }
 
 impl Window {
-    /// Returns the lowest log index in this window at which the data matches a read's result, as decided by
-    /// `fits`. If there is none, the error holds the latest matching index between `base` and the window, if
-    /// any. A match there means that the read was stale.
+    /// Finds the log index whose data a read has returned. `fits` says whether the data at an index matches
+    /// the read's result. Returns the lowest match among the indexes that the read may see,
+    /// `self.fresh..=self.applied`.
+    ///
+    /// If there is none, searches the older indexes, down to `base`, where the region's known history starts.
+    /// The error holds the latest match among those, if any. Such a match means that the read was stale.
     fn find(&self, base: Index, fits: impl Fn(Index) -> bool) -> Result<Index, Option<Index>> {
         let within = (self.fresh.max(base)..=self.applied).find(|&index| fits(index));
         within.ok_or_else(|| (base..self.fresh).rev().find(|&index| fits(index)))

@@ -12,8 +12,9 @@ use raft_tests::check::rules::{LEADER_COMPLETENESS, ONE_LEADER, ONE_VOTE};
 use super::super::world::World;
 use super::super::{Verdict, ensure};
 
-/// Checks that the sender of `message` votes at most once per term. An append, heartbeat or snapshot counts
-/// as a vote for the sender itself, which is then also checked as a leader.
+/// Checks that the sender of `message` votes at most once per term. Only leaders send appends, heartbeats and
+/// snapshots, so these count as the sender's vote for itself. For them, also checks that the sender is the
+/// term's only leader, and holds the entries committed in earlier terms.
 pub fn on_send(world: &mut World, store: StoreId, message: &RaftMessage) -> Verdict {
     use MessageType::*;
     let region_id = message.region_id;

@@ -1,4 +1,5 @@
-//! S17: a region's metadata is the result of applying its log. The same holds for regions created by a split.
+//! Checks that a region's metadata is the result of applying its log, including for a region created by a
+//! split. Failure reports call this rule S17.
 
 use ::kv::raftstore::StoreId;
 use ::raft::Index;

@@ -101,8 +101,9 @@ fn reaches(store: StoreId, region_id: u64, group: &Group, states: &States) -> Ve
     })
 }
 
-/// Checks that no entry remains after the last index once the Raft state is written. Entries may be written
-/// before the Raft state.
+/// Checks that a store leaves no stale entries at the end of its log. When it writes the Raft state, which
+/// records the log's last index, the log must hold no entry above that index. Other writes are not checked,
+/// because a store may write new entries before the Raft state.
 fn ends(store: StoreId, region_id: u64, change: &Change, group: &Group) -> Verdict {
     let last = group.last_index();
     let left = group.log.range(last + 1..).next().filter(|_| matches!(change.state, Some(Some(_))));

@@ -1,4 +1,5 @@
-//! S4 and S6: the regions of a store do not overlap, and an epoch identifies one range and membership.
+//! Checks two rules about regions, which failure reports call S4 and S6. The regions of a store must not
+//! overlap. A region must have the same key range and the same peers wherever it has the same epoch.
 
 use proto::metapb::Region;
 

@@ -1,4 +1,6 @@
-//! S3 and S2: checks a store's databases at start-up, after they may have lost unsynced writes.
+//! Checks a store's databases at start-up, after they may have lost unsynced writes. The Raft log and the
+//! applied state must be consistent with each other (rule S3 in failure reports). The data must match the
+//! applied index (rule S2).
 
 use ::kv::engine::Read;
 use ::kv::raftstore::StoreId;

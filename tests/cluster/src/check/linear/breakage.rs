@@ -3,52 +3,62 @@
 /// A bug that can be planted in the checker. The checker's tests must detect each of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Breakage {
-    /// The search's memoization compares only the state, and ignores which operations have been ordered.
+    /// A planted bug: the checker's cache of explored search states compares only the keys' values, and
+    /// ignores which operations have been ordered.
     CacheWithoutSet,
-    /// The search's memoization compares only which operations have been ordered, and ignores the state.
+    /// A planted bug: the checker's cache of explored search states compares only which operations have been
+    /// ordered, and ignores the keys' values.
     CacheWithoutState,
-    /// The real-time order of operations is ignored.
+    /// A planted bug: the checker ignores the real-time order of operations.
     NoRealTime,
-    /// An operation that begins when another one ends counts as later.
+    /// A planted bug: if one operation begins at the instant when another ends, the checker requires that
+    /// order instead of treating the two as concurrent.
     TouchingIsLater,
-    /// An operation without a response is assumed to have had no effect.
+    /// A planted bug: the checker assumes that an operation without a response had no effect.
     UnknownIsFailed,
-    /// An operation without a response is assumed to have taken effect before the client gave up.
+    /// A planted bug: the checker assumes that an operation without a response took effect before the client
+    /// gave up.
     UnknownIsDone,
-    /// A request that was rejected, and so certainly had no effect, is treated as if its outcome were
-    /// unknown.
+    /// A planted bug: the checker treats a rejected request, which certainly had no effect, as if its outcome
+    /// were unknown.
     FailedIsUnknown,
-    /// Writes of unknown outcome are dropped even if their value was observed.
+    /// A planted bug: the checker drops a write of unknown outcome from the history even if another operation
+    /// observed its value.
     DropObserved,
-    /// A write of unknown outcome is assumed to have taken effect whenever a read saw its value, even if
-    /// another write wrote the same value.
+    /// A planted bug: the checker assumes that a write of unknown outcome took effect whenever a read saw its
+    /// value, even if another write wrote the same value.
     SharedValues,
-    /// Only successful reads count as proof that a value was written. A compare-and-swap that found the value
-    /// does not.
+    /// A planted bug: the checker accepts only successful reads as proof that a value was written, and
+    /// ignores a compare-and-swap that found the value.
     SwapsSeeNothing,
-    /// Every read is accepted, whatever it returned.
+    /// A planted bug: the checker accepts every read, whatever it returned.
     ReadsAlwaysFit,
-    /// A compare-and-swap sets its key even if the current value differs from the expected one.
+    /// A planted bug: the checker lets a compare-and-swap set its key even if the current value differs from
+    /// the expected one.
     SwapAlwaysSets,
-    /// The value returned by a compare-and-swap that did not swap is not checked.
+    /// A planted bug: the checker ignores the value returned by a compare-and-swap that did not swap.
     RefusedSwapIsFree,
-    /// A compare-and-swap of unknown outcome never takes effect.
+    /// A planted bug: the checker assumes that a compare-and-swap of unknown outcome never takes effect.
     UnknownSwapIsFailed,
-    /// Keys that a scan omits are not checked for being absent.
+    /// A planted bug: the checker does not verify that the keys which a scan omits were absent.
     ScanSeesNoAbsence,
-    /// A scan that stopped at its limit is treated as if it had covered its whole range.
+    /// A planted bug: the checker treats a scan that stopped at its limit as if it had covered its whole
+    /// range.
     ScanIgnoresLimit,
-    /// The order of a scan's pairs does not matter.
+    /// A planted bug: the checker ignores the order of a scan's pairs.
     ScanIgnoresOrder,
-    /// Scans are checked only key by key, never as a whole.
+    /// A planted bug: the checker verifies a scan only key by key, never as one atomic read.
     KeysOnly,
-    /// Backtracking does not restore the state.
+    /// A planted bug: when the checker backtracks in its search for a valid order, it does not restore the
+    /// keys' values.
     NoUndo,
-    /// The history's initial data is ignored, so all keys are absent at the start.
+    /// A planted bug: the checker ignores the history's initial data, and assumes that all keys are absent at
+    /// the start.
     EmptyStart,
-    /// A search that exhausts its budget counts as a pass.
+    /// A planted bug: the checker accepts a history when its search for a valid order reaches the step limit
+    /// without a result.
     BudgetIsOk,
-    /// The search gives up at its first dead end.
+    /// A planted bug: the checker's search for a valid order gives up at its first dead end.
     NoBacktracking,
 }
 

@@ -9,8 +9,8 @@ use kv::engine::Cf;
 use super::super::history::{Answer, Call, DataKey, History, Operation, Outcome, Range};
 use super::{BUDGET, Verdict, brute, check};
 
-/// A test case: a history that is not linearizable, and a replacement for one of its lines that makes it
-/// linearizable.
+/// A test case for the linearizability checker. It holds a history that is not linearizable, written as lines
+/// of text, and a replacement for one line that makes the history linearizable.
 pub struct Case {
     /// A description of the anomaly.
     pub name: &'static str,

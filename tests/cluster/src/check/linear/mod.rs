@@ -66,7 +66,7 @@ pub struct Illegal {
     pub prefix: Vec<usize>,
     /// The operation that no valid order can include, as a position in [`History::operations`].
     pub stuck: usize,
-    /// A human-readable explanation.
+    /// A human-readable explanation of why the history is not linearizable.
     pub told: String,
 }
 

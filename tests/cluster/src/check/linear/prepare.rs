@@ -1,10 +1,10 @@
-//! Converts a history into the search's input: keys and values become small integers, and irrelevant
-//! operations are dropped.
+//! Prepares a history for the linearizability checker, which searches for a valid order of its operations.
+//! Keys and values become small integers, and operations that cannot affect the result are dropped.
 //!
 //! # Operations of unknown outcome
 //!
-//! Such an operation may take effect at any later time, or never, which is what makes the search expensive.
-//! Most need not be kept open:
+//! Such an operation is *open*: it has no return time, and may take effect at any later time, or never. That
+//! is what makes the search expensive. Most open operations can be dropped or assigned a return time:
 //!
 //! - A read is dropped, because it has neither an effect nor a result.
 //! - A write of a unique value that no operation observed is dropped. In any legal order that contains it, no
@@ -47,7 +47,8 @@ pub(super) enum Effect {
     /// (`certain`), it can be ordered only where the key has the value `from`. If its outcome is unknown, it
     /// can also be ordered elsewhere, and then has no effect.
     Swap { key: usize, from: Value, to: Value, certain: bool },
-    /// An operation whose response would be wrong whatever the data is.
+    /// An operation whose response is malformed, such as a scan with keys out of order. No state of the data
+    /// can explain it, so the history is not linearizable.
     Impossible,
 }
 
@@ -147,8 +148,9 @@ pub(super) fn task(history: &History, keys: &[DataKey]) -> Task {
     Task { ops, initial }
 }
 
-/// Returns the precondition and effect of `operation`, or `None` if it involves none of `keys` or is
-/// irrelevant.
+/// Returns the precondition and effect of `operation` on `keys`. Returns `None` if the operation cannot
+/// affect whether the history of those keys is linearizable. Examples are an operation on other keys, a
+/// rejected request, and a read without a response.
 fn effect(operation: &Operation, keys: &[DataKey], values: &mut Values) -> Option<Effect> {
     let place = |key: &DataKey| keys.binary_search(key).ok();
     let answer = match &operation.outcome {
@@ -199,7 +201,8 @@ fn swap_effect(key: usize, [from, to]: [Value; 2], told: Option<(bool, Value)>) 
     }
 }
 
-/// Converts a scan into one atomic read of those `keys` whose value or absence its result shows.
+/// Converts a scan into one atomic read of several of `keys`. A key that the scan returned is read with that
+/// value. A key that the scan passed over without returning it is read as absent.
 fn scan(
     range: &Range,
     pairs: &[(bytes::Bytes, bytes::Bytes)],
@@ -244,8 +247,9 @@ impl Values {
     }
 }
 
-/// Simplifies the writes of unknown outcome that have a unique value. Drops those whose value no operation
-/// observed, and gives the observed ones a return time where possible. See the module documentation.
+/// Simplifies the writes of unknown outcome whose value no other write uses. If no operation observed the
+/// value, the write is dropped. If a response showed the value, the write must have taken effect by then, so
+/// the time of the earliest such response becomes its return time. See the module documentation.
 fn close(ops: &mut Vec<Op>, initial: &[Value]) {
     let writers = writers(ops, initial);
     // Dropping or closing one operation can affect others, so repeat until nothing changes.

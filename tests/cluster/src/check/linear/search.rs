@@ -16,9 +16,9 @@ use super::{Breakage, broken};
 /// The result of a search.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Found {
-    /// A valid order exists.
+    /// The operations are linearizable: some order of them respects real time and explains every response.
     Order,
-    /// No valid order exists.
+    /// The operations are not linearizable: no order of them respects real time and explains every response.
     Stuck {
         /// The longest prefix of a linearization that the search found.
         prefix: Vec<usize>,
@@ -28,7 +28,7 @@ pub(super) enum Found {
     },
     /// The search reached its step limit without a result.
     Exhausted {
-        /// The number of steps taken.
+        /// The number of steps that the search for a linearization took before it gave up.
         steps: u64,
     },
 }
@@ -81,8 +81,9 @@ struct Search<'a> {
     ops: &'a [Op],
     list: List,
     state: Vec<Value>,
-    /// A hash of the current values of all keys. With `set_digest`, the hash of the set of ordered
-    /// operations, it identifies a state of the search.
+    /// A hash of the current values of all keys. The search for a linearization combines it with `set_digest`
+    /// to recognize states that it has already explored. `set_digest` is a hash of the set of operations
+    /// ordered so far.
     state_digest: u128,
     set_digest: u128,
     stack: Vec<Frame>,
@@ -221,7 +222,8 @@ impl<'a> Search<'a> {
 struct List {
     next: Vec<usize>,
     previous: Vec<usize>,
-    /// The position of each node in time order.
+    /// For each node of this list, which is an operation's call or return, its rank when all calls and
+    /// returns are sorted by time.
     position: Vec<usize>,
     has_return: Vec<bool>,
     head: usize,
@@ -271,7 +273,8 @@ impl List {
         self.next[node]
     }
 
-    /// Returns the operation whose call is `node`, or `None` for a return or the list's end.
+    /// Returns the index of the operation if `node` represents an operation's call. Returns `None` if `node`
+    /// represents a return, or is the sentinel of this linked list of calls and returns.
     fn call(&self, node: usize) -> Option<usize> {
         (node != self.head && node.is_multiple_of(2)).then_some(node / 2)
     }
@@ -283,7 +286,8 @@ impl List {
         }
     }
 
-    /// Reinserts `op`, which must be the most recently removed operation.
+    /// Puts the call and return of operation `op` back into this linked list, when the search backtracks.
+    /// `op` must be the operation that was removed last.
     fn unlift(&mut self, op: usize) {
         if self.has_return[op] {
             self.link(List::call_of(op) + 1);

@@ -1,5 +1,5 @@
-//! Compares the checker with the brute-force one on random histories, and verifies that these tests detect
-//! planted bugs.
+//! Tests of the linearizability checker. They compare its results on random histories with those of a
+//! brute-force checker. They also plant bugs in the checker, to verify that the tests would notice them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

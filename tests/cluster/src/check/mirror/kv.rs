@@ -83,11 +83,13 @@ impl States {
 /// The changes that a batch makes to one region's states. `Some(None)` is a deletion.
 #[derive(Clone, Debug, Default)]
 pub struct Change {
-    /// Applied index and truncated state.
+    /// The change to the apply state, which holds the applied index and the truncated state. It is `None` if
+    /// the state is unchanged, and `Some(None)` if it is deleted.
     pub apply: Option<Option<RaftApplyState>>,
     /// Region state.
     pub region: Option<Option<Arc<RegionLocalState>>>,
-    /// The Raft state of the snapshot that is being installed.
+    /// The change to the Raft state that is saved in kvdb while a snapshot is being installed. It is `None`
+    /// if that state is unchanged, and `Some(None)` if it is deleted.
     pub snapshot: Option<Option<RaftLocalState>>,
 }
 
@@ -105,7 +107,8 @@ impl Change {
 /// A copy of a store's kvdb: region states and data digests.
 #[derive(Clone, Debug, Default)]
 pub struct Mirror {
-    /// The states of each region, by region id.
+    /// The metadata that kvdb holds for each region, by region id: the apply state, the region state, and the
+    /// Raft state saved during a snapshot installation.
     pub states: BTreeMap<u64, States>,
     /// The digest of each key-value pair, by key.
     pub data: BTreeMap<DataKey, Digest>,

@@ -69,9 +69,10 @@ impl Group {
 /// The changes that a batch makes to one region's log and Raft state.
 #[derive(Clone, Debug, Default)]
 pub struct Change {
-    /// Entries written, ascending.
+    /// The log entries that the write batch stores, in ascending order of index.
     pub written: Vec<Slot>,
-    /// Indexes deleted, and not written again, ascending.
+    /// The indexes of the log entries that the write batch deletes and does not write again, in ascending
+    /// order.
     pub deleted: Vec<Index>,
     /// The change to the Raft state: `None` if it is unchanged, and `Some(None)` if it is deleted.
     pub state: Option<Option<RaftLocalState>>,
