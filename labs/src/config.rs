@@ -12,7 +12,7 @@ use verdict::TestInfo;
 
 use crate::manifest::{Course, Part};
 
-/// Path of the file, relative to the root of a tree.
+/// The path of the instructor's course configuration file, relative to the root of the repository.
 pub const FILE: &str = "course.toml";
 
 /// The contents of `course.toml`. The default grades every part and every test.
@@ -34,7 +34,8 @@ pub struct CourseConfig {
 }
 
 impl CourseConfig {
-    /// Reads the file below `root`. A tree without the file gets the default.
+    /// Reads the course configuration from `course.toml` in the folder `root`. Returns the default
+    /// configuration if that file does not exist.
     ///
     /// # Errors
     /// The file is not valid TOML, names an unknown part, or has a negative weight.
@@ -107,8 +108,9 @@ impl CourseConfig {
         self.weights.get(&part.id).copied().unwrap_or(f64::from(part.points))
     }
 
-    /// Removes the dropped tests of `part`, and scales the points of the other tests so that they add up to
-    /// the points of the part. The maximum of a part is therefore known even when its tests do not compile.
+    /// Returns the tests that count for `part`: all of `tests`, except those that the instructor has excluded
+    /// in `course.toml` ("dropped" tests). Their points are scaled to add up to the part's fixed total. That
+    /// total does not depend on the list of tests, so it is known even when the tests do not compile.
     ///
     /// # Errors
     /// A dropped test does not exist, no test remains, or the part has fewer points than tests.

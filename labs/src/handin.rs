@@ -64,8 +64,9 @@ pub fn handin(root: &Path, target: Option<&str>) -> Result<u8> {
     Ok(if accepted == suites.len() { 0 } else { 2 })
 }
 
-/// Returns the test suites to check if no target is named. For each crate that the student has changed, this
-/// is the suite that compiles it together with the fewest other crates.
+/// Returns the test suites to check a submission with, when the student has not named a course part. For each
+/// crate that the student has changed, picks the smallest suite that compiles that crate. A suite's size is
+/// the number of student crates that it compiles.
 fn changed_suites<'a>(tree: &StudentTree, parts: &[&'a Part]) -> Result<Vec<&'a str>> {
     let mut suites = Vec::new();
     for suite in Part::suites(parts) {

@@ -11,7 +11,8 @@ use anyhow::{Context, Result, ensure};
 use crate::manifest::{Hole, Part};
 use crate::syntax::Crates;
 
-/// Returns the placeholder that marks the position of the table of `part` in a chapter.
+/// Returns the HTML comment that marks where a chapter gets its generated table of the functions that
+/// students must write in `part`.
 pub fn mark(part: &str) -> String {
     format!("<!-- generated: holes {part} -->")
 }

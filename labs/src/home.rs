@@ -14,7 +14,8 @@ use crate::submission::{Assembly, Base, Effect, Note, Rules, handout};
 
 /// The folder in which the student's code is compiled the way that the grader would compile it.
 const BUILD_FOLDER: &str = "target/submission";
-/// Maximum number of compile errors that are reported from building the grader's version of the tree.
+/// The maximum number of compile errors to show when a student's code fails to compile after the changes that
+/// the grader would discard have been removed.
 const ERRORS_MAX: usize = 3;
 
 /// A student's tree, together with the original files that the student received (the handout).
@@ -23,7 +24,7 @@ pub struct StudentTree {
     handout: Files,
     /// The submission rules of the course release from which this tree was generated.
     pub rules: Rules,
-    /// The tree's current source files.
+    /// The source files in the student's working directory, including the student's edits.
     pub sources: Sources,
 }
 
@@ -65,11 +66,13 @@ impl StudentTree {
         self.rules.assemble(&self.sources, &Base { files: &self.handout, is_exact: true }, suites)
     }
 
-    /// Returns notes on what the grader would reject, replace or ignore when it runs `suites`.
+    /// Returns messages for the student about everything that the grader would reject, replace or ignore when
+    /// it runs the test suites `suites`.
     ///
-    /// `compiles` says whether the student's own tree compiles. If it does, and the grader would leave out
-    /// one of the student's changes, the code may depend on that change. The grader's version of the tree is
-    /// then compiled to find out.
+    /// The grader discards some changes, such as edits to course-provided functions, and the student's code
+    /// might not compile without them. If that is possible, this function compiles a copy of the code without
+    /// those changes. It does so only if `compiles` is true, which means that the code compiles as the
+    /// student wrote it.
     ///
     /// # Errors
     /// A suite does not exist, or the compiler cannot be run.
@@ -100,9 +103,11 @@ impl StudentTree {
     }
 }
 
-/// Returns the notes of [`StudentTree::check`] for the tree at `root`, or no notes for the course's own tree.
+/// Returns messages for the student about what the grader would reject, replace or ignore in the code at
+/// `root` (see [`StudentTree::check`]). Returns none if `root` is the course's own repository.
 ///
-/// A tree that cannot be checked gets a note that says why, because the grader may still accept it.
+/// If the check itself fails, the result is one message with the reason. This is not treated as a rejection,
+/// because the problem may be local, and the instructor's grader may still accept the code.
 pub fn check(root: &Path, suites: &[&str], compiles: bool) -> Vec<Note> {
     let notes =
         StudentTree::open(root).and_then(|tree| tree.map(|tree| tree.check(suites, compiles)).transpose());

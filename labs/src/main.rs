@@ -31,8 +31,8 @@ enum Command {
     /// Grade a target such as `2aa`, `2a` or `course`. Exit status 0: full points; 1: points missing; 2: the
     /// code does not compile or the grader would reject it; 3: internal error.
     Grade(Grade),
-    /// Grade a target whenever one of its files is saved, starting with the tests of the edited code. Press
-    /// Ctrl-C to stop.
+    /// Grade a part or group of parts, such as `2aa` or `2a`, whenever one of its files is saved. The tests
+    /// of the edited code run first. Press Ctrl-C to stop.
     Watch(Grade),
     /// Check that a bug is fixed: replay a saved failing run many times with different random delays and
     /// losses.
@@ -102,7 +102,8 @@ fn main() -> ExitCode {
     })
 }
 
-/// Replaces this process by `lab-staff`, which only the reference tree has. The word `staff` is optional.
+/// Runs a maintainer command by replacing this process with the program `lab-staff`, which students do not
+/// have. A leading `staff` in `arguments` is skipped, so `lab staff check` and `lab check` do the same.
 fn staff(root: &Path, arguments: &[OsString]) -> Result<u8> {
     let command = arguments[0].display();
     ensure!(

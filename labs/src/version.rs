@@ -23,7 +23,9 @@ pub fn parse<T: Parser>() -> T {
     })
 }
 
-/// Returns the course's commit. In a student tree, that is the release and not the student's last commit.
+/// Returns the git commit of the course's repository that the files at `root` come from. For a student's
+/// copy, this is the commit from which the starter code was generated, and not a commit that the student
+/// made.
 fn commit(root: &Path) -> Option<String> {
     match std::fs::read(root.join(MARK)) {
         Ok(mark) => Mark::parse(&mark)?.release,

@@ -1,5 +1,6 @@
-//! Tests the output of `labs/cargo`, and `labs/run` without executable bits. A shell script stands in for
-//! cargo.
+//! Tests two shell scripts. `labs/cargo`, a wrapper around cargo, must show errors and hide progress lines.
+//! `labs/run` must work even if the scripts have lost their executable permission. The tests replace cargo
+//! with a stub script.
 
 #![allow(clippy::unwrap_used)]
 

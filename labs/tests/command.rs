@@ -1,4 +1,4 @@
-//! What `lab` does before any work: rejecting bad arguments, and printing its version.
+//! Tests that `lab`, the course's command-line grading tool, rejects bad arguments and prints its version.
 
 use std::process::{Command, Output};
 

@@ -1,8 +1,12 @@
-//! Tests the stamper on tiny reference trees, and checks which input it rejects.
+//! Tests the generator of starter code (the *stamper*) on tiny example courses, and checks which input it
+//! rejects.
 //!
-//! `golden/in` is stamped from each part and compared with `golden/out-1` and `golden/out-2`. For the open
-//! level, `golden/open-in` is compared with `golden/open-1` and `golden/open-2`. After an intended change,
-//! `UPDATE_GOLDEN=1 cargo test -p labs --test stamping` rewrites them. Review the diff before you commit it.
+//! The example `golden/in` has two parts. Starter code is generated for students who begin at part 1 and at
+//! part 2, and is compared with `golden/out-1` and `golden/out-2`. `golden/open-in`, `golden/open-1` and
+//! `golden/open-2` do the same for the "open" difficulty level, at which students get only the interfaces.
+//!
+//! After an intended change, `UPDATE_GOLDEN=1 cargo test -p labs --test stamping` rewrites the expected
+//! output. Review the diff before you commit it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -112,8 +116,8 @@ fn a_folder_with_something_in_it_is_left_alone() {
     assert!(folder.path().join("thesis.txt").exists());
 }
 
-/// Tries to generate a student tree from a crate with this source and this part manifest, and returns the
-/// expected error message.
+/// Tries to generate starter code from a crate with this `source` and a course part with this `manifest`.
+/// Returns the error message of that attempt, and panics if the attempt succeeds.
 fn refused(source: &str, manifest: &str) -> String {
     let folder = tempfile::tempdir().expect("a folder for the test");
     let write = |file: &str, text: &str| {
@@ -173,9 +177,12 @@ fn a_doc_link_to_what_disappears_is_refused() {
     assert!(error.contains("mini/src/lib.rs:1: a doc comment links to `gone`"), "{error}");
 }
 
-/// Tests that cargo does not need to update the `Cargo.lock` of a stamped tree. A tree whose lock file needs
-/// an update cannot be built in a read-only folder. If this test fails, a package that stamped trees omit
-/// probably enables optional dependencies of other packages.
+/// Tests that cargo does not need to update the `Cargo.lock` of the generated starter code. If it did, the
+/// starter code could not be built in a read-only folder.
+///
+/// A likely cause of a failure is a package that students do not receive, and that enables optional
+/// dependencies of other packages. Without that package, those dependencies are unused, so cargo wants to
+/// remove them from the lock file.
 #[test]
 fn the_lock_file_of_a_student_tree_is_as_cargo_would_write_it() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");

@@ -1,4 +1,6 @@
-//! Compiles the services in the `.proto` files of `tinykv-proto`. The messages of that package are reused.
+//! Generates the gRPC clients and servers for the services in the `.proto` files of `tinykv-proto`. That
+//! crate already generates the message types, so the code generated here refers to them instead of defining
+//! them again.
 
 use std::error::Error;
 use std::path::Path;

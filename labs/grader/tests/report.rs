@@ -1,4 +1,4 @@
-//! Tests of the class page.
+//! Tests the HTML report that shows an instructor the grading results of a whole class of students.
 
 #![allow(clippy::unwrap_used)]
 

@@ -51,7 +51,8 @@ impl Progress {
         self.0.set_message(detail.into());
     }
 
-    /// Renames the activity, and prints the new name on a permanent line.
+    /// Sets the label of this progress indicator to `activity`. Also prints the label as an ordinary line of
+    /// output, which stays on the screen when the indicator is redrawn.
     pub fn step(&self, activity: impl Into<String>) {
         self.0.set_prefix(activity.into());
         self.detail("");
@@ -65,7 +66,7 @@ impl Progress {
         self.0.suspend(print);
     }
 
-    /// Removes the display, even if clones remain.
+    /// Erases this progress indicator from the terminal now, even if other handles to it still exist.
     pub fn finish(&self) {
         self.0.finish_and_clear();
     }
@@ -83,8 +84,8 @@ pub fn note(line: &str) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
-/// Estimates the time for `remaining` steps, given that `done` steps took `elapsed`. The text starts with a
-/// comma, to end a line, and is empty if either count is 0.
+/// Formats an estimate of the time that `remaining` steps will take, if `done` steps took `elapsed`. The
+/// result is a suffix for a progress line, such as `, 5 min left`. It is empty if either count is 0.
 pub fn time_left(elapsed: Duration, done: u64, remaining: u64) -> String {
     let minutes = (elapsed.as_secs_f64() / done as f64 * remaining as f64 / 60.0).round() as u64;
     match (minutes / 60, minutes % 60) {

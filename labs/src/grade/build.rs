@@ -130,10 +130,12 @@ pub enum Effort {
 /// The parameters of one build.
 struct Order<'a> {
     worker: String,
-    /// If the tree is a copy: the root of the original tree, and the target folder that the two share.
+    /// Set when building a copy of a source tree. Holds the root of the original tree, and cargo's build
+    /// output directory (`target`), which the copy shares with the original.
     copy_of: Option<(&'a Path, PathBuf)>,
     effort: Effort,
-    /// Command prefix that starts cargo's shell, such as a sandbox. If empty, the shell is started directly.
+    /// A wrapper command with its arguments, such as a sandbox launcher. The build runs cargo through
+    /// `sh -c`, and these words are put in front of that command line. Empty for no wrapper.
     starter: &'a [String],
     cancelled: &'a (dyn Fn() -> bool + Sync),
 }

@@ -16,8 +16,9 @@ use super::run::{Runner, Verdict, WorkerReport};
 use super::worker::Program;
 use super::{Status, TestResult};
 
-/// The number of passed seeds per simulation that a trusted process without student code verifies. Seed 0 is
-/// always among them, and the others are derived from the test's name and the base seed.
+/// How many runs of a passed simulation test are checked again, in case student code faked the pass. A
+/// process that contains no student code replays each of these runs. The run with seed 0 is always checked.
+/// The other seeds are picked by a hash of the test's name and the grading's base random seed.
 const JUDGED: u64 = 3;
 /// The factor by which a test's time limit is multiplied when a passed test is run again to verify it. That
 /// run also records every response of the student's code, and this overhead must not make a correct solution
@@ -28,8 +29,8 @@ const SLOWER: u64 = 3;
 const RULE: &str = "evidence";
 
 impl Runner<'_> {
-    /// Verifies a passed test in fresh processes, and changes `result` to a failure if the pass is not
-    /// confirmed.
+    /// Guards against faked or unrepeatable passes by running a passed test again in new processes. Changes
+    /// `result` to a failure unless the test passes there too, with the same outcome.
     pub(super) fn confirm(&self, info: &TestInfo, result: &mut TestResult) -> Result<()> {
         let is_judged = self.judge_of(info).is_some();
         let seeds = match info.kind {
@@ -46,8 +47,9 @@ impl Runner<'_> {
         self.options.judges.get(&self.course.part(part).ok()?.suite)
     }
 
-    /// Runs passed `seeds` again in fresh processes. If one is not confirmed, records the failure in `result`
-    /// and returns `false`.
+    /// Repeats a passed test in new processes, once for each of `seeds`. Each repetition must pass again, and
+    /// so must its replay in a process without student code, if the test suite has one. Otherwise, records
+    /// the failure in `result` and returns `false`.
     pub(super) fn look_again(&self, info: &TestInfo, result: &mut TestResult, seeds: &[u64]) -> Result<bool> {
         let judge = self.judge_of(info);
         for &seed in BTreeSet::from_iter(seeds) {
@@ -81,8 +83,9 @@ impl Runner<'_> {
         Ok(true)
     }
 
-    /// Returns the `nth` seed to verify, out of `0..seeds`. The first is always 0; the others are derived
-    /// from the test's name and the base seed.
+    /// Picks a seed from `0..seeds` with which a passed simulation is run again, to check that the pass was
+    /// real. `nth` numbers the picks. Pick 0 is always seed 0. Later picks come from a hash of `nth`, the
+    /// test's name and the grading's base random seed.
     pub(super) fn chosen(&self, info: &TestInfo, seeds: u64, nth: u64) -> u64 {
         if nth == 0 {
             return 0;
@@ -94,16 +97,17 @@ impl Runner<'_> {
     }
 }
 
-/// Marks the test as crashed because the process that ran it again to verify its pass did not finish. Always
-/// returns `false`.
+/// Marks the test in `result` as crashed, with 0 points. Call this when a passed test was run a second time
+/// as a check, and that second process died. Always returns `false`.
 fn died(result: &mut TestResult, seed: u64, how: &str) -> bool {
     (result.status, result.points, result.seed) = (Status::Crashed, 0, Some(seed));
     result.died = Some(how.to_owned());
     false
 }
 
-/// Fails every test in `results` that earned points if any one result was forged, meaning that a trusted
-/// process could not confirm its reported pass.
+/// Takes away all points in `results` if student code has faked a pass. A pass counts as faked when a replay
+/// in a process without student code does not pass. One such result is enough: every test that earned points
+/// is then marked as failed.
 pub(super) fn distrust(results: &mut [TestResult]) {
     let is_forged = |result: &TestResult| {
         result.failure.iter().flat_map(|failure| &failure.findings).any(|finding| finding.rule == RULE)

@@ -25,7 +25,8 @@ pub struct Options {
     pub seed: Option<u64>,
     /// The seed from which all other seeds are derived.
     pub base_seed: u64,
-    /// If set, only the test with this name is run, or else the tests whose names contain it.
+    /// A filter on test names. If a test has exactly this name, only that test runs. If none has, all tests
+    /// whose names contain this text run. `None` means no filter.
     pub test: Option<String>,
     /// If set, only this saved simulation run is replayed. A plan holds the run's settings, faults and client
     /// operations.

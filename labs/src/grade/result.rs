@@ -193,8 +193,9 @@ impl Graded {
         self.tests.extend(tests);
     }
 
-    /// Returns the total points of the parts that cannot be earned, because they contain the course's own
-    /// solution in obfuscated (encoded) form.
+    /// Returns how many points are unavailable because the student received some parts already solved. Such a
+    /// part contains the course's own solution, obfuscated so that the student cannot read it, and earns no
+    /// points.
     pub(super) fn sealed_points(&self) -> u32 {
         self.sealed.iter().map(|(_, points)| points).sum()
     }

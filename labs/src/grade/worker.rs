@@ -259,8 +259,9 @@ fn in_words(status: ExitStatus, limits: Limits) -> String {
     }
 }
 
-/// Adds the cause of a test process's abort to the description `how`, based on the Rust runtime's message in
-/// its output `printed`. This affects only the report; the test has already failed.
+/// Returns `how`, a description of how a test process died, with the likely cause added, such as a stack
+/// overflow. The cause is found by searching `printed`, the output of that process, for error messages of the
+/// Rust runtime. This affects only the report; the test has already failed.
 fn explain(how: &str, printed: &str) -> String {
     let says = |words: &[&str]| words.iter().any(|word| printed.contains(word));
     if says(&["has overflowed its stack"]) {

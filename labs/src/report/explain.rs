@@ -90,9 +90,11 @@ fn told(page: &mut Page, finding: &Finding, handout: &str) {
     }
 }
 
-/// Returns what the student should read about a violated requirement: a section of the Raft paper or thesis,
-/// and a section of this book. The book section comes from the requirement's own references (`named`), or
-/// else is the test's section (`handout`).
+/// Returns a comma-separated reading list for a student whose code has violated a requirement.
+///
+/// `named` is the requirement's own list of references. Those that point into the Raft paper, the Raft thesis
+/// or the course book are kept. If none points into the course book, `handout` is added, which is the book
+/// section for the failed test.
 fn sections(named: &str, handout: &str) -> String {
     let is_place = |part: &&str| [".md", "§", "figure"].iter().any(|mark| part.contains(mark));
     let mut read: Vec<&str> = named.split(", ").filter(is_place).collect();

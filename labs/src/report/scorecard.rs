@@ -28,7 +28,8 @@ struct State {
     live: bool,
     /// Whether a progress line is currently displayed below the scorecard.
     shown: bool,
-    /// The time of the last output.
+    /// When the last line about the running tests was printed. It is used to print a progress line after a
+    /// long silence.
     said: Instant,
     /// The running tests, each with its number of finished seeds and its total number of seeds.
     running: Vec<(String, u64, u64)>,
@@ -208,8 +209,9 @@ pub fn line(result: &TestResult, name_width: usize, width: usize) -> String {
     page.text
 }
 
-/// Returns the statistics that are printed for a passed simulation or exhaustive search, such as the number
-/// of runs and the hash of the first one. Returns an empty string for other tests.
+/// Returns the statistics that are printed next to a passed simulation or exhaustive search. They include the
+/// number of runs, and a hash of the first run that shows whether two gradings behaved identically. Returns
+/// an empty string for other tests.
 fn done(result: &TestResult) -> String {
     if result.status != Status::Passed || result.info.kind == TestKind::Unit {
         return String::new();

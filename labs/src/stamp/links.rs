@@ -24,7 +24,7 @@ pub fn check_docs(file: &Path, text: &str, gone: &[Edit], dropped: &[&str]) -> R
                 let number = text[..at].lines().count().max(1);
                 bail!(
                     "{}:{number}: a doc comment links to `{link}`, but `{path}` disappears from student \
-                     trees: remove the link, or do not list the item under [[drop]]",
+                     trees: remove the link, or do not list the item under [[drop]] in labs/parts",
                     file.display()
                 );
             }

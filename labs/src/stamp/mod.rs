@@ -1,12 +1,14 @@
-//! Generates ("stamps") student trees from the reference tree.
+//! Generates ("stamps") student trees, the starter code that students receive, from the repository with the
+//! reference solution.
 //!
-//! A stamped tree is a copy of the reference. In the *open* parts, which the student writes, the body of each
-//! hole becomes `todo!("2aa: <path>")` and the solution's helpers are removed. The rest of the source is
-//! unchanged. Files that students do not need (`leave_out` in `labs/stamp.toml`) are not copied, and files
-//! that only students need (`labs/overlay`) are added. Lints about unused code are turned off, since an empty
-//! hole uses nothing.
+//! A student tree is a copy of that repository. In the unsolved parts of the course, each function that the
+//! student must write (a *hole*) gets the body `todo!("2aa: <path>")`, and the solution's helpers are
+//! removed. The rest of the source is unchanged. Files that students do not need (`leave_out` in
+//! `labs/stamp.toml`) are not copied, and files that only students need (`labs/overlay`) are added. Lints
+//! about unused code are turned off, since a `todo!` body uses nothing.
 //!
-//! The open [`level`] removes more code. Solved parts can be obfuscated ([`seal`]).
+//! A harder difficulty [`level`] removes more code. Parts that are handed out solved can be obfuscated
+//! ([`seal`]).
 
 pub mod edit;
 pub mod handout;
@@ -152,7 +154,8 @@ impl Stamper {
         &self.course
     }
 
-    /// Returns the parts that `open` selects for the student to write.
+    /// Returns the course parts that the student must write. The argument `open` specifies them either by the
+    /// first unsolved part or by a list of the solved parts.
     pub fn open_parts(&self, open: &Open) -> Result<Vec<&Part>> {
         match open {
             Open::From(first) => {

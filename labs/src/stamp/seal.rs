@@ -14,7 +14,8 @@ use crate::syntax::Crates;
 
 /// The name of the crate whose macro decodes obfuscated bodies.
 const CRATE: &str = "sealed_body";
-/// Number of bytes per line of an obfuscated body. Each byte takes two hex digits.
+/// The number of bytes per line when a function body of the reference solution is written in hex to hide it
+/// from students. Each byte takes two hex digits.
 const LINE: usize = 48;
 
 /// Returns the tokens of `body` as text, without comments and line breaks, so that an obfuscated body
@@ -23,7 +24,9 @@ pub fn words(body: &str) -> Result<String> {
     Ok(TokenStream::from_str(body).ok().context("the function body is not valid Rust")?.to_string())
 }
 
-/// Returns the macro call that replaces `body`, a function body of `part`, in obfuscated form.
+/// Hides `body`, the reference solution of a function in the course part `part`, from casual reading. Returns
+/// the source text of a macro call to put in its place. The macro's argument holds the part's id, and the
+/// body XOR-masked and written in hex.
 pub fn close(part: &str, body: &str) -> String {
     let mut text = format!("{CRATE}::sealed!(\n    \"{part}");
     for (n, byte) in body.bytes().enumerate() {
@@ -35,8 +38,9 @@ pub fn close(part: &str, body: &str) -> String {
     text + "\"\n)"
 }
 
-/// Decodes an obfuscated function body from the canonical form that [`name`] returns. Returns the id of its
-/// course part and the original body.
+/// Decodes an obfuscated function body. The argument is the id of a course part, a space, and the body's hex
+/// digits, which is the format that [`name`] returns. Returns the part's id and the original source text of
+/// the body.
 pub fn open(name: &str) -> Option<(String, Vec<u8>)> {
     let (part, digits) = name.split_once(' ')?;
     let byte = |(n, pair): (usize, &[u8])| {
@@ -84,7 +88,9 @@ fn look(tokens: TokenStream, found: &mut Vec<(usize, Option<String>)>) {
     }
 }
 
-/// Returns the canonical form of the obfuscated body if `tokens` begin with `sealed_body::sealed!("…")`.
+/// Extracts an obfuscated function body if `tokens` begin with the macro call `sealed_body::sealed!("…")`.
+/// Returns the macro's argument without line breaks: the id of a course part, a space, and the hex digits of
+/// the body.
 fn opened(tokens: &[TokenTree]) -> Option<String> {
     let [name, a, b, call, not, TokenTree::Group(seal), ..] = tokens else { return None };
     let words: String = [name, a, b, call, not].map(ToString::to_string).concat();

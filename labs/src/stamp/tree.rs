@@ -14,7 +14,8 @@ use crate::syntax::Crates;
 /// The file that marks a folder as a generated student tree, and lists the parts that the student must write.
 pub const MARK: &str = "labs/stamped.toml";
 
-/// The entries of a course's top folder, other than the folders of its crates.
+/// The files and folders at the repository's root that belong to the course. When the course is copied, only
+/// these and the folders of its crates are included.
 pub const TOP: [&str; 16] = [
     ".cargo",
     ".ci",

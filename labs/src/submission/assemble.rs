@@ -45,8 +45,8 @@ impl Assembly {
 }
 
 impl Rules {
-    /// Combines the submitted files with the course's into the source tree to grade. Only the student's files
-    /// that the tests of `suites` compile are used.
+    /// Builds the source tree to grade, by combining the student's `submitted` files with the course's own
+    /// files. A submitted file is used only if it is compiled for one of the test suites in `suites`.
     ///
     /// # Errors
     /// A suite does not exist.
@@ -101,11 +101,12 @@ struct Assembler<'a> {
     rules: &'a Rules,
     base: &'a Base<'a>,
     submitted: &'a Sources,
-    /// Whether the student's tree is of the open level, which removes unused helpers from the files that the
-    /// course provides.
+    /// Whether the student works at the "open" difficulty level, whose starter code omits unused helpers from
+    /// the course-provided files.
     ///
-    /// A student who received earlier parts solved also received the helpers of those solutions. The grader's
-    /// unsolved tree lacks these helpers, so they must be kept from the submission.
+    /// A student who received earlier parts already solved also received the helpers that those solutions
+    /// use. The grader starts from code with no part solved, which lacks these helpers. It must therefore
+    /// copy them from the submission.
     is_open_level: bool,
     added_fields: AddedFields,
     /// The student's code to scan for forbidden constructs: each file with its text, and the line ranges that
@@ -192,8 +193,12 @@ impl<'a> Assembler<'a> {
         }
     }
 
-    /// Fills in a module that the submission lacks, from the files that the student originally received or
-    /// from the course, and returns its text. `files` lists the paths at which the module may be stored.
+    /// Supplies a module that is missing from the submission, and returns its source text. `files` lists the
+    /// paths at which the module may be stored.
+    ///
+    /// The version that the student originally received is preferred, because it may contain earlier parts
+    /// already solved. The grader's current version is used if the original is not known exactly. It is also
+    /// used for a course-provided file (`is_given`), except at the "open" difficulty level.
     fn add_missing_module(&mut self, files: &[PathBuf], is_given: bool) -> Option<String> {
         let is_link = |folder: &&Path| self.submitted.files.contains_key(*folder);
         if let Some(link) = files.iter().flat_map(|file| file.ancestors()).find(is_link) {

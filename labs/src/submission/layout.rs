@@ -1,9 +1,12 @@
 //! Keeps a student's additions to course-provided code that a later release of the course has moved or
 //! renamed.
 //!
-//! An addition depends on its module: on the imports, the private items, and the meaning of `super`. It
-//! therefore stays where the student wrote it. If the student has changed a file from which code has moved,
-//! the graded tree gets the *current* code back in that file, and the new file only re-exports it.
+//! Code that a student adds depends on its module: on the imports, the private items, and the meaning of
+//! `super`. It must therefore stay in the file where the student wrote it.
+//!
+//! Suppose that a student has changed `old.rs`, and the course has since moved code from there to `new.rs`.
+//! For grading, the move is undone: the latest version of that code is put into `old.rs`, and `new.rs` only
+//! re-exports it.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -15,8 +18,13 @@ use crate::stamp::tree::{Content, Files};
 /// The course-provided files whose code has moved since a release. Each entry is the old file, and the new
 /// files that hold all or some of its code.
 ///
-/// A new file must hold code of no other old file. If it is in another folder, its paths must start with
-/// `crate`. If the old file is gone, its parent module must re-export the new module under the old name.
+/// The grader uses this list to move the code back when a student has edited the old file. For that to work,
+/// a move must follow three rules:
+///
+/// - A new file holds code from only one old file.
+/// - If a new file is in another folder than the old one, the Rust paths in its code start with `crate`, and
+///   not with `super`.
+/// - If the old file no longer exists, its parent module re-exports the new module under the old name.
 pub const MOVES: &[(&str, &[&str])] = &[
     (
         "kv/src/client/transaction.rs",
@@ -98,8 +106,9 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Declares `module` with `pub mod` in its parent module, and removes the re-export that provided its name
-/// after it was moved.
+/// Restores the declaration of a module that the course has renamed or moved. `module` is its old path. The
+/// parent module has a `use` declaration that keeps the old name working, and this function replaces that
+/// with `pub mod`.
 fn declare(files: &mut Files, module: &Path) -> Option<()> {
     let (folder, name) = (module.parent()?, module.file_name()?.to_str()?);
     let parents: [PathBuf; 3] = [folder.join("mod.rs"), folder.with_extension("rs"), folder.join("lib.rs")];

@@ -1,19 +1,23 @@
-//! The submission rules, which student trees and the instructor's grader share.
+//! The rules that decide which of a student's code is graded. The student's local tools and the instructor's
+//! grader apply the same rules.
 //!
-//! [`Rules::assemble`] turns the files of a student into the tree that is graded:
+//! [`Rules::assemble`] turns the files of a student into the source tree that is graded:
 //!
 //! | file | what the graded tree contains |
 //! |---|---|
-//! | a source file with holes, or a new one | the student's file |
-//! | a given source file (`restore` in a part's manifest) | the course's file plus the student's additions |
+//! | a source file with functions for students to write, or one that the student added | the student's file |
+//! | a source file that the course provides complete | the course's file plus the student's additions |
 //! | a source file that the graded part does not compile | nothing of the student's |
 //! | any other file | the course's file |
+//!
+//! The files that the course provides complete are listed under `restore` in `labs/parts/*.toml`.
 //!
 //! The student's code is then checked for the few forbidden constructs ([`scan`]). Everything that is
 //! rejected, replaced or ignored is reported as a [`Note`].
 //!
-//! `make project2aa` applies these rules to the student's own tree ([`crate::home`]), with the [`handout`]
-//! that the tree contains. The grader applies them to a submission, with the current state of the course.
+//! `make project2aa` applies these rules on the student's machine ([`crate::home`]). There, the course's
+//! files come from an archive of the starter code that the student received (the [`handout`]). The
+//! instructor's grader uses the latest version of the course's files instead.
 
 mod assemble;
 pub mod layout;
@@ -44,7 +48,7 @@ pub enum Effect {
     Rejected,
     /// The student's change to code that the course provides is undone.
     Replaced,
-    /// A file is not used.
+    /// The grader does not use a file that the student added or changed.
     Ignored,
     /// The submission is incomplete or unusually packed, so the grader had to guess how to read it. The note
     /// states the guess.

@@ -1,4 +1,5 @@
-//! Changes to files outside the students' source folders. The grader uses none of them.
+//! Detects a student's changes to files outside the source folders that students work in. The grader ignores
+//! such changes, so this module produces messages that tell the student.
 
 use std::path::Path;
 
@@ -45,7 +46,8 @@ pub fn ignored(rules: &Rules, base: &Base<'_>, submitted: &Sources) -> (Vec<Note
     (notes, may_break_build)
 }
 
-/// The tables of the workspace manifest that decide which libraries exist.
+/// The tables of the workspace's `Cargo.toml` that define its dependencies. If a student has changed them,
+/// the student's code may not compile with the course's `Cargo.toml`, which the grader uses.
 const DEPENDENCIES: [&[&str]; 2] = [&["workspace", "dependencies"], &["patch"]];
 
 fn is_compiled(file: &Path) -> bool {

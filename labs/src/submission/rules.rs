@@ -18,8 +18,9 @@ use crate::syntax::crate_folders;
 #[derive(Clone)]
 pub struct Rules {
     pub(super) files: Files,
-    /// If these rules are for the open level, which removes unused items from the files that the course
-    /// provides: those files with all their items, as the guided level has them. Empty if they are unknown.
+    /// The course's files with nothing stripped from them. They are needed only for the "open" difficulty
+    /// level, whose starter code omits unused items. Empty at the other level, or if the full files are not
+    /// available.
     pub(super) untrimmed: Files,
     course: Course,
     /// The source folder of each crate that students edit, by crate name.
@@ -72,17 +73,23 @@ impl Rules {
         Ok(Rules { files, untrimmed: Files::new(), course, folders, given, sealable })
     }
 
-    /// Makes these rules also accept obfuscated (encoded) reference solutions as the bodies of the functions
-    /// that `course` lists. This is needed at the open difficulty level, whose own manifests do not list
-    /// every such function.
+    /// Allows a submission to contain the obfuscated reference solution for any function that `course` lists
+    /// as an exercise or as a helper of one. Students receive such obfuscated code for parts that are handed
+    /// out solved.
+    ///
+    /// By default, only the functions listed for the student's own difficulty level are allowed. The harder
+    /// ("open") level lists fewer functions than can be obfuscated, so it needs this call.
     pub fn with_seals_of(mut self, course: &Course) -> Rules {
         course.parts.iter().for_each(|part| self.sealable.add(part));
         self
     }
 
-    /// Adds the complete files of the `guided` difficulty level to these rules, which are for the open level.
-    /// The rules can then distinguish helpers that the open level always omits from code that the course has
-    /// moved or removed since the student received it.
+    /// Stores the course's files from `guided`, the rules for the easier difficulty level, in these rules for
+    /// the harder ("open") level.
+    ///
+    /// The open level strips unused helpers from its files, and the guided level does not. So if a helper is
+    /// missing from an open-level file, the guided file shows why. If the helper is there, it was only
+    /// stripped. If not, the course has moved or deleted it.
     pub fn trimmed_from(mut self, guided: &Rules) -> Rules {
         self.untrimmed = guided.files.clone();
         self

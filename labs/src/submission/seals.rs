@@ -1,8 +1,12 @@
-//! Checks the obfuscated function bodies (*seals*) in a submission.
+//! Checks the obfuscated function bodies (*seals*) in a submission. When students receive a course part
+//! already solved, seals keep them from reading its reference solution.
 //!
-//! A seal is only an encoding, so it is decoded and scanned like other code. Seals from every release of the
-//! course are therefore valid. A part with seals earns no points, so each seal must also carry the id of the
-//! part that it solves.
+//! Anyone can create a seal, because it is only an encoding. Each seal is therefore decoded and scanned for
+//! forbidden constructs, like other code. It is not compared with the current solution, so seals from older
+//! releases stay valid.
+//!
+//! Each seal names a course part, and that part earns no points. The named part must be the one that the
+//! function belongs to, or a student could earn points with the reference solution.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -18,14 +22,16 @@ const MISPLACED: &str = "This obfuscated function body (an encoded reference sol
      does not belong to this function. Copy the function from the tree that you were given, or write it \
      yourself.";
 
-/// The names of the functions whose bodies may be the course's obfuscated (encoded) solution in a submission,
-/// by part id.
+/// For each course part id, the names of the functions that may have an obfuscated body in a submission. An
+/// obfuscated body is the reference solution in an unreadable encoding, which students receive for parts that
+/// are handed out solved.
 #[derive(Clone, Debug, Default)]
 pub struct Sealable(BTreeMap<String, BTreeSet<String>>);
 
 impl Sealable {
-    /// Allows obfuscated bodies for the functions that students write in `part`, and for the reference
-    /// solution's helpers.
+    /// Allows a submission to contain the reference solution of `part` in the unreadable encoding in which
+    /// solved parts are handed out. This covers the functions that students would write in `part`, and the
+    /// solution's helper functions.
     pub fn add(&mut self, part: &Part) {
         let paths =
             part.holes.iter().map(|hole| &hole.path).chain(part.drops.iter().map(|helper| &helper.path));

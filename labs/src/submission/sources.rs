@@ -45,8 +45,8 @@ impl Sources {
         Ok(sources)
     }
 
-    /// Adds the relevant files below `root`, and calls `other` with the relative path of every other regular
-    /// file.
+    /// Reads the source and build files below `root`, such as `.rs` and `.toml` files, into this set of
+    /// submitted files. Calls `other` with the relative path of every other regular file.
     ///
     /// # Errors
     /// As for [`Sources::read`], and the errors of `other`.
@@ -74,10 +74,11 @@ impl Sources {
         Ok(())
     }
 
-    /// Adds one file.
+    /// Reads `content` into this set of submitted files, under the path `name`.
     ///
     /// # Errors
-    /// `content` cannot be read, or the files exceed the limits.
+    /// `content` cannot be read, or the submission now exceeds the limit on its number of files or on its
+    /// total size.
     pub fn add(&mut self, name: &Path, content: &mut dyn Read) -> Result<()> {
         let is_handout = name.ends_with(handout::FILE);
         let limit = if is_handout { HANDOUT_BYTES_MAX } else { TEXT_BYTES_MAX };
@@ -92,10 +93,11 @@ impl Sources {
         self.insert(name, content)
     }
 
-    /// Records that `name` is a link, a pipe or a device.
+    /// Adds `name` to this set of submitted files as an unusable entry, because it is a link, a pipe or a
+    /// device.
     ///
     /// # Errors
-    /// The files exceed the limits.
+    /// The submission now exceeds the limit on its number of files or on its total size.
     pub fn add_link(&mut self, name: &Path) -> Result<()> {
         self.insert(
             name,

@@ -34,8 +34,8 @@ const EVENTS_MAX: usize = 10_000;
 /// Number of events after the first violation that are kept when a trace is truncated.
 const EVENTS_AFTER: usize = 500;
 
-/// Returns the HTML page for `trace`; the output is deterministic. A longer trace is truncated to 10,000
-/// events that include the first violation, and the page says so.
+/// Returns an HTML page that shows the simulation run `trace`. The output is deterministic. If the trace has
+/// more than 10,000 events, the page shows only 10,000 of them, including the first violation, and says so.
 pub fn render(trace: &Trace) -> String {
     let data = json(trace);
     let scripts = SCRIPTS.concat();

@@ -1,4 +1,5 @@
-//! Tests that the page contains the whole run, and that no text of the run is interpreted as markup.
+//! Tests the HTML page that visualizes a simulation run. The page must contain the whole run, and strings
+//! from the run must never be interpreted as HTML.
 
 use verdict::{Event, EventKind, Trace};
 

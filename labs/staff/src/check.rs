@@ -38,7 +38,7 @@ pub fn check(root: &Path) -> Result<u8> {
     let injections = switchable::injections(root, &stamper)?.len() - holes;
     println!(
         "check: {} parts, {holes} functions for students to write, {injections} planted bugs and correct \
-         variants: {} problems",
+         variants: {} problems found",
         parts.len(),
         complaints.len()
     );
@@ -118,7 +118,7 @@ fn fill(stamper: &Stamper, parts: &[&Part], out: &Path) -> Result<BTreeMap<PathB
     let mut edits: BTreeMap<PathBuf, Vec<edit::Edit>> = BTreeMap::new();
     for hole in parts.iter().flat_map(|part| &part.holes) {
         let (from, to) = (stamper.crates().locate(&hole.path)?, crates.locate(&hole.path)?);
-        let body = from.body.context("a function that students write has no body")?;
+        let body = from.body.context("a function that students write has no body: check labs/parts")?;
         let text = stamper.read(&from.file)?[body].to_string();
         edits
             .entry(to.file)

@@ -15,7 +15,8 @@ const CORES: &str = "labs/cores";
 /// The name of the file that describes an alternative Raft implementation, in that implementation's folder.
 const ABOUT: &str = "core.toml";
 
-/// The contents of `core.toml`.
+/// The description of an alternative Raft implementation that is used to test the course's tests. It is read
+/// from `core.toml` in that implementation's folder.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Core {

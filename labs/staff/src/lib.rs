@@ -4,12 +4,12 @@
 //! |---|---|
 //! | [`checks`], [`shard`] | `make test` and `make test-full` |
 //! | [`check`] | checks that the manifests, planted bugs and variants match the source |
-//! | [`switchable`], [`planted`] | one build that can switch on any planted bug, legal variant or open hole |
+//! | [`switchable`], [`planted`] | one build that can switch on a deliberate ("planted") bug, an alternative correct solution ("variant"), or a `todo!` in place of a function that students write |
 //! | [`selftest`], [`levels`] | tests that bugs are caught, that variants pass, and that student trees work |
 //! | [`matrix`] | the kill matrix: which check catches which planted bug |
 //! | [`mutants`] | mutation testing of the functions that students write |
 //! | [`soak`] | long simulations of the reference solution |
-//! | [`wait`] | a benchmark of the time from a student's edit to the scorecard |
+//! | [`wait`] | a benchmark of the time from a student's edit to the test results |
 
 pub mod check;
 pub mod checks;
@@ -80,7 +80,7 @@ pub enum Staff {
         #[arg(long)]
         quick: bool,
     },
-    /// Simulate the reference solution until the given number of runs has passed. Resumes after an
+    /// Run simulation tests on the reference solution until `--runs` runs have succeeded. Resumes after an
     /// interruption.
     Soak {
         /// The test suite: `raft` or `cluster`.
@@ -102,8 +102,9 @@ pub enum Staff {
     /// Run mutation tests on the functions that students write. Resumes after an interruption. A complete run
     /// writes labs/mutants/table.md.
     Mutants(mutants::Wanted),
-    /// Build the test executables that contain all planted bugs, alternative solutions and unimplemented
-    /// functions, and list the number that switches each one on.
+    /// Build test executables in which one change to the reference solution can be switched on at run time: a
+    /// planted bug, an alternative solution, or a function replaced by `todo!`. List each change with the
+    /// value of `TINYKV_PLANTED` that selects it.
     Zoo,
 }
 
@@ -116,7 +117,8 @@ pub enum Selftest {
         #[arg(long, default_value = "0/1")]
         shard: Shard,
     },
-    /// Check that the grader can verify unit tests and simulations without running a student's code.
+    /// Check the grader's defense against faked passes: it must be able to replay unit tests and simulations
+    /// from the recorded responses of a student's code, without calling that code.
     Judges,
     /// Check that each part's tests fail when any one of the functions that students write is left
     /// unimplemented.

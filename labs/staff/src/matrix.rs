@@ -45,8 +45,9 @@ struct Row {
     exact: Vec<String>,
     /// The first simulation that fails with this planted bug when all correctness checks are enabled.
     random: Option<Hit>,
-    /// The result of rerunning the first failing simulation with only one kind of check enabled, for each
-    /// entry of [`ALONE`].
+    /// Which kinds of correctness check catch the bug by themselves. The first simulation that failed with
+    /// this bug is run again once per kind (such as invariants or liveness), with the other kinds disabled.
+    /// The results are in the order of [`ALONE`].
     alone: Vec<Option<Hit>>,
     /// The first exhaustive search that fails with this planted bug.
     search: Option<Hit>,
@@ -83,8 +84,9 @@ impl Row {
 /// valid for one build only.
 #[derive(Default, Serialize, Deserialize)]
 struct Done {
-    /// Identifies what the saved results are valid for: a hash of the test executables, and whether all base
-    /// seeds were run.
+    /// A cache key: the per-bug results in this file are reused only while it stays the same. It consists of
+    /// a hash of the test executables and a flag that tells a quick run from a full one, which repeats the
+    /// simulations with many seeds.
     build: String,
     /// The results for each planted bug, by its id.
     rows: BTreeMap<String, Row>,

@@ -22,13 +22,15 @@ use std::io::Write;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Returns the number of the active body, or 0 for the original.
+/// Returns the number of the code change, such as a planted bug, that `TINYKV_PLANTED` switches on in this
+/// process. Returns 0 if none is on, so that the unchanged reference solution runs.
 pub fn active() -> u16 {
     static ACTIVE: OnceLock<u16> = OnceLock::new();
     *ACTIVE.get_or_init(|| std::env::var("TINYKV_PLANTED").ok().and_then(|n| n.parse().ok()).unwrap_or(0))
 }
 
-/// Appends `place` to the file that `TINYKV_ENTERED` names, the first time that this process reaches it.
+/// Records that execution has reached the code coverage point with the number `place`. On the first call for
+/// each point, appends that number to the file named by the environment variable `TINYKV_ENTERED`.
 pub fn enter(place: usize) {
     static ENTERED: [AtomicBool; 1 << 16] = [const { AtomicBool::new(false) }; 1 << 16];
     if !ENTERED[place].swap(true, Ordering::Relaxed)
@@ -93,8 +95,11 @@ pub fn hand_written(
     changed.into_iter().map(change).collect()
 }
 
-/// Writes a copy of the reference to `folder`, in which functions have these `bodies`. Its packages and
-/// workers are labelled with `name`, as [`build::build_copy`] requires.
+/// Copies the course's source, including the reference solution, to `folder`, and replaces function bodies in
+/// the copy. `bodies` maps each function's path to its new body.
+///
+/// The copy's cargo packages and test executables are labelled with `name`. [`build::build_copy`] requires
+/// this, because the copy shares its build directory with the original.
 pub fn write(
     root: &Path,
     stamper: &Stamper,
@@ -111,13 +116,12 @@ pub fn write(
     }
     let crates: BTreeSet<&str> = bodies.keys().filter_map(|path| path.split("::").next()).collect();
     for name in crates {
-        let source = stamper
-            .crates()
-            .folder(name)
-            .context("cannot find the source folder of a crate whose functions are replaced")?;
-        let lib = files
-            .get_mut(&source.join("lib.rs"))
-            .context("a crate whose functions are replaced has no lib.rs")?;
+        let source = stamper.crates().folder(name).context(
+            "cannot find the source folder of a crate whose functions are replaced by bugs or mutants",
+        )?;
+        let lib = files.get_mut(&source.join("lib.rs")).context(
+            "a crate whose functions are replaced has no lib.rs, which planted bugs and mutants need",
+        )?;
         lib.bytes.extend_from_slice(b"\npub mod planted;\n");
         files.insert(source.join("planted.rs"), tree::Content::new(PLANTED));
     }
@@ -148,8 +152,9 @@ fn lenient(manifest: &str) -> Result<String> {
     ))
 }
 
-/// Returns the number of the [`choice`] arm that contains `line` (counted from 1) of `text`, or `None` if the
-/// line is outside all numbered arms.
+/// Finds the planted bug or mutant that a source line belongs to. In `text`, [`choice`] has turned function
+/// bodies into a `match` with one numbered arm for each alternative body. Returns the number of the arm that
+/// contains `line` (counted from 1), or `None` if no numbered arm does.
 pub fn arm_at(text: &str, line: usize) -> Option<u16> {
     let lines: Vec<&str> = text.lines().take(line).collect();
     // Only the first line of an arm starts in column 0. The lines inside a function are indented.

@@ -184,7 +184,8 @@ fn is_linked(root: &Path, stamper: &Stamper, injection: &Injection, suite: &str)
 }
 
 /// Checks that each part's tests fail when any one of the functions that students write in it is left
-/// unimplemented. That no earlier part needs the function is checked separately, by [`parts`].
+/// unimplemented. A separate check, [`parts`], makes sure that the tests of earlier parts pass without that
+/// function.
 pub fn holes(root: &Path, only: Option<&str>) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let switchable = SwitchableBuild::open(root, &stamper)?;
@@ -208,7 +209,8 @@ pub fn holes(root: &Path, only: Option<&str>) -> Result<u8> {
 
 /// Selects the student trees to check.
 pub struct Checkpoints<'a> {
-    /// If set, only the student tree in which this part is the first unsolved one is checked.
+    /// The id of a course part. If set, only one version of the starter code is checked: the one for students
+    /// who begin at this part, with all earlier parts solved.
     pub only: Option<&'a str>,
     /// Check only the trees in this shard.
     pub shard: Shard,

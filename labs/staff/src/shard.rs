@@ -19,7 +19,7 @@ impl Shard {
         index % self.count == self.remainder
     }
 
-    /// Returns whether this shard has every item.
+    /// Returns whether this is the only shard, so that it runs all of the work.
     pub fn is_all(self) -> bool {
         self.count == 1
     }

@@ -33,9 +33,11 @@ struct State {
     done: usize,
 }
 
-/// Runs the graded and ungraded simulations of `suite` until `runs` runs of this build have passed, including
-/// those of earlier calls. If `test` is given, runs only the simulations whose names contain it, and keeps a
-/// separate count for them.
+/// Soak-tests the reference solution with all simulations of `suite`, graded or not. The parameter `runs` is
+/// the number of passing runs to reach. The count is saved on disk, so a later invocation continues from it
+/// if the test executable is unchanged.
+///
+/// If `test` is set, only the simulations whose names contain it are run, and they have a count of their own.
 pub fn soak(root: &Path, suite: &str, runs: u64, test: Option<&str>) -> Result<u8> {
     let course = Course::load(root)?;
     ensure!(

@@ -1,11 +1,12 @@
-//! The switchable build: one build of the reference that contains all planted bugs, legal variants and open
-//! holes.
+//! Builds the reference solution once with many changes compiled in, each of which can be switched on at run
+//! time. This is called the *switchable build*.
 //!
-//! Each of these is an [`Injection`], and an environment variable activates one at a time (see
-//! [`crate::planted`]). Testing hundreds of bugs therefore takes a single build.
+//! A change ([`Injection`]) is a deliberately planted bug, an alternative correct solution (a *legal
+//! variant*), or a `todo!` in place of a function that students write. An environment variable activates one
+//! change at a time (see [`crate::planted`]). Testing hundreds of bugs therefore takes a single build.
 //!
-//! Planted bugs are listed in `labs/bugs/*.toml`. Legal variants, which are other correct implementations
-//! that no test may fail, are listed in `labs/variants/*.toml`:
+//! Planted bugs are listed in `labs/bugs/*.toml`. Legal variants, which must pass the tests, are listed in
+//! `labs/variants/*.toml`:
 //!
 //! ```toml
 //! [[bug]]                                         # [[variant]] in labs/variants
@@ -38,15 +39,17 @@ use labs::grade::worker::Program;
 use labs::manifest::Part;
 use labs::stamp::{Stamper, hole_body};
 
-/// The special injection number that makes a test process exit as soon as it enters a function that students
-/// write; see [`SwitchableBuild::judges`]. No real injection has this number.
+/// A reserved value of `TINYKV_PLANTED`, the environment variable that normally selects a planted bug or
+/// other code change by number. With this value, a test process exits as soon as it enters a function that
+/// students write. See [`SwitchableBuild::judges`].
 const JUDGE: u16 = u16::MAX;
 
 /// A change to the reference solution that can be switched on at run time: a planted bug, an alternative
 /// correct solution (legal variant), or one function left unimplemented (an open hole).
 #[derive(Clone, Debug)]
 pub struct Injection {
-    /// The number that switches this change on at run time, counted from 1.
+    /// The number of this planted bug, alternative solution or unimplemented function, counted from 1.
+    /// Setting the environment variable `TINYKV_PLANTED` to it switches that code on.
     pub number: u16,
     /// Whether this is a planted bug, an alternative correct solution, or an unimplemented function.
     pub kind: Kind,
@@ -63,7 +66,8 @@ pub struct Injection {
     pub misconception: String,
     /// The id of this planted bug in the catalogue of mistakes that students make, or an empty string.
     pub catalogue: String,
-    /// The kinds of test that this change must pass, if it is an alternative correct solution.
+    /// For an alternative correct solution, the kinds of test that it must pass. Not used for planted bugs
+    /// and unimplemented functions.
     pub only: Only,
     changes: Vec<Change>,
 }
@@ -79,15 +83,16 @@ pub enum Kind {
     Hole,
 }
 
-/// The kinds of test that an alternative correct solution (legal variant) must pass.
+/// The kinds of test that an alternative correct solution must pass. Usually these are all kinds, but a
+/// solution is exempt from the unit tests if they assume another configuration than it uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Only {
     /// All tests.
     #[default]
     All,
-    /// Only simulations and exhaustive searches, because the unit tests assume a different configuration than
-    /// the alternative solution uses.
+    /// The alternative correct solution must pass only the simulations and exhaustive searches. The unit
+    /// tests are skipped, because they assume settings that this solution changes.
     Random,
 }
 
@@ -127,7 +132,8 @@ struct Entry {
     replace: String,
     #[serde(default, rename = "edit")]
     edits: Vec<Change>,
-    /// Set to `random` if the unit tests assume another configuration than this variant has.
+    /// The kinds of test that an alternative correct solution must pass; by default, all. The value `random`
+    /// skips the unit tests, and is for a solution that changes settings that they assume.
     #[serde(default)]
     only: Only,
 }
@@ -135,7 +141,8 @@ struct Entry {
 /// One build of the reference solution in which any planted bug, alternative solution or unimplemented
 /// function can be switched on at run time.
 pub struct SwitchableBuild {
-    /// All changes that can be switched on, ordered by their activation number.
+    /// All planted bugs, alternative solutions and unimplemented functions in this build, sorted by the
+    /// number that selects each of them at run time.
     pub injections: Vec<Injection>,
     /// The path of each suite's test executable.
     programs: BTreeMap<String, PathBuf>,
@@ -177,7 +184,11 @@ impl SwitchableBuild {
     }
 
     /// Returns, for each suite, a test program that exits with status 9 as soon as it enters a function that
-    /// students write. It stands in for the instructor's verifier, which has none of the student's code.
+    /// students write.
+    ///
+    /// The instructor's grader checks a reported pass by replaying it in a program that contains no student
+    /// code. The returned programs imitate that one: if a replay passes in them, it cannot have called
+    /// student code.
     pub fn judges(&self) -> BTreeMap<String, Program> {
         let judge = |worker: &PathBuf| planted::alive(program(worker.clone()), JUDGE);
         self.programs.iter().map(|(suite, worker)| (suite.clone(), judge(worker))).collect()
@@ -206,8 +217,9 @@ impl SwitchableBuild {
     }
 }
 
-/// Reads and numbers all switchable changes: planted bugs, alternative correct solutions, and one for each
-/// function that students write, which leaves it unimplemented.
+/// Returns all changes to the reference solution that can be switched on at run time, and numbers them. The
+/// planted bugs and alternative correct solutions are read from their files. In addition, each function that
+/// students write gets a change that replaces its body with `todo!`.
 pub fn injections(root: &Path, stamper: &Stamper) -> Result<Vec<Injection>> {
     let mut all = Vec::new();
     for entry in read(&root.join("labs/bugs"))?.bugs {
@@ -306,14 +318,14 @@ pub fn complaints(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     Ok(injections(root, stamper)?.iter().filter_map(unfit).collect())
 }
 
-/// Returns the new body of each function that `injection`, such as a planted bug, changes, by item path.
+/// Applies `injection`, such as a planted bug, to the source text of the reference solution. Returns a map
+/// from the path of each changed function to its new body.
 pub fn bodies(stamper: &Stamper, injection: &Injection) -> Result<BTreeMap<String, String>> {
     let mut bodies = BTreeMap::new();
     if injection.kind == Kind::Hole {
-        let (part, hole) = stamper
-            .course()
-            .hole(&injection.id)
-            .context("labs/parts does not list the function that should be left unimplemented")?;
+        let (part, hole) = stamper.course().hole(&injection.id).context(
+            "labs/parts does not list the function that should be left unimplemented for a self-test",
+        )?;
         stamper.open_hole(part, hole)?;
         bodies.insert(injection.id.clone(), format!("{{ {} }}", hole_body(part, hole)?));
     }

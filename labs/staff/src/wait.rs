@@ -1,10 +1,14 @@
 //! A benchmark of how long a student waits for test results after an edit. It runs `make` in a generated
 //! student tree.
 //!
-//! The time depends on the hole. The compiler puts all instances of one standard library module into one
-//! codegen unit, and recompiles their callers when any instance changes. A closure that can panic and is
-//! passed to `collect` or `extend` is part of such an instance, together with its line number. Every edit
-//! above that closure then costs as much as using a new collection type.
+//! The time depends on which function the student edits, because of how incremental compilation works:
+//!
+//! 1. The compiler puts all instantiations of the generic code of one standard library module into one
+//!    codegen unit. When any of them changes, it recompiles their callers.
+//! 2. A closure that is passed to `collect` or `extend` is part of such an instantiation. If the closure can
+//!    panic, so is its line number.
+//! 3. An edit above that closure shifts the line number. This triggers the same slow recompilation as adding
+//!    a new instantiation, for example by using a new collection type.
 
 use std::path::Path;
 use std::process::{Command, Stdio};

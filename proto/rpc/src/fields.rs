@@ -13,10 +13,12 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint};
 use prost::{DecodeError, Message};
 use proto::tikvpb::BatchCommandsRequest;
 
-/// A request whose encoding can be checked against [`REQUESTS`].
+/// A protobuf request whose encoded bytes can be checked for fields that the client has set but TinyKV does
+/// not support. [`REQUESTS`] lists which fields are supported.
 pub trait Request: Message + Default {
-    /// Returns the reason for each rejection, with the index of the rejected request. Only a batch holds more
-    /// than one request.
+    /// Checks the protobuf bytes `encoded` for unsupported fields. For each request that must be rejected
+    /// because of one, returns the request's index and the reason. The index is 0 unless the message is a
+    /// batch of several requests.
     fn rejections(encoded: &[u8]) -> Vec<(usize, String)>;
 }
 

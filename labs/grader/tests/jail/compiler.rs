@@ -11,7 +11,9 @@ use crate::{levels, sandboxed, text};
 const MANIFEST: &str = "[package]\nname = \"tiny\"\nedition = \"2024\"\n\
                         [lints.rust]\nunsafe_code = \"forbid\"\n[workspace]\n";
 
-/// Returns a directory that holds a crate in `tree`, and `secret.rs` outside it.
+/// Creates a temporary directory for testing the compiler's sandbox. Its subfolder `tree` holds a small crate
+/// to compile. The file `secret.rs` lies outside that crate, and the sandboxed compiler must not be able to
+/// read it.
 fn place() -> TempDir {
     let place = tempfile::tempdir().unwrap();
     for directory in ["tree/src", "scratch"] {

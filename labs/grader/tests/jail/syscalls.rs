@@ -1,4 +1,6 @@
-//! Raw system calls that Landlock does not cover at every level, made by `probe.c`.
+//! Tests how the sandbox handles system calls that Landlock, the Linux access control feature, does not
+//! restrict in all of its versions. A small C program, `probe.c`, makes each call directly from inside the
+//! sandbox.
 
 use std::fs;
 use std::path::Path;
@@ -9,17 +11,18 @@ use libc::*;
 
 use crate::{levels, sandboxed, text};
 
-/// One system call to test: a name, the call's number, its arguments, and the expected errno for a worker and
-/// for the compiler.
+/// One system call to test: a name, the call's number, its arguments, and two expected errno values. The
+/// first applies in the sandbox for test processes, and the second in the sandbox for the compiler.
 ///
-/// In the arguments, `FILE` is a file outside the sandbox, `PROBE` is the readable program itself, and `PID`
-/// is a child of the test. `-100` is `AT_FDCWD`. Signal 0 checks the permission and delivers nothing.
+/// The arguments may contain placeholders. `FILE` is a file outside the sandbox. `PROBE` is the executable
+/// that makes the call, a file that the sandbox allows it to read. `PID` is a child process of the test.
+/// `-100` is `AT_FDCWD`. Signal 0 checks the permission and delivers nothing.
 type Case = (&'static str, c_long, String, [c_int; 2]);
 
 const DENIED: [c_int; 2] = [EPERM, EPERM];
 const HIDDEN: [c_int; 2] = [ENOSYS, ENOSYS];
 const COMPILER_ONLY: [c_int; 2] = [EPERM, 0];
-/// The bit that selects the x32 ABI in a call's number.
+/// The bit in a Linux system call number that selects the x32 ABI.
 const X32: c_long = 1 << 30;
 
 fn file_cases() -> Vec<Case> {

@@ -55,7 +55,11 @@ fn edit() -> impl Strategy<Value = Edit> {
     ]
 }
 
-/// Applies the `n`th edit. Returns whether it puts forbidden code where `suite` compiles it.
+/// Makes the change `edit` to the student's files in `tree`. The number `n` gives whatever the edit adds a
+/// unique name.
+///
+/// Returns whether the grader must reject the edit: it adds code that the submission rules forbid, in a file
+/// that the test suite `suite` compiles.
 fn apply(tree: &Path, n: usize, edit: &Edit, suite: &str) -> bool {
     match edit {
         Edit::Append(file, (text, is_forbidden)) => {

@@ -9,8 +9,9 @@ use labs::submission::{Effect, handout, layout};
 
 use crate::{GRADER, notes, on_disk};
 
-/// Returns the unsolved crates of release 50af263. With `has_handout`, the files include a packed copy of
-/// themselves, as the trees of later releases do.
+/// Returns the starter code that students received in the old course release 50af263, with no exercise
+/// solved. If `has_handout` is set, an archive of that starter code is added as one more file. Later releases
+/// ship such an archive, so that the grader can tell what a student has changed.
 fn old_tree(has_handout: bool) -> Files {
     let mut files = handout::unpack(include_bytes!("../../releases/50af263.zip")).unwrap();
     files.insert("labs/stamped.toml".into(), Content::new("level = 'guided'"));

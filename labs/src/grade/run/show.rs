@@ -1,8 +1,9 @@
 //! Post-processes the failing simulation runs after the tests of a part have finished: saves them for replay,
 //! shrinks them to smaller runs that fail in the same way, and draws them as HTML diagrams.
 //!
-//! The shrinking budget of a run depends on how many earlier tests failed, and not on the clock. The same
-//! code therefore always gets a byte-identical report.
+//! The effort spent on shrinking is limited by a number of simulated events, and not by wall-clock time.
+//! Grading the same source code twice therefore produces byte-identical reports. The n-th failing run gets
+//! 1/n of the configured limit, because later failures usually have the same cause as the first.
 
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;

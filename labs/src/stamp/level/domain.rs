@@ -1,5 +1,6 @@
-//! Determines which files lose code, and how much, at the open level, where students get only the interfaces
-//! and design the rest.
+//! Decides how much of each source file is removed when starter code is generated from the reference
+//! solution. This applies to the "open" difficulty level, at which students get only the interfaces and
+//! design the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -51,9 +52,11 @@ pub struct Domain<'a> {
 }
 
 impl<'a> Domain<'a> {
-    /// Determines which files of the crates `names` lose code when students design the internals themselves.
-    /// `open` lists the parts that students write, and `wholes` the sets of files that they design from
-    /// scratch.
+    /// Decides from which source files code is removed, to make starter code for students who design the
+    /// internals themselves.
+    ///
+    /// Only the crates listed in `names` are considered. `open` lists the course parts that students write.
+    /// `wholes` lists the groups of files that they design from scratch.
     pub fn new(
         names: &BTreeSet<&'a str>,
         crates: &Crates,
@@ -144,8 +147,9 @@ impl<'a> Domain<'a> {
         Ok(())
     }
 
-    /// Returns the file without imports of removed items. A file that the student designs from scratch also
-    /// loses its unused imports.
+    /// Cleans up the `use` declarations in `text`, the source of `file`, and returns the new source. An
+    /// import is deleted if the item that it names has been left out of the starter code. In a file that the
+    /// student designs from scratch, unused imports are deleted too.
     fn imports(
         &self,
         file: &Path,

@@ -15,10 +15,11 @@ pub enum Share {
     /// The student designs the whole file. All function bodies are removed, and only the items listed in
     /// `labs/levels/open.toml` are kept.
     Whole,
-    /// The student writes some function bodies in the file. Items that only the reference solutions of those
-    /// functions use are removed.
+    /// The student writes some function bodies in the file. The reference solution's bodies are removed,
+    /// along with any helper that nothing else uses.
     Holes,
-    /// The course provides the file complete. Only private items that no remaining code uses are removed.
+    /// The student writes nothing in the file. It is handed out as it is, except for private items that
+    /// become unused once the reference solution is removed from other files.
     Given,
 }
 

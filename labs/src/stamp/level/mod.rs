@@ -1,8 +1,10 @@
-//! The open level, in which students get only the interface of each part and design the rest.
+//! Generates starter code for the "open" difficulty level, at which students get only the interface of each
+//! course part and design the rest.
 //!
-//! In the guided level, an open part has holes, surrounded by everything that the reference solution needs:
-//! helpers, private fields and whole files. The open level removes those too, as well as the hints. It keeps
-//! the items that the solved parts, the tests and other crates use, so the same tests grade both levels.
+//! At the default "guided" level, only the function bodies that students must write (the holes) are missing
+//! from an unsolved part. The helpers, private fields and whole files that the reference solution needs are
+//! still there. The open level removes those too, as well as the hints. It keeps the items that the solved
+//! parts, the tests and other crates use, so the same tests grade both levels.
 //!
 //! Nearly all of this is computed: *an item is kept if kept code refers to it* (see `remains`).
 //! `labs/levels/open.toml` lists the exceptions, and the parts in which students design files from scratch:
@@ -95,9 +97,11 @@ impl OpenLevel {
         toml::from_str(&text).with_context(|| format!("in {FILE}"))
     }
 
-    /// Removes from a student tree the code that only the reference solutions of the unsolved parts (`open`)
-    /// need, and updates the manifests and chapters to match. Returns the parts, each with the functions that
-    /// remain for students to write.
+    /// Strips the starter code in `files` down for students who design the internals themselves.
+    ///
+    /// `open` lists the unsolved course parts. Their reference solutions are removed, and so is any
+    /// supporting code that nothing else needs. The part manifests and the chapters are updated to match.
+    /// Returns the parts, each with the functions that remain for students to write.
     pub fn apply(
         &self,
         course: &Course,
@@ -186,7 +190,7 @@ impl OpenLevel {
                         // file.
                         let part = owners.get(&item.file).copied().or(open.first().copied()).context(
                             "cannot assign a function that students must write to a part, because all \
-                             parts are solved",
+                             parts are solved: leave at least one part unsolved",
                         )?;
                         let stub =
                             self.stubs.iter().find(|stub| stub.path == *path).map(|stub| stub.body.clone());
@@ -212,11 +216,12 @@ impl OpenLevel {
     }
 }
 
-/// Returns the description of `part` (its file in `labs/parts`) for the student tree, listing the functions
-/// that remain for the student to write.
+/// Returns the manifest of `part` (its file in `labs/parts`) as students receive it, listing the functions
+/// that remain for them to write.
 ///
-/// The grader replaces every file in the part's `restore` list with the course's version. Files that the
-/// student writes from scratch are therefore removed from that list.
+/// The manifest's `restore` list names the files that the grader resets to the course's version. Files that
+/// the student designs from scratch are taken off that list, because resetting them would discard the
+/// student's work.
 fn manifest(part: &Part, domain: &Domain<'_>, written: &[(String, Hole)], files: &Files) -> Part {
     let holes = written.iter().filter(|(id, _)| *id == part.id).map(|(_, hole)| hole.clone());
     let is_ours = |file: &&String| {

@@ -8,7 +8,8 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 /// The names that a piece of source code uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Names {
-    /// Names of functions, types, constants and other items that are not members.
+    /// The standalone names that the source code uses, such as those of free functions, types and constants.
+    /// Names of fields, methods and associated items are stored separately.
     words: BTreeSet<String>,
     /// Names of members, as used in `.name()`, `.name` and `Owner::name`.
     members: BTreeSet<String>,
@@ -114,8 +115,9 @@ impl Names {
         }
     }
 
-    /// Collects the types in an enum's body, as in `Variant, Variant(Type)`. The variants' names are
-    /// definitions and do not count.
+    /// Records the names that are used inside the variants of an enum, whose body is `tokens`. For
+    /// `A, B(Peer)`, it records `Peer`. It does not record `A` or `B`, because the enum defines those names
+    /// and does not use them.
     fn read_variants(&mut self, tokens: TokenStream) {
         for token in tokens {
             if let TokenTree::Group(group) = token {

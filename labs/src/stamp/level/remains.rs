@@ -6,21 +6,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::items::{Item, Kind, Share};
 use super::names::Names;
 
-/// The items of the student's files, each marked as kept or removed.
+/// The decision, for each item (function, type, field and so on) in the reference solution's files, whether
+/// it stays in the starter code that students receive.
 #[derive(Debug, Default)]
 pub struct Remains {
     items: Vec<Item>,
     stays: Vec<bool>,
-    /// The paths of the items that must stay in the student tree. If a path names a type in a file that the
-    /// student designs, its public functions also stay, provided that remaining code calls them.
+    /// The paths of the items that must stay in the starter code. A path may name a type in a file that
+    /// students otherwise write from scratch. That type's public functions then also stay, if other starter
+    /// code calls them.
     keep: BTreeSet<String>,
     /// The identifiers that the code remaining in the student tree uses, by crate.
     said: BTreeMap<String, Names>,
 }
 
 impl Remains {
-    /// Decides which `items` to keep. `others` holds the names that all other code uses, by crate, and `keep`
-    /// the paths of items that must be kept.
+    /// Decides which `items` of the reference solution stay in the starter code that students receive. An
+    /// item stays if its path is in `keep`, or if code that stays refers to it. The code outside `items`
+    /// always stays, and `others` lists, for each crate, the names that this code refers to.
     pub fn decide(items: Vec<Item>, others: BTreeMap<String, Names>, keep: BTreeSet<String>) -> Remains {
         let stays = vec![false; items.len()];
         let mut remains = Remains { items, stays, keep, said: others };
@@ -33,9 +36,12 @@ impl Remains {
         self.items.iter().zip(self.stays.iter().copied())
     }
 
-    /// Returns whether the item `name` that is imported from the module `from` of the crate `of` is removed
-    /// from the student tree. That requires at least one module-level item to match, and all matches to be
-    /// removed. A relative `from` (`crate`, `self` or `super`) matches every module.
+    /// Returns whether an import refers to an item that has been removed from the starter code. The import is
+    /// `from::name`, in the crate named by `of`.
+    ///
+    /// The lookup is by name, so several module-level items may match. The result is `true` if there is a
+    /// match and every match has been removed. If `from` is `crate`, `self` or `super`, items in any module
+    /// of the crate match.
     pub fn is_gone(&self, of: &str, from: &str, name: &str) -> bool {
         let is_meant = |item: &Item| {
             let is_below = ["crate", "self", "super"].contains(&from)
@@ -120,8 +126,8 @@ impl Remains {
         }
     }
 
-    /// Returns whether the type that `item` belongs to is kept. A type that is defined elsewhere counts as
-    /// kept.
+    /// Returns whether the type that has `item` as a member stays in the starter code. Also returns `true` if
+    /// that type is not defined among the items of this crate that could be removed.
     fn has_owner(&self, item: &Item) -> bool {
         !self.is_gone(crate_of(item), "crate", &item.owner)
     }

@@ -110,7 +110,7 @@ pub struct Import<'a> {
     pub alias: &'a str,
     /// The item's name in the module that it is imported from.
     pub name: &'a str,
-    /// The path segment before the name; empty if there is none.
+    /// The path segment just before the imported name, such as `b` in `use a::b::C`. Empty if there is none.
     pub from: &'a str,
     /// Whether the item is imported from the same crate.
     pub own: bool,

@@ -45,15 +45,17 @@ pub type AddedFields = BTreeMap<String, BTreeSet<String>>;
 pub struct Merged {
     /// The course's current version of the file, with the student's additions merged in.
     pub text: String,
-    /// The lines of the student's version that were carried over.
+    /// The line ranges of the student's file that were copied into the merged file.
     pub kept_lines: Vec<RangeInclusive<usize>>,
-    /// The student's changes that the merge discarded, each as its line in the student's file and the name of
-    /// the item.
+    /// The student's changes that were left out when the student's file was merged with the course's version.
+    /// Each entry is a line number in the student's file and the name of the changed item.
     pub dropped: Vec<(usize, String)>,
 }
 
 impl<'a> Versions<'a> {
-    /// Parses the versions. Returns `None` if one of them has a syntax error.
+    /// Parses the three versions of a source file for a three-way merge: `base` as the student received it,
+    /// `student` as submitted, and `current` as the course has it now. Returns `None` if one of them has a
+    /// syntax error.
     pub fn parse(base: &'a str, student: &'a str, current: &'a str) -> Option<Versions<'a>> {
         let texts = [base, student, current];
         let [base, student, current] = texts.map(outline::parse);
@@ -74,9 +76,12 @@ impl<'a> Versions<'a> {
         }
     }
 
-    /// Merges the student's additions into the course's current version of the file. If the student's
-    /// difficulty level removes unused items from the file, `untrimmed` is the current version before that
-    /// removal. An item that the student received is kept if it is missing only because of that removal.
+    /// Merges the student's additions into the course's current version of the file.
+    ///
+    /// At the harder difficulty level, unused items are stripped from the course's files, and `untrimmed` is
+    /// the current file before that stripping. It shows why an item that the student received is missing from
+    /// the current version. If `untrimmed` still has the item, the course has not deleted it, so the merge
+    /// keeps it.
     pub fn merge(&self, added_fields: &AddedFields, untrimmed: Option<&str>) -> Merged {
         let mut merger =
             Merger { texts: self.texts, added_fields, edits: Vec::new(), merged: Merged::default() };
@@ -113,8 +118,13 @@ struct Merger<'a> {
 }
 
 impl Merger<'_> {
-    /// Merges the versions of one item, such as `fn tick`. Each slice holds that item's nodes in one version
-    /// of the file. `student` and `current` are not empty.
+    /// Merges one item, such as `fn tick`, as part of a three-way merge of a source file. Each slice holds
+    /// the item's parsed definitions in one version of the file:
+    ///
+    /// - `base`: the file as the student received it.
+    /// - `student`: the submitted file. This slice is not empty.
+    /// - `current`: the course's latest file. This slice is not empty.
+    /// - `untrimmed`: the course's latest file before unused items were stripped from it, if they were.
     fn merge_node(&mut self, base: &[&Node], student: &[&Node], current: &[&Node], untrimmed: &[&Node]) {
         let (ours, theirs) = (current[0], student[0]);
         let original = base.first().copied().unwrap_or(ours);
@@ -220,8 +230,9 @@ impl Merger<'_> {
         self.edits.extend(lists.map(|list| Edit { range: list.span().byte_range(), text: String::new() }));
     }
 
-    /// Keeps the student's change to a course-provided function if it constructs a struct to which the
-    /// student has added fields, because it must initialize them. Returns `false` for any other node.
+    /// Merges a course-provided function that constructs a struct to which the student has added fields.
+    /// Changes to provided functions are normally discarded, but here the student's change is needed to
+    /// initialize the new fields. Returns `false`, and does nothing, if the item is not such a function.
     fn merge_constructor(&mut self, original: &Node, theirs: &Node, ours: &Node) -> bool {
         let added_fields = self.added_fields;
         let is_extended = |literal: &&outline::Literal| added_fields.contains_key(&literal.of);
@@ -296,8 +307,8 @@ impl Peer {
 }
 ";
 
-    /// Runs a merge. Returns the resulting code without spaces, and the student's changes that were
-    /// discarded.
+    /// Merges `student` and `current`, which are the student's and the course's edited versions of the test
+    /// file `BASE`. Returns the merged code without spaces, and the student's changes that were discarded.
     fn merge(student: &str, current: &str) -> (String, Vec<(usize, String)>) {
         let (versions, mut added) = (Versions::parse(BASE, student, current).unwrap(), AddedFields::new());
         versions.find_added_fields(&mut added);

@@ -18,7 +18,8 @@ pub enum Kind {
     Import,
     /// A field or an enum variant; siblings are separated by commas.
     Field,
-    /// Anything else.
+    /// Any piece of code that is not an import, a field or an enum variant, such as a function or an `impl`
+    /// block.
     Item,
 }
 
@@ -34,8 +35,9 @@ pub struct Node {
     pub attributes: Vec<Attribute>,
     /// The bytes of the visibility; an empty range after the attributes if there is none.
     pub visibility: Range<usize>,
-    /// The node's code after its visibility and without its nested nodes, normalized so that formatting does
-    /// not affect comparisons.
+    /// The source text of this item, normalized so that versions that differ only in formatting compare
+    /// equal. It starts after any `pub` modifier, and omits nested items, such as the methods of an `impl`
+    /// block.
     pub code: String,
     /// If the node has nested nodes in braces, as an `impl` block does: the byte offset after the opening
     /// brace, and those nodes.
@@ -48,9 +50,10 @@ pub struct Node {
 pub struct Literal {
     /// The name of the struct.
     pub of: String,
-    /// The offset after the opening brace.
+    /// The byte offset in the source file just after the `{` of this struct literal or pattern.
     pub start: usize,
-    /// The name and the bytes of each field.
+    /// The name of each field in this struct literal or pattern, with the field's byte range in the source
+    /// file.
     pub fields: Vec<(String, Range<usize>)>,
 }
 
@@ -89,7 +92,8 @@ impl Node {
     }
 }
 
-/// A builder that turns the syntax tree of one source text into the nodes that the merge compares.
+/// A builder that splits the syntax tree of a source file into nodes, such as functions, fields and imports.
+/// A student's file is merged with the course's version by comparing these nodes.
 struct Outline<'a>(&'a str);
 
 impl Outline<'_> {
@@ -213,7 +217,8 @@ pub fn compact(syntax: &impl ToTokens) -> String {
     syntax.to_token_stream().to_string().replace(' ', "")
 }
 
-/// Prints tokens without the commas, semicolons and braces that rustfmt adds or removes with the line width.
+/// Converts `tokens` to a string without commas, semicolons and braces. Rustfmt may add or remove those when
+/// it rewraps a line, so omitting them makes reformatted code compare equal.
 pub fn without_layout(tokens: TokenStream) -> String {
     let print = |token: TokenTree| match token {
         TokenTree::Group(group) if group.delimiter() == proc_macro2::Delimiter::Brace => {

@@ -9,15 +9,16 @@ pub enum Forbidden {
     GlobalState,
     /// A logger or a log level set by the student.
     Logger,
-    /// The file system.
+    /// Student code accesses the file system, which is forbidden.
     Files,
     /// Sockets, child processes and other services of the operating system.
     System,
     /// New threads.
     Threads,
-    /// Catching panics.
+    /// Student code catches panics, which is forbidden.
     Panics,
-    /// Reading files or variables at compile time.
+    /// Student code makes the compiler read a file or an environment variable, as `include_str!` and `env!`
+    /// do. This is forbidden.
     CompileTimeInput,
     /// Redefining an assertion macro.
     Assertions,

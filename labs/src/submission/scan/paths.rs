@@ -1,10 +1,13 @@
-//! Forbidden paths, such as `std::fs::write`, also inside the braces of a `use` declaration.
+//! Finds Rust item paths that student code must not use, such as `std::fs::write`. It also looks inside
+//! grouped imports, such as `use std::{fs, io}`.
 
 use proc_macro2::Delimiter;
 
 use super::{Forbidden, Found, Tokens};
 
-/// Forbidden pairs of adjacent path segments. An empty second segment matches any segment.
+/// The Rust paths that student code must not use. Each entry is a parent name, the names that must not follow
+/// `parent::`, and the kind of violation. For example, `std` followed by `fs` is forbidden. An empty string
+/// in the list forbids every name after that parent.
 const PAIRS: &[(&str, &[&str], Forbidden)] = &[
     ("std", &["fs"], Forbidden::Files),
     ("fs", &[""], Forbidden::Files),
@@ -22,7 +25,8 @@ const PAIRS: &[(&str, &[&str], Forbidden)] = &[
 /// Standard modules that contain both items that student code may use and items that it must not use.
 const MIXED: [&str; 3] = ["std", "thread", "process"];
 
-/// Returns the forbidden paths that begin directly in `tokens`, and not inside nested brackets.
+/// Returns the uses in `tokens` of Rust paths that student code must not use, such as `std::fs`. A path that
+/// starts inside a nested pair of brackets is not found, so the caller must scan nested groups itself.
 pub(super) fn scan(tokens: &Tokens) -> Found {
     let mut found = Vec::new();
     for n in 0..tokens.0.len() {
@@ -43,8 +47,8 @@ fn is_renamed(module: &str, tokens: &Tokens, n: usize) -> bool {
     MIXED.contains(&module) && tokens.name(n + 1) == "as"
 }
 
-/// Checks whether the path segment at token index `n`, or any in a braced list there, forms a forbidden path
-/// with the preceding `parent::`.
+/// Adds a violation to `found` if student code must not use the Rust path `parent::name`, where `name` is the
+/// token at index `n`. If that token is a group, as in `std::{fs, io}`, each name in the group is checked.
 fn check_segment(parent: &str, tokens: &Tokens, n: usize, found: &mut Found) {
     if let Some(list) = tokens.group(n).filter(|group| group.delimiter() == Delimiter::Brace) {
         let list = Tokens::new(list.stream());

@@ -8,8 +8,9 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use super::Tokens;
 use crate::submission::modules::compiled_tokens;
 
-/// Standard types that can be changed through a shared reference, apart from the atomics. A trait object may
-/// hide any of them. `OnceLock` and `LazyLock` are not listed, because they are written only once.
+/// The names of standard library types with interior mutability, which would make a `static` in student code
+/// mutable. Atomic types count too, but are detected separately. `dyn` is listed because a trait object could
+/// contain any of these types. `OnceLock` and `LazyLock` are not listed, because they are written only once.
 const MUTABLE: [&str; 11] = [
     "Mutex",
     "RwLock",
@@ -34,7 +35,8 @@ pub struct MutableTypes<'a> {
 }
 
 impl<'a> MutableTypes<'a> {
-    /// Creates the lookup from `modules`, the source text of every compiled module.
+    /// Creates an index that tells which types have interior mutability. It looks up type definitions in
+    /// `modules`, the source text of every compiled module.
     pub fn new(modules: &'a [String]) -> MutableTypes<'a> {
         MutableTypes { modules, definitions: OnceCell::new() }
     }

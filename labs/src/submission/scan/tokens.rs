@@ -10,7 +10,8 @@ impl Tokens {
         Tokens(tokens.into_iter().collect())
     }
 
-    /// Returns the identifier at `n` without its `r#` prefix, or an empty string.
+    /// Returns the identifier at token index `n`, without any `r#` prefix. Returns an empty string if that
+    /// token is not an identifier or does not exist.
     pub fn name(&self, n: usize) -> String {
         match self.0.get(n) {
             Some(TokenTree::Ident(name)) => name.to_string().trim_start_matches("r#").to_owned(),
@@ -24,7 +25,7 @@ impl Tokens {
         (n..).zip(signs.chars()).all(is_sign)
     }
 
-    /// Returns whether the punctuation characters of `signs` come directly before `n`.
+    /// Returns whether the tokens directly before token index `n` are the punctuation `signs`, such as `::`.
     pub fn follows(&self, n: usize, signs: &str) -> bool {
         n.checked_sub(signs.len()).is_some_and(|start| self.is(start, signs))
     }

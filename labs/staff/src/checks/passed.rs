@@ -17,7 +17,8 @@ pub struct Passed {
 }
 
 impl Passed {
-    /// Opens the records of the tree at `root`. Records of a tree with other contents do not count.
+    /// Opens the saved list of checks that have already passed in the repository at `root`. A saved pass is
+    /// ignored if the repository's files have changed since, so that check runs again.
     pub fn open(root: &Path) -> Result<Passed> {
         Ok(Passed { root: root.into(), digest: digest(root)? })
     }

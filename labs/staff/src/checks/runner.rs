@@ -32,9 +32,9 @@ impl Step {
 
 /// The result of running a step.
 pub struct Outcome {
-    /// The step.
+    /// The command of `make test` or `make test-full` that was run.
     pub step: Step,
-    /// Whether it exited with status 0.
+    /// Whether the step's command exited with status 0.
     pub passed: bool,
 }
 

@@ -1,4 +1,5 @@
-//! The steps of `make test` and `make test-full`. None of them depends on the date.
+//! Defines the commands (steps) that `make test` and `make test-full` run. No step uses the current date, so
+//! the same commit is checked in the same way on any day.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! Tests of resuming and sharding, with small steps in a temporary tree.
+//! Tests that `make test-full` can resume an interrupted run and can split its checks into shards. The tests
+//! use trivial commands in a temporary folder in place of the real checks.
 
 use std::fs;
 

@@ -23,8 +23,9 @@ pub fn refused(root: &Path, suite: &str) -> BTreeSet<String> {
     known.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
-/// Builds the test executable of `suite` with `mutants`, and with the coverage instrumentation in `watched`.
-/// Removes the mutants that do not compile from `mutants`.
+/// Builds one test executable for `suite` that contains all `mutants`. For the unmutated code it uses the
+/// function bodies in `watched`, which record code coverage. Mutants that do not compile are removed from
+/// `mutants`.
 pub fn build(
     root: &Path,
     stamper: &Stamper,

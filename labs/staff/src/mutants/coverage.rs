@@ -1,8 +1,9 @@
 //! Measures code coverage of the reference solution in the functions that students write (the holes). No test
 //! can check code that the graded runs of its part never reach.
 //!
-//! In the mutants' worker, each statement, match arm and closure of the original bodies records that it was
-//! reached (see [`planted`]).
+//! The measurement uses the test executable that is built for mutation testing. In the unmutated version of
+//! each function, every statement, match arm and closure gets a call that records that it was reached (see
+//! [`planted`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -26,16 +27,17 @@ use labs::stamp::edit::{self, Edit};
 pub struct Place {
     /// The item path of the function that contains the code.
     pub path: String,
-    /// The first line of the code.
+    /// The first source line of this statement, match arm or closure.
     pub text: String,
-    /// The byte offset of the code in the body.
+    /// The byte offset of this statement, match arm or closure in the body of its function.
     at: usize,
     /// The byte offset at which the enclosing block ends. If no test reaches this place, none reaches the
     /// rest of the block either.
     until: usize,
 }
 
-/// The functions that students write for one test suite, instrumented to measure code coverage.
+/// Copies of the reference solution's function bodies, with calls inserted that record code coverage. It
+/// covers the functions that students must write and that one test suite grades.
 #[derive(Default)]
 pub struct Watched {
     /// The statements, match arms and closures whose coverage is recorded. Each is identified by its index in
@@ -75,8 +77,9 @@ struct Watch<'a> {
 }
 
 impl Watch<'_> {
-    /// Registers the byte range `code` as a coverage point, and returns the source text of the call that
-    /// records reaching it.
+    /// Registers the byte range `code` of a function body as a coverage point. `until` is the byte offset at
+    /// which the enclosing block ends. Returns a Rust statement to insert before `code`, which records at run
+    /// time that this point was reached.
     fn place(&mut self, code: Range<usize>, until: usize) -> String {
         let text = self.text[code.clone()].lines().next().unwrap_or_default().trim().to_owned();
         self.places.push(Place { path: self.path.into(), text, at: code.start, until });
@@ -87,7 +90,9 @@ impl Watch<'_> {
         self.edits.push(Edit { range: at..at, text });
     }
 
-    /// Instruments the value of a match arm or closure, if it is not already a block.
+    /// Wraps `value`, the expression of a match arm or closure, in a block that first records that it was
+    /// reached, for code coverage. An expression that is already a block is skipped, because its statements
+    /// get such calls anyway.
     fn value(&mut self, value: &Expr) {
         if !matches!(value, Expr::Block(_)) {
             let range = value.span().byte_range();
@@ -181,8 +186,9 @@ impl<'a> Entered<'a> {
     }
 }
 
-/// Removes from `missing`, the code that no test reached, the code that `listed` documents as unreached.
-/// Returns the entries of `listed` that match nothing in `missing`.
+/// Filters the known exceptions out of a coverage report. `missing` is the code that no test reached, and
+/// `listed` is the code that is documented as unreached. Every match is removed from `missing`. Returns the
+/// stale entries of `listed`, which matched nothing.
 pub fn explain<'a>(missing: &mut Vec<&Place>, listed: &'a [Unreached]) -> Vec<&'a Unreached> {
     let fits = |entry: &Unreached, place: &Place| {
         entry.path == place.path

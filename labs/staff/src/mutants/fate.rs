@@ -49,8 +49,9 @@ pub struct Kill {
 }
 
 impl MutantResult {
-    /// Returns whether testing of this mutant is finished, so that no test is left to run. If `exact` is set,
-    /// only unit tests count.
+    /// Returns whether testing of this mutant is finished: a test has caught it, or it has survived every
+    /// required kind of test. The flag `exact` means "unit tests only". Without it, simulations and
+    /// exhaustive searches are required too.
     fn is_final(&self, exact: bool) -> bool {
         self.killed.is_some() || kinds(exact).iter().all(|kind| self.passed.contains(kind))
     }
@@ -99,24 +100,27 @@ pub struct MutantRunner<'a> {
     pub part: &'a Part,
     /// A hash of the part's unmutated test executable, which identifies the build that results belong to.
     pub build: &'a str,
-    /// The book section that explains the mutated function. Its tests run first.
+    /// The section of the course book that explains the mutated function. The tests that belong to this
+    /// section run first.
     pub topic: String,
     /// Whether only unit tests run.
     pub exact: bool,
-    /// The number of seeds per simulation, or `None` for the default. If a mutant passes with a number other
-    /// than the default, the pass is not recorded.
+    /// The number of seeds per simulation, or `None` for the default. If this is set and the simulations do
+    /// not catch a mutant, that outcome is not saved, because it says nothing about grading with the default
+    /// number.
     pub seeds: Option<u64>,
 }
 
 impl MutantRunner<'_> {
-    /// Returns whether a mutant with the `known` results still needs testing.
+    /// Returns whether a mutant still needs testing. `known` is its saved result from an earlier mutation
+    /// testing run, if any. That result suffices only if it is complete and comes from the current build.
     pub fn is_needed(&self, known: Option<&MutantResult>) -> bool {
         known.is_none_or(|fate| fate.build != self.build || !fate.is_final(self.exact))
     }
 
-    /// Runs tests with the executable `program`, in which one mutant is switched on, until one fails. The
-    /// test that caught the mutant in an earlier build runs first, and the unit tests of later parts run
-    /// last.
+    /// Tests one mutant, and stops at the first failing test. `program` is the test executable with that
+    /// mutant switched on. If a test caught the mutant in an earlier build (see `known`), that test runs
+    /// first. The unit tests of later course parts run last.
     pub fn run(&self, program: &Program, known: Option<&MutantResult>) -> Result<MutantResult> {
         let mut fate = MutantResult { build: self.build.into(), ..MutantResult::default() };
         if let Some(kill) =

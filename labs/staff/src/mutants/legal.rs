@@ -1,4 +1,5 @@
-//! The lists in `labs/mutants/<part>.toml`: mutants that no test may fail, each with a reason.
+//! Reads `labs/mutants/<part>.toml`, the exceptions to mutation testing. Its main entries are mutants whose
+//! change leaves the code correct. Each comes with a reason, and must pass all tests.
 //!
 //! ```toml
 //! [[mutant]]
@@ -69,7 +70,7 @@ pub struct Later {
     pub path: String,
     #[serde(default)]
     find: String,
-    /// The part that tests the lines.
+    /// The id of the later course part whose tests must catch the mutants that this entry describes.
     pub part: String,
 }
 
@@ -79,7 +80,7 @@ pub struct Later {
 pub struct Unreached {
     /// The path of the function.
     pub path: String,
-    /// The start of the code's first line.
+    /// The beginning of the first source line of the statement, match arm or closure that no test reaches.
     pub find: String,
     /// The reason why the code exists although no test reaches it.
     pub why: String,
@@ -110,7 +111,7 @@ impl Later {
         let around = bare(&replace(body, &self.find, "\0")?);
         let (before, after) = around.split_once('\0').context(
             "internal error: the placeholder that replaced the `find` text is missing from the function \
-             body",
+             body (a NUL character was inserted there to locate that text)",
         )?;
         let rest = bare(changed);
         Ok(rest.strip_prefix(before).is_some_and(|rest| rest.ends_with(after)))

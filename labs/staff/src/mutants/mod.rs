@@ -1,17 +1,18 @@
 //! Mutation testing of the functions that students write.
 //!
-//! A *mutant* is such a function with one small, generated change. The function's part must fail it, or
-//! *kill* it. Mutants find gaps in the tests that the authors of planted bugs did not think of.
+//! A *mutant* is such a function with one small, generated change. The tests of the course part that the
+//! function belongs to must catch (*kill*) the mutant by failing. Mutants find gaps in the tests that the
+//! authors of the deliberately planted bugs did not think of.
 //!
 //! | module | purpose |
 //! |---|---|
 //! | [`owned`] | decides which functions belong to each part |
 //! | [`operators`] | the mutation operators |
 //! | [`mutant`] | generates the mutants |
-//! | [`build`] | builds one worker that contains many mutants |
-//! | [`coverage`] | finds code in holes that no graded test reaches |
+//! | [`build`] | builds one test executable that contains many mutants |
+//! | [`coverage`] | finds code in these functions that no graded test reaches |
 //! | [`fate`] | runs the tests against a mutant, and saves the result |
-//! | [`legal`] | reads `labs/mutants`, which lists equivalent and legal mutants |
+//! | [`legal`] | reads `labs/mutants`, which lists the mutants that are still correct code |
 //! | [`table`] | the table of results in the book |
 
 pub mod build;

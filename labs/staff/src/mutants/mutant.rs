@@ -89,10 +89,12 @@ pub fn all(root: &Path, stamper: &Stamper) -> Result<Vec<Mutant>> {
     Ok(all)
 }
 
-/// Returns the mutants that `entry` describes.
+/// Returns those of the generated `mutants` that `entry` describes. An entry comes from a file in
+/// `labs/mutants`, and declares that certain changes to a function leave it correct.
 ///
 /// # Errors
-/// Fails if the entry is stale, because the code has changed or no operator generates the mutant.
+/// Fails if the entry is stale: the function has changed, or the mutation tool does not generate one of the
+/// listed changes.
 pub fn listed<'a>(entry: &Legal, stamper: &Stamper, mutants: &'a [Mutant]) -> Result<Vec<&'a Mutant>> {
     let body = planted::body(stamper, &entry.path)?;
     let find = |with: &String| {

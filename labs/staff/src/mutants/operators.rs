@@ -27,7 +27,8 @@ pub struct Change {
 /// A function body to mutate, with the facts about it that the mutation operators need.
 struct Body<'a> {
     text: &'a str,
-    /// A `return` statement that returns the function's default value.
+    /// The early `return` statement that a mutation can insert into this function body. It returns the
+    /// default value of the return type, as in `return Ok(Default::default());`.
     nothing: &'static str,
     /// The variables and fields that the body uses, in source order.
     places: Vec<&'a str>,
@@ -437,7 +438,8 @@ fn default_field(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     literal.fields.iter().filter(says).map(put).collect()
 }
 
-/// Replaces a computed or variable argument by its default value.
+/// Generates mutations of the call `expr`, each of which replaces one argument with `Default::default()`.
+/// Literals, closures, references, macro calls and values that are already a default are skipped.
 fn default_argument(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     let arguments = match expr {
         Expr::Call(call) => &call.args,

@@ -26,7 +26,8 @@ pub struct Row {
     pub killed: [usize; 3],
     /// The number of mutants that only the tests of a later part kill.
     pub elsewhere: usize,
-    /// The number of mutants that `labs/mutants` lists as correct implementations, which no test may fail.
+    /// The number of mutants whose change leaves the code correct, according to the lists in `labs/mutants`.
+    /// These mutants must pass all tests.
     pub legal: usize,
     /// The number of mutants that passed all tests, although `labs/mutants` does not list them as correct.
     pub open: usize,
@@ -35,7 +36,9 @@ pub struct Row {
     pub entered: Option<(usize, usize)>,
 }
 
-/// Returns a row for each part that has any of these `mutants`.
+/// Returns the rows of the mutation testing summary, one for each course part that has `mutants`. A row
+/// counts how many of the part's mutants were caught by each kind of test, are listed as correct, or
+/// survived.
 pub fn rows(
     stamper: &Stamper,
     mutants: &[Mutant],
@@ -95,7 +98,7 @@ pub fn render(rows: &[Row]) -> String {
     text
 }
 
-/// Writes the table to [`FILE`].
+/// Writes the summary of the mutation testing results to [`FILE`], as a Markdown table with these `rows`.
 pub fn write(root: &Path, rows: &[Row]) -> Result<()> {
     let file = root.join(FILE);
     std::fs::write(&file, render(rows)).with_context(|| format!("cannot write {}", file.display()))

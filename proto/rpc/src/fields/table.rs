@@ -1,5 +1,5 @@
-//! Every field of every request that a store serves, as of the kvproto in the crate `tikv-client` 0.4. The page
-//! `docs/src/fields.md` is generated from this table.
+//! Every field of every request that a store serves, as of the kvproto in the crate `tikv-client` 0.4. The
+//! page `docs/src/fields.md` is generated from this table.
 
 use proto::kvrpcpb::*;
 
@@ -11,18 +11,21 @@ pub struct Fields {
     pub message: &'static str,
     /// The number of the field that carries this request on a `BatchCommands` stream, or 0 if there is none.
     pub command: u32,
-    /// The number, name and treatment of each field.
+    /// For each field of the message: its protobuf field number, its name, and whether a store supports,
+    /// ignores or rejects it.
     pub fields: &'static [(u32, &'static str, Treatment)],
 }
 
-/// What a store does with a field.
+/// How a store handles one field of a client's protobuf request: it supports the field, ignores it, or
+/// rejects requests that set it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Treatment {
-    /// The field has its effect.
+    /// The store supports this request field and acts on its value.
     Served,
     /// The field is not read. The text says why that is harmless.
     Ignored(&'static str),
-    /// A request is rejected unless the field is zero. The text says what is missing.
+    /// The store rejects a request that sets this field to anything but zero. The string is the error text,
+    /// which names the feature that TinyKV does not support.
     Rejected(&'static str),
     /// A request is rejected unless the field, an enum, is zero or one. The text says what is missing.
     RejectedAboveOne(&'static str),
@@ -30,7 +33,7 @@ pub enum Treatment {
 
 /// A request that has a row in [`REQUESTS`].
 pub trait Listed {
-    /// The request's row.
+    /// The protobuf fields of this request type, each with whether a store supports, ignores or rejects it.
     const FIELDS: Fields;
 }
 
@@ -87,7 +90,9 @@ pub const CONTEXT: Fields = fields!("Context", 0, {
     34 source_stmt = STATISTICS,
 });
 
-/// Defines [`REQUESTS`], and implements [`Listed`] for each of its rows.
+/// Takes a list of request types with their protobuf fields, and defines [`REQUESTS`], the table of which
+/// fields a store supports. Also implements [`Listed`] for each request type, so that code can look up that
+/// type's fields.
 macro_rules! requests {
     ($($type:ident $message:literal $command:literal $fields:tt)*) => {
         /// The fields of all requests that a store serves.
