@@ -20,8 +20,8 @@ impl Micros {
     }
 }
 
-/// A store's monotonic clock, supplied by the server or the simulation. It is used for leases, heartbeat
-/// times and the busy check. Elections count ticks instead.
+/// A store's monotonic clock, supplied by the server or the simulation. It is used for leases and heartbeat
+/// times, and to detect that the store is overloaded. Elections count ticks instead.
 pub trait Clock: Send + Sync {
     /// Returns the current time, which never decreases.
     fn now(&self) -> Micros;

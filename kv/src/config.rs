@@ -133,8 +133,9 @@ pub struct RaftStoreConfig {
     pub raft_round_bytes_max: u64,
     /// The maximum size of the entries that one region applies before other regions get their turn.
     pub apply_round_bytes_max: u64,
-    /// The free disk space below which writes are rejected. Below half of it, a follower accepts no entries.
-    /// 0 disables the check. This is not a key of the file: the server copies its `reserve_bytes` here.
+    /// The free disk space, in bytes, below which the store rejects writes. With less than half of this
+    /// amount free, a follower accepts no entries either. 0 disables the check. This field cannot be set in
+    /// the configuration file: the server copies its option `reserve_bytes` here.
     #[serde(skip)]
     pub disk_reserve_bytes: u64,
     /// The number of threads that run the Raft state machines and write their logs.
@@ -295,7 +296,8 @@ impl RaftStoreConfig {
             .collect()
     }
 
-    /// Returns the length of the leader lease (`ReadMode::Lease`) in ticks, as the Raft library bounds it.
+    /// Returns the length of the leader lease (`ReadMode::Lease`) in ticks. The Raft library derives it from
+    /// the election timeout, and subtracts a margin for clock drift.
     pub fn lease_ticks(&self) -> u32 {
         let election_ticks = self.raft_election_timeout_ticks;
         raft::Config { election_ticks, ..raft::Config::new(1) }.lease_ticks()
@@ -436,8 +438,9 @@ mod tests {
         }
     }
 
-    /// `validate` must reject, with advice, exactly the settings that the Raft library would reject when a
-    /// peer starts.
+    /// With lease reads, some combinations of election timeout and heartbeat interval leave too short a
+    /// lease, and the Raft library rejects them when a peer starts. `validate` must reject exactly those
+    /// combinations, with a message that says what to change.
     #[test]
     fn ticks_that_leave_nothing_of_a_lease_are_refused() {
         for heartbeat in 1..30 {

@@ -11,14 +11,15 @@ use crate::engine::{Cf, FjallOptions};
 /// The scope to which a limit applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Per {
-    /// A memory limit for the whole store.
+    /// The limit bounds a use of memory, and applies once to the whole store rather than to each region.
     Store,
     /// A memory limit for each region on the store.
     Region,
-    /// A memory limit for each other store that shares a region with this one.
+    /// The limit bounds the memory that this store uses to communicate with one other store. It applies
+    /// separately to each store with which this one shares a region.
     OtherStore,
-    /// A size limit for one message or entry. It does not add to the store's total memory limit, because
-    /// other limits bound the queues that hold such items.
+    /// The limit bounds the size of a single message or log entry. It is left out when the store's memory
+    /// limits are added up, because the queues that hold these items have limits of their own.
     Piece,
     /// A disk space limit for each region.
     DiskOfRegion,
@@ -46,7 +47,8 @@ pub struct Limit {
     pub name: &'static str,
     /// The value of the limit, in bytes.
     pub bytes: u64,
-    /// The number of bytes by which the limit can be exceeded, because an entry or message is never split.
+    /// The number of bytes by which actual use can exceed the value in the field `bytes`. That can happen
+    /// because a log entry or message is never split to fit.
     pub over: u64,
     /// The scope to which the limit applies, such as the whole store, each region or one message.
     pub per: Per,
@@ -54,7 +56,8 @@ pub struct Limit {
     pub what: &'static str,
 }
 
-/// The limits of a store.
+/// A list of the limits on a store's use of memory and disk space, such as the sizes of its caches and
+/// queues.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Limits(Vec<Limit>);
 
@@ -96,8 +99,9 @@ impl Limits {
         limits
     }
 
-    /// Adds the memory limits on the entries that are logged or applied in one batch, and on the entry cache.
-    /// `piece` is the size limit of one message.
+    /// Appends to this list the memory limits for processing Raft log entries. They bound the entries written
+    /// to the log in one batch, the entries applied in one batch, and the entry cache. `piece` is the size
+    /// limit of one message.
     fn add_rounds(&mut self, config: &RaftStoreConfig, piece: u64) {
         let entry = config.raft_entry_bytes_max;
         self.add_over(
@@ -126,7 +130,8 @@ impl Limits {
         );
     }
 
-    /// Adds the memory limits of the two engines: memtables and block caches.
+    /// Appends to this list of limits the memory that the store's two databases may use for memtables and
+    /// block caches.
     fn add_engines(&mut self) {
         let engine = FjallOptions::default();
         let memtables = engine.memtable_bytes.saturating_mul(Cf::ALL.len() as u64 + 1);
@@ -161,8 +166,8 @@ impl Limits {
         self.add("snap_bytes_max", config.snap_bytes_max, Per::Disk, "all snapshot files");
     }
 
-    /// Adds a strict limit of `bytes` to the list. Unlike a limit from `add_over`, it is never exceeded, even
-    /// by one large entry or message.
+    /// Records a limit named `name` of `bytes` bytes. `per` is its scope, and `what` describes the data that
+    /// it bounds. The limit is strict: not even one large entry or message exceeds it.
     pub fn add(&mut self, name: &'static str, bytes: u64, per: Per, what: &'static str) {
         self.add_over(name, (bytes, 0), per, what);
     }

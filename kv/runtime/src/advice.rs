@@ -26,7 +26,8 @@ pub struct Sensible {
     pub default: u64,
     /// The range of values that cause no warning.
     pub range: RangeInclusive<u64>,
-    /// Whether 0 causes no warning either, although it is outside `range`, because it turns a feature off.
+    /// Whether the option may also be 0, which turns its feature off. If so, 0 causes no warning, although it
+    /// is outside `range`.
     pub allows_zero: bool,
 }
 

@@ -26,7 +26,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const END_MAX: Duration = Duration::from_secs(1);
 /// The time within which a client must send the HTTP/2 preface.
 const GREETING_MAX: Duration = Duration::from_secs(5);
-/// The interval between checks of a partly received preface.
+/// How long the server pauses before it checks again whether a client has sent the whole HTTP/2 connection
+/// preface (the fixed bytes that start a connection).
 const GREETING_PAUSE: Duration = Duration::from_millis(20);
 /// The HTTP/2 connection preface, which a client sends first (RFC 9113, section 3.4).
 pub(crate) const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -61,7 +62,8 @@ pub struct Seat {
     end: Mutex<Option<oneshot::Sender<()>>>,
 }
 
-/// A guard for a request in flight on a connection.
+/// A guard that marks a connection as busy while one of its requests is in flight. A busy connection is not
+/// evicted as idle. Dropping the guard ends the mark.
 pub struct Busy(Arc<Seat>);
 
 impl Seat {

@@ -7,9 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// The longest time for which one report of a wait is kept.
+/// The longest time for which the deadlock detector remembers that one transaction waits for another's lock,
+/// unless the wait is reported again.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// The maximum number of waits in a graph. Further waits are checked, but are not recorded.
+/// The maximum number of edges in the deadlock detector's wait-for graph. Once the graph is full, a new lock
+/// wait is still checked for a deadlock, but is not added.
 const WAITS_MAX: usize = 65_536;
 
 /// The wait-for graph. Transactions are named by their start timestamps.

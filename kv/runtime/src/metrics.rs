@@ -1,7 +1,7 @@
 //! Builds a `/metrics` response with the `prometheus` crate, and reports the metrics of the process.
 //!
-//! The servers count in plain atomics, and pass the current values to a [`Scrape`] when they are asked for
-//! them. A request therefore never touches a registry or a label.
+//! The servers count in plain atomics. They copy the current values into a [`Scrape`] only when `/metrics` is
+//! fetched. Serving a client's read or write therefore never touches a Prometheus registry or label.
 
 use std::fs;
 use std::sync::OnceLock;

@@ -44,7 +44,7 @@ pub enum Tone {
     Good,
     /// Something needs attention.
     Warn,
-    /// Requests fail.
+    /// The most severe level: the condition shown on the status page makes client requests fail.
     Bad,
 }
 

@@ -26,7 +26,8 @@ pub struct Shares {
 }
 
 impl Shares {
-    /// Divides this process's descriptor limit, allowing at most `connections_max` connections.
+    /// Divides this process's limit on open file descriptors between incoming connections and the storage
+    /// engines' data files. Connections get at most `connections_max` descriptors.
     pub fn of_this_process(connections_max: usize) -> Shares {
         Shares::of(runtime::descriptors::limit(), connections_max)
     }

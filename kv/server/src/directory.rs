@@ -59,11 +59,12 @@ pub fn claim(path: &Path, is_standalone: bool) -> Result<()> {
     }
 }
 
-/// Checks that the kvdb that a standalone store has opened does not belong to a store of a cluster. The check
-/// reads the database itself, and does not rely on the file `purpose`.
+/// Checks that `kvdb`, the database that a standalone server has opened, was not written by a member of a
+/// cluster. The check looks for a store identity in the database itself. It does not rely on the marker file
+/// named `purpose`, which records how the data directory is used.
 ///
 /// # Errors
-/// The database belongs to a store of a cluster, or cannot be read.
+/// The database belongs to a member of a cluster, or cannot be read.
 pub fn check_standalone(path: &Path, kvdb: &dyn Engine) -> Result<()> {
     if states::load_store_ident(kvdb)?.is_some() {
         bail!(in_replica(path));

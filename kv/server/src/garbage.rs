@@ -1,7 +1,8 @@
 //! Runs garbage collection (GC), which deletes MVCC versions that no transaction can read any more.
 //!
-//! Stores learn of a new GC safe point at different times. `kv/src/service/garbage.rs` explains why that is
-//! safe. This module schedules the work:
+//! Stores learn of a new GC safe point at different times, so a store may still serve transactions that are
+//! older than the newest one. Deletion therefore stays one safe point behind. `kv/src/service/garbage.rs`
+//! explains why that is safe. This module schedules the work:
 //!
 //! | store | when | task |
 //! |---|---|---|
@@ -9,8 +10,9 @@
 //! | every store | at least ten times as often | fetches the safe point, and rejects older transactions |
 //! | every store | after it learns of a new safe point | collects garbage up to the previous safe point, in the regions that it leads |
 //!
-//! The three tasks run concurrently, because deleting can take long. A store that did not fetch the safe
-//! point meanwhile would serve transactions whose versions other stores have already deleted.
+//! The three tasks run concurrently, because deleting can take long and must not delay fetching the safe
+//! point. A store with an outdated safe point would serve transactions whose versions other stores have
+//! already deleted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,7 +53,9 @@ pub struct Collector {
 struct Looked {
     /// The region's applied index at the last GC pass.
     applied: u64,
-    /// A timestamp that was taken after the region had applied its log up to the index `applied`.
+    /// A timestamp that is later than all writes to the region so far: it was taken after the region had
+    /// applied them. Once garbage has been collected up to this timestamp, the region has none left until its
+    /// next write.
     before: u64,
     /// Whether the region has no garbage left. This holds until its next write.
     is_clean: bool,

@@ -38,8 +38,8 @@ use crate::stopping::Stopping;
 
 /// The initial backoff before reconnecting to the scheduler. It doubles after each failure.
 const WAIT_MIN: Duration = Duration::from_millis(50);
-/// The maximum backoff before reconnecting to the scheduler. It is shorter than the time for which a
-/// restarted scheduler waits to hear from all stores.
+/// The maximum backoff before reconnecting to the scheduler. A restarted scheduler waits only a limited time
+/// to hear from all stores. The backoff is shorter than that, so that this store reconnects in time.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The sources of the data in heartbeats, and the scheduler that receives them.
@@ -120,7 +120,9 @@ impl Sources {
         }
     }
 
-    /// Sends all heartbeats once, then periodically and after changes, until the stream fails.
+    /// Sends heartbeats to the scheduler over `stream` until it fails: one for this store, and one for each
+    /// region that the store leads. They are sent at once and then periodically. A change to a region, or the
+    /// start of the store's shutdown, causes an extra heartbeat.
     async fn tell_over(
         &mut self,
         stream: &mut Heartbeats,

@@ -1,7 +1,9 @@
 //! Keeps raw requests and transactions from damaging each other's data.
 //!
-//! Both use the same column families and regions. The first request that conflicts with the other kind
-//! decides the cluster's [`KeyFormat`], and conflicting requests of the other kind are rejected from then on.
+//! Both use the same column families and regions, so a cluster normally serves only one of the two kinds.
+//! That choice is its [`KeyFormat`]. It is made by the first request that could damage data of the other
+//! kind, such as a transactional write. From then on, requests that could damage data of the chosen kind are
+//! rejected.
 //!
 //! | file | content |
 //! |---|---|
@@ -93,8 +95,9 @@ impl KeyFormats {
         self.cached()
     }
 
-    /// Checks that the cluster's key format allows transactional writes. If the format is still undecided,
-    /// this write decides it, together with any existing data.
+    /// Checks that the cluster's key format (raw, transactional or mixed) allows transactional writes. If the
+    /// format is still undecided, it is set now: to match the data that the cluster already holds, or to
+    /// transactional if there is none.
     pub(crate) async fn admit_transactional_write(&self) -> Result<(), Rejection> {
         if self.claim(KeyFormat::Transactional).await? { Ok(()) } else { Err(self.no_transactions()) }
     }

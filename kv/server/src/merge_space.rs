@@ -5,12 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use kv::engine::Engine;
 use kv::raftstore::disk::reserve_with_merges;
 
-/// The open databases of a store. This value does not keep them open.
+/// Estimates how much free disk space a store's databases need to merge their table files (LSM compaction).
+/// It holds weak references to the databases, so it does not keep them open.
 #[derive(Debug, Default)]
 pub(crate) struct MergeSpace(Mutex<Vec<Weak<dyn Engine>>>);
 
 impl MergeSpace {
-    /// Counts the merges of `engine` for as long as it is open.
+    /// Includes `engine` in the estimate of the disk space that LSM compactions need, for as long as `engine`
+    /// is open.
     pub(crate) fn add(&self, engine: &Arc<dyn Engine>) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(engine));
     }
@@ -21,7 +23,9 @@ impl MergeSpace {
         engines.iter().filter_map(Weak::upgrade).map(|engine| engine.merge_bytes()).sum()
     }
 
-    /// Returns the free space below which a store with the option `reserve_bytes` rejects new data.
+    /// Returns the free disk space, in bytes, below which the store rejects new data. This is the configured
+    /// `reserve_bytes`, raised if the databases' next compactions need more than half of it. A reserve of 0
+    /// stays 0.
     pub(crate) fn reserve(&self, reserve_bytes: u64) -> u64 {
         reserve_with_merges(reserve_bytes, self.bytes())
     }

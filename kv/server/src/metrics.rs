@@ -103,8 +103,9 @@ pub(crate) struct CompactionMetrics {
 }
 
 impl CompactionMetrics {
-    /// Records the outcome of a compaction pass. Returns the additional free disk space, in bytes, that the
-    /// previous pass would have needed to proceed.
+    /// Records `report`, the outcome of a compaction pass. A report says how many bytes of free disk space
+    /// the pass lacked. Returns the value that this replaces, that is, the bytes that the pass before it
+    /// lacked.
     pub(crate) fn record(&self, report: &CompactionReport) -> u64 {
         self.steps.add(report.steps);
         self.deleted_bytes.add(report.deleted_bytes);
@@ -217,7 +218,7 @@ pub struct Metrics {
 /// Counters of the locks and write conflicts that transactions have met.
 #[derive(Debug, Default)]
 pub struct TxnCounters {
-    /// Keys that another transaction had locked.
+    /// The number of times that a request found a key locked by a transaction other than its own.
     pub locked: Counter,
     /// Keys with a write conflict: another transaction committed them after this one started.
     pub conflicts: Counter,

@@ -58,7 +58,8 @@ pub use runtime::disk::{RAFT_DIR, SNAP_DIR};
 
 /// The retry interval while the scheduler is unavailable or has no region yet.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
-/// The interval between checks for remaining leaders during shutdown.
+/// The interval at which a store that is shutting down checks whether it still leads any regions that it must
+/// transfer to other stores.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 /// A running store of a cluster.
@@ -196,8 +197,11 @@ impl Node {
         self.recovery.clone()
     }
 
-    /// Transfers leadership of this store's regions to other peers, and waits at most `patience` for that.
-    /// The store declines leader transfers from now on. Returns whether any region has another peer.
+    /// Transfers leadership of this store's regions to other peers before shutdown, and waits at most
+    /// `patience` for that. The store declines leader transfers from now on.
+    ///
+    /// Returns whether any of its regions has a peer on another store, to which clients can be redirected.
+    /// The result does not say whether the transfers succeeded.
     pub async fn hand_over(&self, patience: Duration) -> bool {
         self.store.stats().set_stopping();
         let began = Instant::now();

@@ -16,17 +16,20 @@ use proto::recoverypb::ReportResponse;
 use crate::metrics::DatabaseTimes;
 use crate::status::Board;
 
-/// Sends a store's reports to the scheduler. They reveal whether the store or the scheduler was restored from
-/// an old copy.
+/// Sends the scheduler periodic reports, which detect that this store or the scheduler was restored from an
+/// old copy of its data. A report carries counters that only grow, so a restored side has lower values than
+/// the other side remembers.
 pub struct Reporter {
     /// The store's progress counters and its backup of the scheduler's state, which are persisted and sent in
     /// reports to the scheduler. It is `None` once the store has closed its databases.
     guard: Mutex<Option<RestoreGuard>>,
     board: Arc<Board>,
     raftdb: Arc<DatabaseTimes>,
-    /// The number of fsyncs of raftdb when the store last incremented its generation, the counter by which
-    /// the scheduler recognizes an old copy of a store. The mutex is held while the counter is sent to the
-    /// scheduler, because reordered values would make the store look like such a copy.
+    /// The fsync count of raftdb at the last increment of the store's generation. The generation is a counter
+    /// that is reported to the scheduler, and it is incremented again only after further fsyncs.
+    ///
+    /// The mutex also keeps the reports in order. If a lower generation arrived after a higher one, the
+    /// scheduler would conclude that the store was restored from an old copy.
     syncs: tokio::sync::Mutex<u64>,
     tombstones: RwLock<BTreeSet<u64>>,
 }
@@ -49,8 +52,9 @@ impl Reporter {
         result?.map_err(|error| self.board.fail(error.to_string())).ok()
     }
 
-    /// Increments the store's two persistent progress counters (run and generation), so that all earlier
-    /// copies of its directory can be recognized as outdated; see [`RestoreGuard::checkpoint`].
+    /// Makes all earlier copies of the store's data directory recognizable as outdated. To do so, increments
+    /// two persistent counters: `run`, which counts starts and stops, and `generation`, which also grows
+    /// while the store writes. See [`RestoreGuard::checkpoint`].
     ///
     /// # Errors
     /// The store has stopped.
@@ -58,19 +62,20 @@ impl Reporter {
         self.with(RestoreGuard::checkpoint).ok_or_else(stopped)
     }
 
-    /// Releases the databases. If `is_sound` is set (the store has not failed), it first increments the
-    /// store's persistent progress counters, so that copies of the directory that were made while the store
-    /// ran are recognized as outdated.
+    /// Releases the databases. If `is_sound` is set (the store has not failed), it first increments two
+    /// counters on disk that only ever grow. A copy of the data directory that was made while the store ran
+    /// then has lower values, and is recognized as outdated.
     ///
     /// # Errors
-    /// The engine failed to write the checkpoint.
+    /// The engine failed to write the counters.
     pub fn close(&self, is_sound: bool) -> kv::raftstore::Result<()> {
         let guard = self.guard.lock().unwrap_or_else(PoisonError::into_inner).take();
         guard.filter(|_| is_sound).map_or(Ok(()), |mut guard| guard.checkpoint())
     }
 
-    /// Sends the scheduler one report of this store's progress, so that an old copy of either can be
-    /// detected. Persists the backup of the scheduler's state that the response contains.
+    /// Sends the scheduler one report with this store's generation, a counter that grows as the store writes.
+    /// The exchange detects whether the store or the scheduler was restored from an old copy of its data. The
+    /// response contains a backup of the scheduler's state, which this method persists.
     ///
     /// # Errors
     /// The request to the scheduler fails. Also returns [`pd::Error::Refused`] if the response has made the

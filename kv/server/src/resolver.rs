@@ -83,7 +83,8 @@ impl Resolver {
         }
     }
 
-    /// The name of [`Resolver::doubt`] in the first release.
+    /// Marks the cached address of a store as suspect, so that the next lookup queries the scheduler. This is
+    /// an alias of [`Resolver::doubt`], kept for code that uses the old name.
     #[doc(hidden)]
     pub fn forget(&self, store_id: u64) {
         self.doubt(store_id);

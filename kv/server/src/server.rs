@@ -328,7 +328,8 @@ impl Parts {
     }
 }
 
-/// Returns the routes of a server without services. It responds to every call with what is not supported.
+/// Returns fallback routes without any gRPC service. They respond to every call with an error that says that
+/// the called method is not supported.
 fn unsupported_routes() -> Routes {
     let respond = async |uri: Uri| rpc::unsupported::status(uri.path()).into_http::<axum::body::Body>();
     axum::Router::new().fallback(respond).into()
@@ -349,7 +350,7 @@ async fn wait_for_the_end(
         reason = board.failed() => Err(cannot_go_on(&reason)),
         served = server => {
             let cause = match served {
-                Ok(Ok(())) => anyhow!("the server reported no error"),
+                Ok(Ok(())) => anyhow!("it exited without an error, although no shutdown was requested"),
                 Ok(Err(error)) => anyhow::Error::new(error),
                 Err(error) => anyhow::Error::new(error),
             };

@@ -1,5 +1,5 @@
-//! If a connection ends after a write took effect, the client must report the outcome as unknown. Tests every
-//! HTTP/2 error code and every way of ending a connection.
+//! Tests that the client reports a write's outcome as unknown if the connection ends after the write took
+//! effect. The tests cover every HTTP/2 error code and every way of ending a connection.
 
 #![allow(clippy::unwrap_used)]
 
@@ -26,8 +26,8 @@ enum End {
     Close,
     /// RST_STREAM with this code.
     Reset(u32),
-    /// The server sends an HTTP/2 GOAWAY frame with this error code, which states that the request's stream
-    /// was processed.
+    /// The server sends an HTTP/2 GOAWAY frame with this error code. The frame's last stream id tells the
+    /// client that its request may have been processed.
     GoAway(u32),
     /// The server sends an HTTP/2 GOAWAY frame with this error code, which falsely states that no stream was
     /// processed.
@@ -39,8 +39,10 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// Reads one request, counts it in `effects`, and ends the connection as `end` says. The first stream is the
-/// `BatchCommands` stream, which carries most requests, so it gets valid response headers.
+/// Acts as a fake store: reads one request, counts it in `effects`, and ends the connection as `end` says.
+///
+/// The client first opens a `BatchCommands` stream, over which it sends most requests. This function replies
+/// to that stream with valid response headers, so that the client can use it.
 async fn serve(mut socket: TcpStream, end: End, effects: &AtomicUsize) -> std::io::Result<()> {
     const DATA: u8 = 0;
     const HEADERS: u8 = 1;

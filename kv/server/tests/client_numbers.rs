@@ -33,8 +33,8 @@ fn prewrite(context: Option<Context>, start_version: u64, lock_ttl: u64) -> Prew
     PrewriteRequest { context, mutations, primary_lock: KEY, start_version, lock_ttl, ..Default::default() }
 }
 
-/// Stores a lock with a raw write, which bypasses the checks of its timestamp and TTL. The cluster's key
-/// format must be mixed.
+/// Stores a lock with a raw write, which bypasses the checks of its timestamp and TTL. The cluster must allow
+/// both raw and transactional requests (`KeyFormat::Mixed`).
 async fn store_lock(client: &mut Client, key: &str, primary: &'static str, ts: u64, ttl_ms: u64) {
     let lock = Lock { primary: primary.into(), ts, ttl_ms, kind: Kind::Put, short_value: Some("v".into()) };
     client.put("lock", &encode_key(key.as_bytes()), &lock.encode()).await.unwrap();

@@ -1,5 +1,6 @@
-//! Units, errors and warnings for every option of the store and the scheduler, and the reference page that
-//! lists them. The options are enumerated from the types, so a new option is tested without a change here.
+//! Tests the units, errors and warnings of every option of the store and the scheduler, and checks the
+//! reference page that lists the options. The tests enumerate the options from the configuration types, so a
+//! new option is covered without a change here.
 //!
 //! `UPDATE_GOLDEN=1 cargo test --workspace --test configuration` rewrites the tables of the page.
 
@@ -16,7 +17,8 @@ use scheduler_server::flags::{CommandLine, DURATIONS, Flags};
 use serde_json::Value;
 use server::config::{Config, ConfigFile};
 
-/// Each section of the file, with the struct that it is read into and that struct's source file.
+/// The sections of a store's TOML configuration file. Each entry has the section's name, the name of the
+/// struct that it is parsed into, and the source code that defines this struct.
 const SECTIONS: [(&str, &str, &str); 3] = [
     ("server", "ServerConfig", include_str!("../src/config.rs")),
     ("raftstore", "RaftStoreConfig", include_str!("../../src/config.rs")),

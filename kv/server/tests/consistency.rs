@@ -13,7 +13,8 @@ const FREQUENT_CHECKS: &str =
     "consistency_check_ticks = 10\nconsistency_check_bytes_per_second = 100_000_000\npeer_down_ticks = 30";
 const HALTED: &str = "is halted, because its data failed a consistency check";
 
-/// Starts a cluster, and waits until every store has the data.
+/// Starts a cluster with one test key, and waits until all three stores have applied the write of that key.
+/// `raftstore` is the text of the `[raftstore]` section of their configuration.
 async fn start(raftstore: &str) -> Processes {
     let processes = Processes::start(raftstore).await;
     let applied = |place: usize| processes.cluster.stores()[place].applied().unwrap_or(0);

@@ -271,8 +271,11 @@ async fn raw_data_from_before_an_upgrade_is_protected() {
     cluster.stop().await;
 }
 
-/// Builds a cluster with mixed data: transactional keys on both sides of raw region boundaries, and the raw
-/// key `hello` in each of the column families `families`. Then simulates an upgrade, and checks that scans,
+/// Tests that a cluster with both raw and transactional data works after an upgrade.
+///
+/// Splits the cluster at raw (unencoded) keys, commits transactions on both sides of those boundaries, and
+/// writes the raw key `hello` to each column family in `families`. Then restarts the store with no recorded
+/// choice between raw and transactional data, as an older release would leave it. Finally checks that scans,
 /// lock resolution and garbage collection work.
 async fn heal(families: &[&str]) -> (Cluster, Client) {
     let mut cluster = Cluster::start(1).await;

@@ -154,8 +154,8 @@ fn receipt(teller: u64) -> Bytes {
     format!("receipt-{teller}").into()
 }
 
-/// Transfers money until the test ends. Returns the numbers of the last acknowledged and the last attempted
-/// transfer.
+/// Transfers money until the test ends, numbering the transfers from 1. Returns the sequence number of the
+/// last acknowledged transfer and that of the last attempted one.
 async fn move_money(id: u64, mut client: Client, shared: Arc<Shared>) -> (u64, u64) {
     let (mut draws, mut acknowledged, mut attempted) = (Draws(id), 0, 0);
     while !shared.done.load(Ordering::SeqCst) {

@@ -1,5 +1,5 @@
-//! `tinykv-ctl playground` as a process, on free ports. It needs `tinyscheduler-server` beside `tinykv-ctl`,
-//! which `cargo test --workspace` builds.
+//! Tests `tinykv-ctl playground` by running it as a process on free ports. The program `tinyscheduler-server`
+//! must be in the same directory as `tinykv-ctl`; `cargo test --workspace` builds both.
 
 #![allow(clippy::unwrap_used)]
 

@@ -17,7 +17,8 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-/// Runs a program to completion with backtraces enabled. Only panics may print one, never a usage error.
+/// Runs a program to completion with `RUST_BACKTRACE=1`. This lets tests check that a usage error prints no
+/// backtrace, which only a panic may do.
 fn run(program: &str, args: &[&str]) -> Output {
     tokio::task::block_in_place(|| {
         Command::new(program).args(args).env("RUST_BACKTRACE", "1").output().unwrap()

@@ -58,8 +58,9 @@ fn path_of(message: &str) -> String {
     format!("/tikvpb.Tikv/{name}")
 }
 
-/// Sends `request` as the command `number` of a batch. Returns what an official client
-/// sees of the response.
+/// Sends the encoded `request` in a `BatchCommands` message. `number` is the protobuf field number that
+/// selects the type of command. Returns the response as an official TiKV client would decode it, formatted as
+/// text.
 async fn in_batch(store: Channel, number: u32, request: Vec<u8>) -> String {
     let batch = [nested(1, nested(number, request)), set(2)].concat();
     let response = call(store, "/tikvpb.Tikv/BatchCommands", batch).await.unwrap();

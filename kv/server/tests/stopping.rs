@@ -18,7 +18,8 @@ use tools::local::LocalCluster;
 
 /// The number of clients that write continuously.
 const WRITERS: u64 = 16;
-/// The number of writes that must be acknowledged between two stops.
+/// The number of writes that must be acknowledged after the test has stopped one leader and before it stops
+/// the next.
 const PROGRESS: u64 = 200;
 /// A generous timeout that only a hanging test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -27,8 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 struct Shared {
     done: AtomicBool,
     written: AtomicU64,
-    /// The time of the last acknowledgement and the longest gap between two, in microseconds since the test
-    /// began.
+    /// The time at which a write was last acknowledged, in microseconds since the test began.
     last: AtomicU64,
     longest: AtomicU64,
 }

@@ -134,7 +134,8 @@ struct Pair {
     cluster_id: u64,
     to: u64,
     pd: Pd,
-    /// Signals that the scheduler was upgraded, after which the receiver rejects stores of the first release.
+    /// Signals to the store that receives Raft messages in this test that the scheduler was upgraded. From
+    /// then on, that store rejects senders that use the old protocol version 1.
     scheduler_upgraded: stopping::Stop,
     stopping: stopping::Stopping,
     _stop: stopping::Stop,
@@ -152,8 +153,9 @@ fn snap_manager() -> SnapManager {
     SnapManager::open(Arc::new(MemFiles::default()), limits, &BTreeSet::new()).unwrap()
 }
 
-/// Serves `streams` on `listener`. If `cluster_id` is given, it is added to the metadata of every incoming
-/// stream. That simulates a store of the first release, which does not check the sender's cluster.
+/// Serves `streams` on `listener`. If `cluster_id` is set, it is inserted into the metadata of every incoming
+/// stream, so that every sender passes the cluster id check. That simulates a store of TinyKV's first
+/// release, which has no such check.
 fn serve(listener: tokio::net::TcpListener, streams: RaftStreams, cluster_id: Option<u64>) {
     let (ways, streams) = (support::ways(Arc::new(NoStorage)), Some(Arc::new(streams)));
     let service = Service::new(ways, streams, None, Arc::default(), PATIENCE, support::no_streams());

@@ -28,12 +28,13 @@ impl<T> SendError<T> {
 
 /// The limits above which a mailbox rejects messages (backpressure).
 ///
-/// Control messages have a higher limit, so that bulk data cannot crowd them out. For example, a follower
-/// that missed its leader's heartbeats would start an election.
+/// Control messages, such as heartbeats, have a higher limit, so that bulk data cannot crowd them out.
+/// Otherwise a follower with a mailbox full of data would miss its leader's heartbeats and start an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capacity {
-    /// The queue length at which messages with data are rejected. Control messages ([`Fsm::bytes_of`] is 0)
-    /// are rejected only at twice this length.
+    /// The limit on the number of queued messages. Once this many are queued, the mailbox rejects messages
+    /// that carry data. It still accepts control messages until twice as many are queued. A control message
+    /// is one for which [`Fsm::bytes_of`] returns 0.
     pub messages: usize,
     /// Maximum payload bytes in the queue. If the queue holds no payload, one message of any size is
     /// accepted.
@@ -188,9 +189,9 @@ impl<F: Fsm> BasicMailbox<F> {
         }
     }
 
-    /// Returns an FSM that has been polled to its mailbox, where it stays idle. If more than `seen` messages
-    /// are queued, gives the FSM back to the caller instead, so that it is polled again. If the mailbox is
-    /// closed, nothing could wake the FSM, so it is dropped with its queued messages.
+    /// Puts `fsm` back into its mailbox after polling, where it stays idle, and returns `None`. If more than
+    /// `seen` messages are queued, returns the FSM instead, so that the caller polls it again. If the mailbox
+    /// is closed, nothing could wake the FSM, so it is dropped with its queued messages.
     pub(crate) fn release(&self, fsm: Box<F>, seen: usize) -> Option<Box<F>> {
         let mut contents = lock(&self.contents);
         if contents.queue.len() > seen {

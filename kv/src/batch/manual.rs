@@ -66,9 +66,9 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> ManualPoller<N, C, H> {
         self.control.is_none() && self.normals.is_empty()
     }
 
-    /// Runs one round, in which each FSM handles its messages once, over exactly the FSMs in `choice`, in
-    /// that order. Each must be listed by [`ManualPoller::ready`]. FSMs that still have work afterwards move
-    /// to the end of the ready list.
+    /// Polls the FSMs in `choice`, and no others, in that order. Each of them handles its messages once, and
+    /// must be listed by [`ManualPoller::ready`]. FSMs that still have work afterwards move to the end of the
+    /// ready list.
     ///
     /// # Panics
     /// If no poller is free.

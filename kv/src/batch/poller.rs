@@ -122,8 +122,9 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
         }
     }
 
-    /// Takes exactly the `chosen` FSMs as a batch, and lets them handle their messages. The poller keeps them
-    /// until [`Poller::finish_once`].
+    /// Starts one polling round in which the caller picks the FSMs: those in `chosen` form the batch and
+    /// handle their messages. They stay in this poller's batch until the caller ends the round with
+    /// [`Poller::finish_once`].
     pub(crate) fn begin_once(&mut self, chosen: Arrivals<N, C>) -> Polled {
         self.batch.extend(chosen);
         self.begin_round()
@@ -219,9 +220,11 @@ impl<N: Fsm, C: Fsm, H: PollHandler<N, C>> Poller<N, C, H> {
     }
 
     /// Lets each FSM except the control FSM handle its messages, and returns what to do with each afterwards.
-    /// An FSM that has stayed in the batch for several rounds is *hot*. Every second hot FSM moves to the end
-    /// of the ready list, so that they do not all return in the same batch. If the batch is full, the first
-    /// hot FSM is among those that move, so that a waiting FSM can join.
+    ///
+    /// An FSM that has stayed in the batch for several rounds is *hot*. Half of the hot FSMs (the second, the
+    /// fourth and so on) leave the batch for the end of the ready list. Moving all of them would only bring
+    /// them back together in another batch. If the batch is full, the first, the third and so on leave
+    /// instead, so that even a single hot FSM makes room for a waiting one.
     fn handle_normals(&mut self) -> Vec<Outcome> {
         let mut hot = usize::from(self.batch.normals.len() >= self.config.batch_size_max);
         let mut outcomes = Vec::with_capacity(self.batch.normals.len());

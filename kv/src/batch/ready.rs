@@ -19,7 +19,8 @@ impl<F: Fsm> Ready<F> {
     }
 }
 
-/// A group of ready FSMs that is passed to or from a poller.
+/// A group of FSMs that have work to do. Pollers take such groups from the shared queue of ready FSMs, and
+/// return the FSMs that need another turn in the same form.
 pub(crate) struct Arrivals<N: Fsm, C: Fsm> {
     pub(crate) control: Option<Ready<C>>,
     pub(crate) normals: Vec<Ready<N>>,
@@ -88,8 +89,8 @@ impl<N: Fsm, C: Fsm> ReadyList<N, C> {
         waiting.control.is_none() && waiting.normals.is_empty()
     }
 
-    /// Takes the control FSM, if it is ready, and up to `max` normal FSMs, without blocking. Returns `None`
-    /// once the list is closed.
+    /// Removes FSMs from the queue of FSMs that are ready to be polled, without blocking: the control FSM, if
+    /// it is queued, and up to `max` others. Returns `None` once the queue has been closed for shutdown.
     pub(crate) fn take(&self, max: usize) -> Option<Arrivals<N, C>> {
         lock(&self.waiting).take(max)
     }

@@ -168,7 +168,7 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
         normals.mailboxes.keys().copied().collect()
     }
 
-    /// Returns the total payload bytes in the mailboxes of all normal FSMs.
+    /// Returns the total payload bytes that are queued in the mailboxes of all FSMs except the control FSM.
     pub fn waiting_bytes(&self) -> u64 {
         let normals = self.0.normals.read().expect("the lock is not poisoned");
         normals.mailboxes.values().map(BasicMailbox::bytes).sum()

@@ -7,8 +7,9 @@ use crate::sync::thread;
 
 /// The poll threads of a batch system. Dropping it shuts the batch system down.
 ///
-/// If a handler panics, its thread exits and the FSMs in its batch are dropped. The panic resumes in the
-/// thread that shuts the system down. A server should not wait for that, but exit at the panic.
+/// If a handler panics, its thread exits and the FSMs in its batch are dropped. The panic is passed on only
+/// at shutdown, to the thread that shuts the system down. A server should therefore exit as soon as any
+/// thread panics, rather than run on without those FSMs.
 pub struct Threads<N: Fsm, C: Fsm> {
     router: Router<N, C>,
     threads: Vec<thread::JoinHandle<()>>,

@@ -7,8 +7,8 @@ use crate::codec::encode_key;
 /// Maximum total length of the keys and values in one request, in bytes. The first pair is allowed regardless
 /// of its length.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
-/// Maximum number of keys in one request. It is limited separately, because each key's lock and write record
-/// take more space than the key.
+/// Maximum number of keys in one request. A limit on the request's bytes alone is not enough, because the
+/// store writes a lock and a write record for each key, which take more space than the key.
 pub(super) const REQUEST_KEYS_MAX: usize = 4096;
 
 /// Returns how many leading `keys` (at least one) fit into one request to the region that ends at `end`.

@@ -23,7 +23,7 @@ pub enum Error {
 /// The result of a transaction, or of one of its steps.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Formats the error of a key for an [`Error`].
+/// Turns a `KeyError` from a store's response into readable text, for use as the message of an [`Error`].
 pub(super) fn describe(error: &KeyError) -> String {
     let name = |key: &Bytes| key.escape_ascii().to_string();
     match error {

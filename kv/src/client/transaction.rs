@@ -38,7 +38,8 @@ pub struct Transaction<'a, L> {
     writes: BTreeMap<Bytes, Option<Bytes>>,
     /// The keys on which the transaction holds pessimistic locks, each with the value that it had then.
     locked: BTreeMap<Bytes, Option<Bytes>>,
-    /// The first key that was locked. Without one, the least written key becomes the primary key.
+    /// The transaction's primary key, which is the first key that it locked pessimistically. If this is
+    /// `None`, the smallest key that the transaction writes becomes the primary key.
     primary: Option<Bytes>,
     /// The timestamp of the latest attempt to take a pessimistic lock, or 0 if there was none.
     for_update_ts: u64,

@@ -295,8 +295,9 @@ fn key_of(writer: usize, index: usize) -> String {
     format!("{writer}/{index:03}")
 }
 
-/// Sets all keys of `writer` to the iteration number `round` in one batch, from the first key of
-/// [`Cf::Default`] to the last key of [`Cf::Write`].
+/// Writes one batch that sets every key of the test writer `writer` to the iteration number `round`. The
+/// batch lists the keys in order, one column family after another, starting with [`Cf::Default`] and ending
+/// with [`Cf::Write`].
 fn write_round(engine: &dyn Engine, writer: usize, round: usize) {
     let mut batch = WriteBatch::new();
     for cf in Cf::DATA {

@@ -45,9 +45,9 @@ impl Drop for Directory {
 }
 
 impl Directory {
-    /// Locks the directory at `path` for an engine with the column families `cfs`. If the directory has no
-    /// engine yet, calls `make` with the path for a new database, and also returns the open database that
-    /// `make` created.
+    /// Locks the directory at `path` for an engine with the column families `cfs`, and returns the locked
+    /// directory. If the directory holds no database yet, calls `make` with the path at which to create one.
+    /// The second return value is the database that `make` created, or `None` if one already existed.
     ///
     /// # Errors
     /// [`Error::Foreign`], [`Error::Locked`], [`Error::NewerFormat`], [`Error::Corrupt`], or a file system

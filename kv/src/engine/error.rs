@@ -29,7 +29,8 @@ pub enum Error {
     #[error("{} is in use by another process: stop that process first, or give this store a directory of \
          its own", .0.display())]
     Locked(PathBuf),
-    /// The directory contains unrelated files, or an engine with other column families.
+    /// The directory contains unrelated files, or a database whose column families differ from those that the
+    /// caller asked to open.
     #[error("{} is not a data directory of this storage engine: {what}; give this store a directory of its \
          own", .path.display())]
     Foreign {

@@ -42,10 +42,11 @@ pub struct FjallEngine(Arc<Open>);
 /// Tuning options of a [`FjallEngine`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FjallOptions {
-    /// Number of background threads for flushes and compactions; at least 1. Keep it at 1 if the data must
-    /// survive a power loss: one thread can flush a memtable that another has sealed since the last sync of
-    /// the journal, so a batch could survive in part, or without an earlier one (guarantees 1 and 2 of the
-    /// `engine` module).
+    /// Number of background threads for flushes and compactions; at least 1.
+    ///
+    /// Keep it at 1 if the data must survive a power loss. With several threads, one can flush a memtable to
+    /// disk before the journal has been synced for those writes. After a power loss, a write batch could then
+    /// survive only in part, or survive although an earlier batch is lost.
     pub worker_threads: usize,
     /// Size of the block cache, in bytes.
     pub cache_bytes: u64,
@@ -79,8 +80,9 @@ struct Open {
     /// One lock per column family, taken in the order of [`Cf::ALL`]. A writer holds the locks of its batch's
     /// column families from its backpressure check (`make_room`) to the end of the commit.
     cf_locks: [Mutex<()>; Cf::ALL.len()],
-    /// Serializes commits, as fjall's journal lock does, so that only one thread at a time sets the readers'
-    /// snapshot in `before_commit`.
+    /// Serializes commits, as fjall's journal lock does. Each commit first stores a snapshot in
+    /// `before_commit`, which readers use so that they never see a half-written batch. This lock keeps two
+    /// commits from replacing each other's snapshot.
     commit_lock: Mutex<()>,
     /// Serializes syncs, so that each sync sees the failure of the previous one.
     sync_lock: Mutex<()>,
@@ -132,9 +134,9 @@ type Keyspaces = [Option<Keyspace>; Cf::ALL.len()];
 
 /// Creates a database and its keyspaces at `db`. `path` is the engine's directory, for error messages.
 ///
-/// The new database is used directly, without reopening it. fjall preallocates 64 MiB for a new journal,
-/// whereas a recovered journal grows with each write, and an fsync of a file that has grown costs an extra
-/// file system transaction.
+/// The database is returned open, because reopening it would make fsyncs slower. fjall preallocates 64 MiB
+/// only for a new journal. After a reopen, the journal file grows with each write, and each fsync then costs
+/// an extra file system transaction.
 fn make_database(
     path: &Path,
     db: &Path,
@@ -262,7 +264,8 @@ impl Engine for FjallEngine {
         self.0.poison_if_failed(self.0.db.persist(PersistMode::Buffer))
     }
 
-    /// The background thread merges one column family at a time, so the largest merge counts.
+    /// Estimates the free disk space, in bytes, that upcoming merges of table files need. fjall merges one
+    /// column family at a time, so the result is the maximum over the column families, not the sum.
     fn merge_bytes(&self) -> u64 {
         let keyspaces = self.0.keyspaces.iter().flatten();
         keyspaces
@@ -296,8 +299,9 @@ impl FjallEngine {
 /// Maximum number of sealed memtables per column family that wait to be flushed. It is below fjall's own
 /// limit of 4, at which fjall stalls without checking that its flush thread is still alive.
 const WAITING_MAX: usize = 2;
-/// Maximum number of level-0 runs that wait for compaction. From 20 on, fjall stalls writers without checking
-/// that its thread is still alive.
+/// Maximum number of level-0 runs that may wait for compaction before this engine makes writers wait. It is
+/// below fjall's own limit of 20 runs. At that limit, fjall itself would block writers, and would block them
+/// forever if its compaction thread had died.
 const UNMERGED_MAX: usize = 16;
 /// Memory per memtable entry that fjall does not count, in bytes: skip list links, the reference counts of
 /// key and value, and allocator rounding. For a deletion, this doubles the size.
@@ -324,11 +328,11 @@ impl Open {
         committed
     }
 
-    /// Syncs the journal.
+    /// Fsyncs the journal, and then checks that no concurrent fsync by fjall's background thread has failed.
     ///
-    /// The operating system reports lost pages to one fsync only, and the next fsync succeeds. fjall checks
-    /// for earlier failures before it waits for the journal, so it misses an fsync that fails during that
-    /// wait.
+    /// The second step is needed because the operating system reports a write error to one fsync only, and
+    /// the next fsync succeeds. fjall checks for earlier failures before it takes the journal's lock, so it
+    /// misses an fsync that fails while this call waits for that lock.
     fn sync(&self) -> Result<()> {
         let _sync = self.sync_lock.lock().map_err(|_| Error::Poisoned)?;
         self.check_usable()?;
@@ -338,15 +342,17 @@ impl Open {
         self.poison_if_failed(self.db.persist(PersistMode::Buffer))
     }
 
-    /// Applies backpressure before a write. If the column family's memtable is full, seals it for flushing,
-    /// after waiting for earlier flushes if too many are pending. A writer therefore cannot outrun the disk
-    /// for long. fjall itself seals a memtable through a message to its background thread, so memory would
-    /// grow without bound while that thread is compacting.
+    /// Applies backpressure before a write, so that a writer cannot outrun the disk for long. If the column
+    /// family's memtable is full, seals it: makes it read-only and queues it for flushing. If too many
+    /// memtables are queued already, first waits for their flushes.
     ///
-    /// The journal is synced before a memtable is sealed or flushed. Otherwise a power loss could keep one
-    /// column family's part of a batch in a table, and lose the rest with the journal. The background
-    /// thread's own sync is not enough, because that thread also flushes memtables that are sealed after it.
-    /// The caller holds the column family's lock, so no batch enters the memtable after the sync.
+    /// Sealing is not left to fjall, which does it on its background thread. While that thread is busy
+    /// compacting, the memtable would stay open and grow without bound.
+    ///
+    /// The journal is synced before a memtable is sealed or flushed. Otherwise a power loss could keep the
+    /// flushed part of a batch, and lose its writes to other column families with the journal. The background
+    /// thread syncs too, but then also flushes memtables that were sealed after its sync. The caller holds
+    /// the column family's lock, so no batch enters the memtable between the sync and the sealing.
     fn make_room(&self, keyspace: &Keyspace) -> Result<()> {
         let is_full = || {
             let memtable = keyspace.tree.active_memtable();

@@ -95,7 +95,8 @@ pub trait Engine: Read {
     /// Blocks while a sync is in progress.
     ///
     /// # Errors
-    /// A background failure that has not been reported yet, or [`Error::Poisoned`] (guarantee 7).
+    /// A background failure that has not been reported yet. After an earlier failure, [`Error::Poisoned`],
+    /// because an engine that has failed once fails every later call.
     fn check_health(&self) -> Result<()> {
         Ok(())
     }

@@ -55,8 +55,9 @@ impl Timestamps {
     }
 }
 
-/// Serves timestamp requests until [`stream`] returns. Then drops the senders of the waiting callers, which
-/// makes their requests fail.
+/// Serves the timestamp requests in `asked` over one gRPC stream to the scheduler, which [`stream`] runs.
+/// When that stream ends, drops the reply channels of all callers that still wait, so that their requests
+/// fail.
 async fn answer(
     client: PdClient<Channel>,
     header: RequestHeader,

@@ -23,7 +23,8 @@ use super::credentials::Credentials;
 use super::{Security, explain};
 use crate::connections::{self, Connection, GREETING, Seat, Seats};
 
-/// The time from a client's first byte within which it must complete the handshake and begin to send.
+/// The timeout for setting up a TLS connection, counted from the client's first byte. Within it, the client
+/// must complete the handshake and send its first application data.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 /// The minimum interval between a listener's log lines about rejected connections.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
@@ -31,8 +32,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 const HANDSHAKE_RECORD: u8 = 22;
 
 impl Security {
-    /// Returns the connections of `listener` that have a slot in `seats`, have passed the handshake if TLS is
-    /// on, and have begun to send. Accepts connections until the stream is dropped.
+    /// Accepts connections on `listener` until the returned stream is dropped. The stream yields a connection
+    /// once it has been admitted under the connection limit `seats`, has passed the handshake if TLS is on,
+    /// and has begun to send data.
     pub fn incoming(&self, listener: TcpListener, seats: Arc<Seats>) -> ReceiverStream<io::Result<Accepted>> {
         let (credentials, log) = (self.0.clone(), Arc::new(RejectionLog::default()));
         connections::incoming_with(listener, seats, move |connection, from| {
@@ -102,8 +104,9 @@ async fn reject_plain_http(connection: &mut Connection) -> Option<()> {
     close(connection).await
 }
 
-/// Closes `connection` after the client has. Closing it with unread data would reset it, and the client could
-/// lose the reason for its rejection.
+/// Closes the connection of a rejected client gracefully: stops sending, and discards incoming data until the
+/// client closes its side. Closing a socket with unread data would reset the connection, and the client could
+/// lose the message that says why it was rejected.
 async fn close(connection: &mut Connection) -> Option<()> {
     connection.shutdown().await.ok()?;
     tokio::io::copy(connection, &mut tokio::io::sink()).await.ok().map(drop)
@@ -125,7 +128,7 @@ impl RejectionLog {
             0 => log::warn!("rejected a connection from {from}: {why}"),
             more => {
                 log::warn!(
-                    "rejected a connection from {from} ({more} more since the last such log line): {why}"
+                    "rejected a connection from {from} ({more} other rejections since the last log line): {why}"
                 )
             }
         }

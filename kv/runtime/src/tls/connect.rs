@@ -50,8 +50,8 @@ impl Security {
     /// timeout.
     ///
     /// # Errors
-    /// The server is unreachable, or the handshake fails. The message is complete without the error's
-    /// sources.
+    /// The server is unreachable, or the handshake fails. The error's message is the root cause, so callers
+    /// need not print a chain of causes.
     pub async fn connect(&self, endpoint: Endpoint) -> Result<Channel> {
         let connected = match &self.0 {
             None => endpoint.connect().await,
@@ -102,8 +102,9 @@ async fn open(credentials: Arc<Credentials>, uri: Uri, limit: Duration) -> io::R
 /// therefore sends the HTTP/2 preface itself, and waits for the first byte of the server's response.
 struct Confirmed {
     stream: TlsStream<TcpStream>,
-    /// The number of written bytes that must still be discarded. This stream has already sent the HTTP/2
-    /// preface, so it drops the copy that the HTTP/2 client writes.
+    /// The number of bytes of the HTTP/2 preface that the HTTP/2 client has yet to write. This stream
+    /// discards them, because it has already sent the preface itself, to find out whether the server accepts
+    /// the client's certificate.
     preface_left: usize,
 }
 

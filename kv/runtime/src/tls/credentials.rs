@@ -18,7 +18,7 @@ use tokio_rustls::rustls::{CertificateError, ClientConfig, Error, RootCertStore,
 use super::explain;
 use crate::page::age;
 
-/// The minimum interval between two checks whether the files have changed.
+/// The minimum interval between two checks of whether the TLS certificate and key files have changed on disk.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// A server warns if it loads a certificate that expires within this time.
 const EXPIRY_WARNING: Duration = Duration::from_secs(30 * 86_400);

@@ -1,7 +1,8 @@
-//! The keys at which a region may be split.
+//! Decides at which keys a region may be split.
 //!
-//! Official transactional clients decode region boundaries, and fail on a boundary that is not an encoded
-//! key. No split can be undone.
+//! Transactions store their keys in an order-preserving encoding (`encode_key`). TiKV's official
+//! transactional clients decode region boundaries, and fail on a boundary that is not in this encoding. A
+//! split cannot be undone, so a bad boundary must be rejected before the split.
 
 use bytes::Bytes;
 use kv::codec::{encode_key, encoded_len, first_key_from};
@@ -14,16 +15,18 @@ use super::{KeyFormats, Rejection};
 use crate::status::Board;
 
 impl KeyFormats {
-    /// Checks that `region` may be split at `keys`. A split that would harm transactions, such as one at a
-    /// raw key, is allowed only if the cluster's key format is raw or mixed. If the format is still
-    /// undecided, a split at a raw key decides it.
+    /// Checks that `region` may be split at `keys`. Transactional clients decode region boundaries, so a
+    /// split at a raw (unencoded) key breaks them. A split that harms transactions is allowed only if the
+    /// cluster's key format is raw or mixed. If the format is still undecided, such a split sets it to raw,
+    /// unless the existing data requires another format.
     pub(crate) async fn admit_split(&self, region: &Region, keys: &[Bytes]) -> Result<(), Status> {
         let advice = "Split at a transactional key with `region split --txn`";
         self.check_split(region, keys, advice).await
     }
 
-    /// Checks that an admin command suits the cluster's key format (raw, transactional or mixed). Only a
-    /// split can be rejected, because a region boundary at a raw key harms transactions.
+    /// Checks that an admin command suits the cluster's key format (raw, transactional or mixed). Only splits
+    /// are checked: transactional clients decode region boundaries, and fail on a boundary that is a raw
+    /// (unencoded) key.
     pub(crate) async fn admit_command(&self, command: &Command, board: &Board) -> Result<(), Status> {
         let CommandBody::Admin(AdminCommand::Split(split)) = command.body() else { return Ok(()) };
         let keys: Vec<Bytes> = split.cuts.iter().map(|cut| cut.key.clone()).collect();
@@ -32,11 +35,15 @@ impl KeyFormats {
         self.admit_split(&peer.region, &keys).await
     }
 
-    /// Returns the keys for an automatic split of `region`, given the stored keys that divide it evenly.
+    /// Returns the keys for an automatic split of `region`. `keys` are stored keys that divide it evenly.
     ///
-    /// While transactions are possible, each key is replaced by the next encoded key. That cannot separate
-    /// raw keys that share their first eight bytes. A region full of such keys is split at a raw key if the
-    /// format allows it.
+    /// A cluster that serves only raw requests uses `keys` unchanged. In any other cluster, each key is
+    /// rounded up to a valid transactional (encoded) key, because transactional clients decode region
+    /// boundaries.
+    ///
+    /// The encoding works in groups of eight bytes, so rounding cannot separate raw keys that share their
+    /// first eight bytes. A region full of such keys is split at the unchanged `keys`, provided that the
+    /// cluster allows raw requests.
     pub(crate) async fn choose_split_keys(
         &self,
         region: &Region,
@@ -82,8 +89,11 @@ fn is_inside(region: &Region, key: &Bytes) -> bool {
     *key > region.start_key && (region.end_key.is_empty() || *key < region.end_key)
 }
 
-/// Returns whether a split of `region` at `key` would harm transactions: it would separate a key's lock from
-/// its versions, or create a raw boundary in a region that has none yet.
+/// Returns whether a split of `region` at `key` would harm transactions. It does so in two cases:
+///
+/// - It would put a key's lock and its versions into different regions.
+/// - `key` is not an encoded key, so transactional clients could not decode the new boundary. This does not
+///   count if the region already has such a boundary.
 fn is_damaging(region: &Region, key: &[u8]) -> bool {
     let is_raw = |boundary: &[u8]| !boundary.is_empty() && encoded_len(boundary) != Some(boundary.len());
     match encoded_len(key) {

@@ -1,8 +1,9 @@
 //! Samples the column families `lock` and `write` to find out whether a cluster holds raw or transactional
 //! data. The result decides the cluster's key format, that is, which of the two kinds of requests it allows.
 //!
-//! They are empty in a new cluster. A cluster that was written by a version without key formats may hold data
-//! of either kind, and that data takes precedence over the request that happens to arrive first.
+//! In a new cluster, both column families are empty, and the first request decides the format. A cluster that
+//! was upgraded from a release without key formats may already hold data of either kind. Its format must then
+//! match that data, whichever kind of request arrives first.
 
 use std::time::{Duration, Instant};
 
@@ -27,8 +28,9 @@ const FAMILIES: [Cf; 2] = [Cf::Lock, Cf::Write];
 const SAMPLE: u32 = 1024;
 /// The number of regions that are read concurrently when the cluster's data is sampled.
 const CONCURRENCY: usize = 16;
-/// The timeout for sampling the data of one region. It is also the longest that a transaction waits for all
-/// regions to be sampled.
+/// The timeout for sampling one region to find out whether it holds raw or transactional data. A transaction
+/// may need that result to know whether the cluster allows it, and waits at most this long for all regions to
+/// be sampled.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether a survey of the `lock` and `write` column families has found raw data, transactional data, or

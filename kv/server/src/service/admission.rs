@@ -32,8 +32,9 @@ impl Admission {
         Admission { formats, time: None }
     }
 
-    /// Creates the checks for a store in a cluster. A background task fetches the key format and the time
-    /// from the scheduler periodically, until `stopping` fires.
+    /// Creates the admission checks for a store in a cluster, which test requests against the cluster's key
+    /// format (raw or transactional) and their timestamps against the scheduler's time. A background task
+    /// fetches both from the scheduler periodically, until `stopping` fires.
     pub(crate) fn of_cluster(formats: KeyFormats, pd: Pd, stopping: Stopping) -> Admission {
         let time = ClusterTime::new(pd);
         let admission = Admission { formats: formats.clone(), time: Some(time.clone()) };
@@ -118,16 +119,18 @@ impl From<Rejection> for Error {
 pub(super) enum Access<'a> {
     /// A raw request that cannot damage transactions.
     Harmless,
-    /// A raw write to this column family that conflicts with transactions.
+    /// A raw write whose keys could damage the data of transactions. The field is the column family that it
+    /// writes to.
     RawWrite(Cf),
-    /// A transactional read. The store does not persist the read's timestamp, so any timestamp is allowed.
+    /// A transactional read. Its timestamp is not checked: a future timestamp does harm only if it is stored,
+    /// where it blocks later writes, and a read stores nothing.
     Read,
     /// A request that stores a lock.
     Lock { start_ts: u64, for_update_ts: u64, ttl_ms: u64 },
     /// A request that may release a transaction's locks, and store its commit or rollback records.
     /// `commit_ts` is 0 unless the request commits.
     Finish { start_ts: u64, commit_ts: u64 },
-    /// A request that deletes the records of transactions.
+    /// A `DeleteRange` request, which deletes the transactional data in a key range.
     Erase,
     /// A `ResolveLock` request, which stores commit or rollback records for the locks of finished
     /// transactions.
@@ -155,8 +158,9 @@ pub(super) trait Admit {
     fn access(&self) -> Access<'_>;
 }
 
-/// Classifies a raw write of `keys` to `cf`. A write with an invalid column family or key counts as harmless,
-/// because it will fail later and must not decide the key format.
+/// Classifies a raw write of `keys` to `cf`: `Access::RawWrite` if it could damage the data of transactions,
+/// and otherwise `Access::Harmless`, which needs no check. A write with an invalid column family or key is
+/// `Harmless` too. It will fail later anyway, and must not cause the cluster to be marked as raw-only.
 fn raw_write<'a>(cf: &str, mut keys: impl Iterator<Item = &'a Bytes> + Clone) -> Access<'static> {
     let conflicts = |cf: &Cf| keys.clone().any(|key| conflicts_with_transactions(*cf, key));
     match Cf::of_client(cf).filter(conflicts) {

@@ -17,12 +17,12 @@ use crate::metrics::TxnCounters;
 /// Serves one request: runs the admission checks, calls `start`, waits for the callback, and records the
 /// outcome in the metrics of the RPC `name`.
 ///
-/// The request is abandoned after the timeout of `service`, but a write may still take effect. tonic enforces
-/// a shorter deadline of the client (`grpc-timeout`) by dropping this future. In both cases, a write that is
-/// waiting for its latches leaves the queue.
+/// The request is abandoned after the timeout of `service`. If the client has set a shorter deadline
+/// (`grpc-timeout`), tonic drops this future at that deadline. In both cases, a write that still waits for
+/// its latches is cancelled, but one that has got further may take effect.
 ///
-/// The response carries its charge against the memory budget as an extension, which
-/// [`super::response_memory`] keeps until the response has been sent.
+/// The memory of the response is reserved in the store's budget. The reservation is attached to the response
+/// as a tonic extension, and [`super::response_memory`] holds it until the response has been sent.
 pub(super) async fn answer<R: Admit, A: Answer>(
     service: &Service,
     way: &Way,

@@ -38,10 +38,12 @@ pub(super) fn check_ttl(ttl_ms: u64) -> Result<(), Rejection> {
     )))
 }
 
-/// The scheduler's time, estimated from its last timestamp and the monotonic clock. A clone shares it.
+/// An estimate of the scheduler's current time, used to reject requests whose timestamps lie in the future.
+/// It is the last timestamp from the scheduler plus the time that has passed on the local monotonic clock.
+/// All clones share one estimate.
 ///
-/// The estimate admits valid requests without a round trip, also while the scheduler is down. A request is
-/// rejected only after a comparison with a new timestamp.
+/// A timestamp that the estimate allows is accepted without a round trip, even while the scheduler is down.
+/// Before a request is rejected, it is checked again against a fresh timestamp from the scheduler.
 #[derive(Clone)]
 pub(super) struct ClusterTime {
     pd: Pd,
@@ -55,8 +57,8 @@ impl ClusterTime {
         ClusterTime { pd, last: Arc::default() }
     }
 
-    /// Fetches a timestamp from the scheduler, updates the estimate, and returns the timestamp's physical
-    /// time in milliseconds.
+    /// Fetches a timestamp from the scheduler, and uses it to update this store's estimate of the scheduler's
+    /// time. Returns the timestamp's physical time in milliseconds.
     pub(super) async fn refresh(&self) -> Result<u64, Rejection> {
         let now = self.pd.clone().timestamp().await;
         let now =
@@ -98,10 +100,12 @@ impl ClusterTime {
         )))
     }
 
-    /// Returns whether the primary key of the transaction that locks `key` is committed at `commit_ts`.
+    /// Returns whether the transaction `start_ts`, which holds the lock on `key`, has committed its primary
+    /// key at `commit_ts`.
     ///
-    /// Versions without these bounds accepted commit timestamps in the future. The other locks of such a
-    /// transaction must be resolved with the same timestamp, or they would stay forever.
+    /// A store normally rejects a commit timestamp that lies in the future, but earlier TinyKV releases
+    /// accepted it. If a primary key was committed that way, the transaction's other locks must be resolved
+    /// with the same timestamp, or they would stay forever. This check recognizes that case.
     pub(super) async fn is_committed_at(
         &self,
         key: &Bytes,

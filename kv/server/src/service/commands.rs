@@ -84,7 +84,8 @@ impl Commands {
         }
     }
 
-    /// Works like [`Commands::new`], for requests whose fields have not been checked.
+    /// Creates the response stream like [`Commands::new`], but skips the check that rejects requests which
+    /// set unsupported protobuf fields.
     pub(super) fn unchecked(service: Service, request: Request<Streaming<BatchCommandsRequest>>) -> Commands {
         let accept = |message| Checked { message, rejections: Vec::new() };
         Commands::new(service, request.map(|messages| messages.map(move |message| message.map(accept))))
@@ -162,7 +163,8 @@ impl From<Status> for Outcome {
     }
 }
 
-/// Converts the result of a unary call. `wrap` is the variant for its response.
+/// Converts the result of a unary RPC handler into the `Outcome` of one request in a `BatchCommands` stream.
+/// `wrap` puts the response into the matching variant of the protobuf enum `Cmd`.
 pub(super) fn outcome<A: kv::service::Response>(
     result: Result<Response<A>, Status>,
     wrap: fn(A) -> Cmd,
@@ -180,7 +182,8 @@ pub(super) fn outcome<A: kv::service::Response>(
     }
 }
 
-/// Returns the outcome of a request that had no effect, and that a retry does not help.
+/// Returns the `Outcome` for a batched request that was rejected as invalid with `status`. The request had no
+/// effect, and a retry would fail in the same way.
 pub(super) fn rejection<A: kv::service::Response>(status: Status, wrap: fn(A) -> Cmd) -> Outcome {
     let message = status.message().to_owned();
     // Raw scans have no error field. The Go client returns this one region error to its caller at once.

@@ -65,7 +65,8 @@ impl Drop for Request {
     }
 }
 
-/// Counts the requests that arrive on a `BatchCommands` stream as in flight.
+/// A handle with which a `BatchCommands` stream adds each request that it receives to the server's count of
+/// in-flight requests.
 #[derive(Clone)]
 pub(super) struct Counting {
     work: Arc<Work>,

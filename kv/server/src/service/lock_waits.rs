@@ -19,11 +19,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Response, Status};
 
-/// The default and maximum time that one request waits. It is TiKV's default, and is shorter than the request
-/// timeouts of all clients.
+/// The default and maximum time that a pessimistic lock request waits for another transaction to release its
+/// lock. It is TiKV's default, and is shorter than the request timeouts of all clients.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// The time after which a wait is reported to the deadlock detector. Most waits are shorter, and so do not
-/// cost a request to the scheduler.
+/// How long a request waits for another transaction's lock before the store reports the wait to the deadlock
+/// detector. Most lock waits are shorter, and so do not cost a request to the scheduler.
 const REPORT_AFTER: Duration = Duration::from_millis(25);
 
 /// The memory for all waiting requests, in bytes. Further requests do not wait, so their clients back off.
@@ -58,8 +58,9 @@ impl Detector {
     }
 }
 
-/// One request's interest in the transaction `holder`. Dropping it removes the channel if no other request
-/// needs it.
+/// A subscription that wakes one waiting request when the transaction `holder` releases a lock. All requests
+/// that wait for `holder` share one notification channel, which is removed when the last subscription is
+/// dropped.
 struct Watch<'a> {
     waits: &'a LockWaits,
     holder: u64,
@@ -67,7 +68,8 @@ struct Watch<'a> {
 }
 
 impl Watch<'_> {
-    /// Returns whether the holder may have released a lock before `deadline`.
+    /// Waits for a notification that the watched transaction may have released a lock. Returns `true` if one
+    /// arrives, and `false` if `deadline` passes first.
     async fn is_released_by(&mut self, deadline: Instant) -> bool {
         let Some(released) = &mut self.released else { return false };
         timeout_at(deadline, released.changed()).await.is_ok()
@@ -135,8 +137,9 @@ impl LockWaits {
         Watch { waits: self, holder, released: Some(holders.entry(holder).or_default().subscribe()) }
     }
 
-    /// Waits until the holder releases a lock or `deadline` passes, and returns `false`. Returns `true` as
-    /// soon as the wait turns out to be a deadlock.
+    /// Makes the transaction `waiter` wait for the lock holder that `watch` observes, and returns whether
+    /// this wait is a deadlock. A deadlock ends the wait as soon as it is detected. Otherwise the wait ends
+    /// when the lock holder releases a lock or `deadline` passes.
     async fn is_deadlock(&self, waiter: u64, watch: &mut Watch<'_>, deadline: Instant) -> bool {
         if watch.is_released_by(deadline.min(Instant::now() + REPORT_AFTER)).await {
             return false;

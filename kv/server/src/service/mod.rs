@@ -93,8 +93,9 @@ pub struct CommandStreams {
 }
 
 impl Service {
-    /// Creates a service that abandons a request after `timeout`. A standalone store has no `streams` and no
-    /// `control`, so it rejects other stores and splits. `commands` configures the `BatchCommands` streams.
+    /// Creates a service that abandons a request after `timeout`. `streams` receives Raft messages and
+    /// snapshots from other stores, and `control` executes region splits. A standalone store passes `None`
+    /// for both, and then rejects those calls. `commands` configures the `BatchCommands` streams.
     pub fn new(
         ways: ReadPools,
         streams: Option<Arc<RaftStreams>>,

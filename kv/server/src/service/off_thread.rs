@@ -91,7 +91,8 @@ impl LongReads {
     }
 
     /// Returns this storage with write throttling turned off. Normally, the storage pauses after each write
-    /// in order to slow down range deletions. Use this for requests that write only once.
+    /// in order to slow down range deletions, which write many batches. For a request that writes only once,
+    /// the pause would only add latency.
     pub fn without_rest(self) -> LongReads {
         LongReads { rests: false, ..self }
     }

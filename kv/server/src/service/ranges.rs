@@ -17,9 +17,12 @@ use super::answer::{answer, status};
 use super::views::View;
 
 impl Service {
-    /// Deletes a range of raw keys. In the column family `default`, it skips the keys under which
-    /// transactions store values, unless the cluster's key format is raw or mixed. A range without such keys
-    /// is deleted whatever the format is.
+    /// Deletes a range of raw keys.
+    ///
+    /// Transactions store their values in the column family `default` too. If the cluster is, or may still
+    /// become, reserved for transactions, the deletion skips keys that look like theirs. If the cluster
+    /// allows raw data (its key format is raw or mixed), nothing is skipped. The request is never rejected
+    /// because of the key format.
     pub(super) async fn delete_raw_range(
         &self,
         request: RawDeleteRangeRequest,
@@ -50,8 +53,9 @@ impl Service {
         answer(self, way, NAME, request, KvService::raw_delete_range).await
     }
 
-    /// Deletes all versions of a range of transactional keys, in all regions. TiKV's stores each delete their
-    /// own files instead. Going through the regions' leaders keeps the replicas equal at every log index.
+    /// Deletes all versions of a range of transactional keys, in all regions. The deletion goes through each
+    /// region's leader and Raft log, which keeps the replicas equal at every log index. This differs from
+    /// TiKV, where each store deletes its own files directly.
     pub(super) async fn destroy_range(
         &self,
         request: UnsafeDestroyRangeRequest,
@@ -72,8 +76,8 @@ impl Service {
     }
 }
 
-/// Sends `request` to each region of its range. Returns the error of the first region that rejects it, or an
-/// empty text.
+/// Sends `request` to each region of its range. Returns an empty string if all regions succeed, and otherwise
+/// the error message of the first region that rejects it.
 async fn delete_in_all_regions(
     mut client: Client,
     mut request: DeleteRangeRequest,

@@ -36,8 +36,9 @@ pub(super) struct Way {
 }
 
 impl ReadPools {
-    /// Creates the services that execute each class of requests on `storage`. All of them share the latches
-    /// and limits of the service `requests`.
+    /// Creates the four execution paths on `storage`: for lookups of few keys, lookups of many keys, scans,
+    /// and range deletions. Each path is derived from the `KvService` passed as `requests`, and shares its
+    /// latches and limits.
     pub fn new(requests: &KvService, storage: Arc<dyn Storage>) -> ReadPools {
         let places = Some(Arc::new(Semaphore::new(LONG_READS_MAX)));
         let way = |kv: &KvService, places| Way { kv: kv.clone(), txn: View::Transactional.of(kv), places };
@@ -52,14 +53,15 @@ impl ReadPools {
         }
     }
 
-    /// Returns the services for requests that read only a disk block or two, and so run on the runtime's
-    /// worker threads.
+    /// Returns the execution path (`Way`) for small reads. They touch only a disk block or two, so this path
+    /// runs them directly on the async runtime's worker threads.
     pub(super) fn few<R>(&self, _: &R) -> &Way {
         &self.few
     }
 
-    /// Returns the services for a request that looks up a list of keys. A short list is read on the runtime's
-    /// worker threads, and a long one on blocking threads.
+    /// Chooses the threads for a request that looks up a list of keys, and returns that execution path
+    /// (`Way`). A short list is read on the async runtime's worker threads, and a long one on blocking
+    /// threads.
     pub(super) fn by_keys<R: Keys>(&self, request: &R) -> &Way {
         if request.count() <= FEW_KEYS { &self.few } else { &self.many }
     }
@@ -70,7 +72,8 @@ impl ReadPools {
         &self.scans
     }
 
-    /// Returns the services for range deletions, which read and write in batches, possibly for minutes.
+    /// Returns the execution path (`Way`) for range deletions. It runs them on blocking threads, because they
+    /// read and write in batches, possibly for minutes.
     pub(super) fn pieces<R>(&self, _: &R) -> &Way {
         &self.pieces
     }

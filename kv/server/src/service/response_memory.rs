@@ -74,7 +74,8 @@ mod tests {
 
     use super::*;
 
-    /// A service that responds with a body of two frames and a memory charge.
+    /// A fake HTTP service for these tests. For each response, it reserves memory in the `Budget` and
+    /// attaches the reservation. The response's body consists of two data frames.
     struct Answers(Budget);
 
     impl Service<http::Request<()>> for Answers {

@@ -26,8 +26,8 @@ pub struct RaftStreams {
 }
 
 impl RaftStreams {
-    /// Creates the receiver for the store `ident`. It delivers to `inbox` and `snapshots` until `stopping`
-    /// fires.
+    /// Creates the endpoint at which the store `ident` receives streams from other stores. Until `stopping`
+    /// fires, it passes Raft messages to `inbox` and snapshot files to `snapshots`.
     pub fn new(
         ident: StoreIdent,
         inbox: Arc<dyn RaftInbox>,

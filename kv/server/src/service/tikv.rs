@@ -1,7 +1,8 @@
-//! The methods of the service `tikvpb.Tikv`, as a table of requests.
+//! Implements the gRPC service `tikvpb.Tikv`. A macro generates its methods from a table of request types.
 //!
-//! The service is implemented twice. A store serves `checked::Tikv`, which rejects requests that set
-//! unsupported fields ([`rpc::fields`]), and passes the others on to `Tikv`.
+//! The service has two layers. A store serves the outer one, `checked::Tikv`, which rejects requests that set
+//! unsupported fields ([`rpc::fields`]). It passes all other requests to the inner one, `Tikv`, which
+//! executes them.
 
 use kv::service::{KvService, Response as _};
 use proto::kvrpcpb::*;
@@ -46,8 +47,8 @@ impl Service {
     }
 }
 
-/// Returns the response to a command of a `BatchCommands` stream whose feature is not built. `method` is the
-/// name of its unary RPC.
+/// Returns the error response for a command in a `BatchCommands` stream that TinyKV does not implement.
+/// `method` is the name of the equivalent unary RPC.
 fn unsupported(method: &str, answer: impl FnOnce(String) -> Answer) -> Outcome {
     let status = rpc::unsupported::status(&format!("/tikvpb.Tikv/{method}"));
     Outcome { answer: Some(answer(status.message().to_owned())), status: Some(status), charge: None }
@@ -73,8 +74,9 @@ macro_rules! serve {
 macro_rules! requests {
     ($($method:ident($request:ident) -> $answer:ident [$($how:tt)*] $($cmd:ident)?;)*) => {
         impl Service {
-            /// Serves one request of a `BatchCommands` stream like a unary call. `rejected` is the result of
-            /// checking its fields.
+            /// Serves one request of a `BatchCommands` stream like a unary call. If the request sets an
+            /// unsupported field, `rejected` holds the error message, and the request is rejected with it
+            /// instead of being executed.
             pub(super) async fn command(&self, command: Command, rejected: Option<String>) -> Outcome {
                 match command {
                     $($(Command::$cmd(request) => match rejected {

@@ -14,17 +14,18 @@ use proto::kvrpcpb::Context;
 use super::bounds::LOCK_TTL_LIMIT_MS;
 use crate::key_format::is_transactional_key;
 
-/// The TTL, in milliseconds, that readers see for a stored lock whose real TTL exceeds the current limit on
-/// lock TTLs. The value is the default TTL of all clients.
+/// The TTL, in milliseconds, that transactions see in place of an excessive one (24 hours or more) in a
+/// stored lock. Such a lock would otherwise hold back garbage collection until it expires. The value is the
+/// default TTL of all clients.
 const REPLACEMENT_TTL_MS: u64 = 3_000;
 
 /// A filter on the stored records, which hides raw records from transactions or transactional records from
 /// raw requests.
 #[derive(Clone)]
 pub(crate) enum View {
-    /// The view for transactions. It hides raw keys in the column families `lock` and `write`, which would
-    /// make scans and garbage collection fail. It also shortens excessive lock TTLs, which would hold back
-    /// the GC safe point forever.
+    /// The filter through which transactions read the stored data. It hides raw keys in the column families
+    /// `lock` and `write`, because scans and garbage collection would fail when they try to decode them. It
+    /// also shortens excessive lock TTLs, which would hold back the GC safe point forever.
     Transactional,
     /// The view for raw requests. Scans skip the keys that transactions use, and the boolean is set to `true`
     /// when one is skipped.
@@ -32,7 +33,8 @@ pub(crate) enum View {
 }
 
 impl View {
-    /// Returns `service` with all of its reads passing through this view.
+    /// Returns a copy of `service` that reads the storage through this filter, and so does not see the
+    /// records that the filter hides.
     pub(crate) fn of(self, service: &KvService) -> KvService {
         service.by_way_of(Arc::new(Viewed { inner: service.storage(), view: self }))
     }

@@ -52,10 +52,11 @@ pub struct Board {
     led: Mutex<BTreeSet<u64>>,
     leads: Notify,
     leader_changes: Counter,
-    /// The metrics of raftdb's and kvdb's compactions.
+    /// The metrics of the compactions of raftdb, the database that holds the Raft logs.
     pub(crate) raft_compactions: Arc<CompactionMetrics>,
     pub(crate) kv_compactions: Arc<CompactionMetrics>,
-    /// The disk space that the databases need for their merges.
+    /// The estimator of the free disk space that the databases need to merge their table files (LSM
+    /// compaction).
     pub(crate) merges: Arc<MergeSpace>,
     fatal: watch::Sender<Option<String>>,
 }

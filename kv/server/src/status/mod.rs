@@ -61,7 +61,8 @@ impl axum::serve::Listener for Listener {
     }
 }
 
-/// The status page's listener in earlier releases, which has a connection limit but no TLS.
+/// A TCP listener with a connection limit and without TLS. Earlier releases served the status page with this
+/// type, and it is kept so that code which uses it still compiles.
 #[doc(hidden)]
 pub struct Seated {
     /// The listening socket.

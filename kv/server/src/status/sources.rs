@@ -10,7 +10,8 @@ use crate::metrics::Metrics;
 /// The data from which the status page and the metrics are rendered.
 #[derive(Clone)]
 pub struct Status {
-    /// The store's current state.
+    /// The shared record of the store's state, such as its identity and the status of its peers. The Raft
+    /// threads keep it up to date.
     pub board: Arc<Board>,
     /// The store's counters and histograms.
     pub metrics: Arc<Metrics>,

@@ -7,9 +7,10 @@
 //! 1. The cluster's scheduler must be of the first release as well. The scheduler is upgraded last, so a
 //!    cluster with a newer one has no such stores. They could not apply its splits and membership changes
 //!    either.
-//! 2. A Raft stream must pass a challenge. This store connects to the sender's address *in this cluster*, and
-//!    sends an outdated append in the name of a peer that does not exist. The sender rejects the append, and
-//!    its rejection arrives on its only Raft stream to this store. Messages before the rejection are dropped.
+//! 2. A Raft stream must pass a challenge. Suppose that it claims to come from store 5. This store looks up
+//!    the address of store 5 in its own cluster, and sends an outdated append there, from a made-up peer. The
+//!    real store 5 responds with a rejection. A store has only one Raft stream to each other store, so the
+//!    stream that delivers this rejection is genuine. Messages that arrive before the rejection are dropped.
 //! 3. A snapshot is accepted only from a store whose verified Raft stream is open. A store of another cluster
 //!    does not send one, because a leader sends snapshots only to followers that have responded to it.
 //!
@@ -36,13 +37,15 @@ const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time between two checks whether the scheduler has been upgraded.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Verifies that a stream without a cluster id, as stores of the first release send it, comes from a store of
-/// this cluster.
+/// Verifies that an incoming stream of Raft messages or snapshot data comes from a store of this cluster. It
+/// is needed for stores that run TinyKV's first release, because they send no cluster id.
 pub struct FirstReleaseGate {
-    /// A peer that does not exist, used to verify a stream's sender. This store sends a Raft message in this
-    /// peer's name to the store that the stream claims to come from. Only that store receives the message, so
-    /// a response to this peer on the stream proves the claim. The peer's id is above all real ids, and
-    /// differs between clusters.
+    /// A made-up peer, used to check that an incoming Raft stream comes from the store that it names as its
+    /// sender.
+    ///
+    /// This store sends a Raft message from the made-up peer to the real store's address. No other store sees
+    /// that message. If the reply arrives on the incoming stream, the stream therefore belongs to the real
+    /// store. The peer's id is above all real ids, and differs between clusters.
     challenger: Peer,
     resolver: Resolver,
     closed: Stopping,
@@ -127,10 +130,12 @@ impl FirstReleaseGate {
         Ok(store_id)
     }
 
-    /// Checks that a snapshot without a cluster id may be accepted from the store `store_id`.
+    /// Checks that a snapshot from the store `store_id` may be accepted although it carries no cluster id. In
+    /// place of the id, that store must have an open stream of Raft messages that has already been proven to
+    /// come from this cluster.
     ///
     /// # Errors
-    /// `FailedPrecondition` if that store has no verified Raft stream.
+    /// `FailedPrecondition` if the store has no such stream.
     pub(crate) fn admit_snapshot(&self, store_id: u64) -> Result<(), Status> {
         match self.verified().get(&store_id) {
             Some(1..) => Ok(()),
@@ -180,7 +185,8 @@ pub(crate) async fn close_after_upgrade(mut pd: Pd, close: Stop, stopping: Stopp
     };
     tokio::select! {
         () = upgraded => log::info!(
-            "the scheduler has been upgraded, so stores that use protocol version 1 are no longer accepted"
+            "the scheduler has been upgraded, so stores that use protocol version 1 are no longer accepted: \
+             they cannot apply its splits and membership changes. Upgrade any such store that remains"
         ),
         () = stopping.wait() => {}
     }

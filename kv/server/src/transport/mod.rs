@@ -148,8 +148,8 @@ fn is_snapshot(message: &RaftMessage) -> bool {
     message.message.as_ref().is_some_and(|message| message.msg_type() == MessageType::MsgSnapshot)
 }
 
-/// Checks that a message is complete and meant for `store_id`. New code uses
-/// [`kv::raftstore::peer_message::PeerMessage::parse`].
+/// Checks that a message is complete and meant for `store_id`. This wrapper is kept only for backward
+/// compatibility. Prefer [`kv::raftstore::peer_message::PeerMessage::parse`], which makes the same check.
 #[doc(hidden)]
 pub fn check_message(message: &RaftMessage, store_id: u64) -> Result<(), tonic::Status> {
     kv::raftstore::peer_message::PeerMessage::parse(message.clone(), store_id)

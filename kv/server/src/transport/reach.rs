@@ -1,5 +1,5 @@
-//! Tracks failures to reach other stores, in order to rate-limit log lines, reports to Raft and snapshot
-//! retries.
+//! Tracks failed attempts to reach other stores. This limits how often the store logs such a failure, how
+//! often it notifies Raft of it, and how often it retries a snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

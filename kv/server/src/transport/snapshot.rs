@@ -95,8 +95,11 @@ fn does_not_answer() -> String {
     format!("the other store has not responded for {} s", TAKEN_MAX.as_secs())
 }
 
-/// Passes `first` and then the file's chunks to `take`. Stops without an error if `take` returns `false`. The
-/// stream is then closed, and the RPC's result gives the reason.
+/// Reads the snapshot `file` in chunks, and passes them to the callback `take` for sending. `first` is the
+/// snapshot's opening chunk, and is passed before them.
+///
+/// `take` returns `false` if the gRPC stream to the receiving store has closed. Reading then stops without an
+/// error, because the caller learns the reason from the result of that gRPC call.
 fn read_chunks(
     mut file: SnapSender,
     first: SnapshotChunk,

@@ -21,7 +21,8 @@ pub struct Cluster {
     pub store_dead_after: Duration,
     /// The scheduler's placement options. By default, it moves no regions.
     pub placement: scheduler::placement::Options,
-    /// The stores by index (`place`), each `None` while stopped.
+    /// The cluster's stores. An entry is `None` while its store is stopped. Methods take an index into this
+    /// list as their parameter `place`.
     pub stores: Vec<Option<Running>>,
 }
 

@@ -59,8 +59,9 @@ impl Cluster {
         self.client().await.pd().claim_key_format(KeyFormat::Undecided, false).await.unwrap()
     }
 
-    /// Overrides the cluster's key format. `Mixed` allows both raw and transactional requests, so a test can
-    /// store data that only releases without key formats would otherwise accept.
+    /// Overrides the cluster's key format, which says whether it allows raw requests, transactional ones, or
+    /// both (`Mixed`). With `Mixed`, a test can store both kinds of data, as it could in an old release that
+    /// had no such check.
     pub async fn set_key_format(&self, format: KeyFormat) {
         self.client().await.pd().claim_key_format(format, true).await.unwrap();
     }

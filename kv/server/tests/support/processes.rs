@@ -27,8 +27,9 @@ pub struct Processes {
 }
 
 impl Processes {
-    /// Starts three stores whose configuration has the text `raftstore` as its `[raftstore]` section, and
-    /// sets the key `key` to the value `right`. The scheduler moves no replicas.
+    /// Starts a scheduler and three stores, and writes one test pair: `"key"` with the value `"right"`.
+    /// `raftstore` is the text of the `[raftstore]` section of the stores' configuration. The scheduler moves
+    /// no replicas.
     pub async fn start(raftstore: &str) -> Processes {
         let dir = tempfile::tempdir().unwrap();
         let placement = scheduler::placement::Options { is_manual: true, ..Default::default() };

@@ -98,12 +98,14 @@ impl Site {
         self.dir.path().join(name)
     }
 
-    /// Returns the address that replaces `port` in the guide's commands.
+    /// Returns the address that this test cluster uses where the commands in the operating guide say
+    /// `127.0.0.1:<port>`.
     pub fn address(&self, port: u16) -> &str {
         &self.addresses[&port]
     }
 
-    /// Sets the address that replaces `port` in the guide's commands.
+    /// Makes this test cluster use `address` where the commands in the operating guide say
+    /// `127.0.0.1:<port>`.
     pub fn set_address(&mut self, port: u16, address: &str) {
         self.addresses.insert(port, address.to_owned());
     }
@@ -118,8 +120,9 @@ impl Site {
         self.env.insert(name.to_owned(), value.to_owned());
     }
 
-    /// Returns a command that runs `script` in bash. In the arguments of TinyKV's programs, the guide's
-    /// addresses are replaced with this cluster's.
+    /// Returns a command that runs `script` in bash. Scripts use the fixed example addresses of the operating
+    /// guide, such as `127.0.0.1:2379`. In the arguments of TinyKV's programs, these are replaced with the
+    /// addresses of this test cluster.
     fn shell(&self, script: &str) -> Command {
         let replace = |(port, address): (&u16, &String)| format!("a=${{a//127.0.0.1:{port}/@{address}}}; ");
         let replacements: String =
@@ -218,7 +221,8 @@ impl Site {
         fs::read_to_string(self.path(&format!("{name}.log"))).unwrap_or_default()
     }
 
-    /// Runs a script with `input`. Returns its output, as an error if it fails. It may leave programs
+    /// Runs `script` with `input` as its standard input. Returns the script's output: as `Ok` if the script
+    /// succeeds, and as `Err` if it fails. Programs that the script starts in the background may keep
     /// running.
     pub fn run_with_input(&mut self, script: &str, input: &str) -> Result<String, String> {
         let name = format!("script{}", self.scripts.len());

@@ -24,8 +24,8 @@ pub fn security(site: &Site, ca: &str, name: &str) -> Security {
     Security::load(ca, cert, key).unwrap()
 }
 
-/// Returns a site whose stores and `tinykv-ctl` use TLS. Each certificate `NAME.pem` has its key in
-/// `NAME-key.pem`.
+/// Returns a test deployment (`Site`) whose stores and `tinykv-ctl` use TLS. Its directory holds the
+/// certificates below. Each certificate `NAME.pem` has its key in `NAME-key.pem`.
 ///
 /// | name | certificate |
 /// |---|---|

@@ -1,5 +1,5 @@
-//! Which connections the servers' ports accept. The client here uses rustls directly, because ours does not
-//! send an invalid certificate.
+//! Tests which connections the servers' ports accept. The tests connect with rustls directly, because they
+//! must present invalid certificates, which TinyKV's own client does not send.
 
 use std::fs;
 use std::io::{self, Read, Write};

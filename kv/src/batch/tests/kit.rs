@@ -11,10 +11,11 @@ use crate::batch::{Address, BatchConfig, Capacity, Fsm, PollHandler, Router, cre
 pub(super) enum Order {
     /// Makes the test handler record this number, so that the test can check which messages arrived.
     Number(u32),
-    /// Makes the test handler record this number, but does not wake an idle FSM.
+    /// A numbered message that does not wake an idle FSM. When the FSM does handle it, the number is
+    /// recorded, so that the test can check that it arrived.
     Patient(u32),
-    /// Makes the test handler record the first number, and keeps the FSM busy for as many further polls as
-    /// the second number says.
+    /// `Busy(number, polls)` keeps the FSM busy for `polls` further polls. `number` is recorded, so that the
+    /// test can check that the message arrived.
     Busy(u32, usize),
     /// Leave this message and all later ones in the mailbox until another message arrives.
     Wait,
@@ -23,14 +24,17 @@ pub(super) enum Order {
     Sleep(Arc<AtomicUsize>),
     /// Stop the FSM.
     Stop,
-    /// Makes the test handler record the first number. The second field is the payload size in bytes, where 0
-    /// makes it a control message.
+    /// `Bulk(number, bytes)` is a message that counts as `bytes` bytes against the mailbox's limits. With 0
+    /// bytes, it is a control message, for which the mailbox has a higher limit. `number` is recorded, so
+    /// that the test can check that the message arrived.
     Bulk(u32, u64),
-    /// Has no effect on the FSM. The token increments a counter when the message is dropped.
+    /// A message that has no effect on the FSM. It lets a test check that messages are dropped: dropping its
+    /// `Token` increments a counter that the test reads.
     Token(#[allow(dead_code)] Token),
 }
 
-/// A value that increments a counter when it is dropped.
+/// A value with which tests detect that a message was dropped. Dropping it increments the counter that it
+/// shares with the test.
 #[derive(Debug)]
 pub(super) struct Token(Arc<AtomicUsize>);
 

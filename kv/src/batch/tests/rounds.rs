@@ -240,9 +240,9 @@ fn every_second_hot_fsm_goes_to_the_end_of_the_ready_list() {
     assert_eq!(poller.who(), [1, 3, 2]);
 }
 
-/// While some FSMs are flooded or permanently busy, any other FSM with a message is polled within a bounded
-/// number of rounds. At worst it waits for all FSMs that were ready before it, and a slot in the batch
-/// becomes free at least every fourth round.
+/// Checks that no FSM starves: while some FSMs are flooded or permanently busy, any other FSM with a message
+/// is polled within a bounded number of rounds. A busy FSM is forced out of a full batch at least every
+/// fourth round. The bound is therefore four rounds for each FSM that can be ahead in the queue.
 #[test]
 fn nobody_starves_beside_hot_fsms() {
     for batch_size_max in 1..=5 {
@@ -308,8 +308,9 @@ enum Told {
 }
 
 proptest! {
-    /// For any mix of instructions, each FSM is polled at most once per round and receives its messages in
-    /// order, and a running FSM loses no message.
+    /// Sends FSMs a random mix of messages, some of which keep them busy, and stops or closes some of the
+    /// FSMs. Checks that each FSM is polled at most once per round and receives its messages in order, and
+    /// that a running FSM loses no message.
     #[test]
     fn no_mixture_loses_an_fsm_or_a_message(
         batch_size_max in 1..4_usize,

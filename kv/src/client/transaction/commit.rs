@@ -60,8 +60,9 @@ impl<L: Link> Transaction<'_, L> {
         self.roll_back(&keys).await;
     }
 
-    /// Returns the keys that are written or locked: the primary key and the greater ones in order, and then
-    /// the lesser ones.
+    /// Returns all keys that the transaction writes or has locked. They are sorted, and then rotated so that
+    /// the primary key comes first: with the primary key `c`, the keys `a` to `d` are returned as `c`, `d`,
+    /// `a`, `b`.
     fn keys_from_primary(&self) -> Vec<Bytes> {
         let keys: BTreeSet<&Bytes> = self.writes.keys().chain(self.locked.keys()).collect();
         let mut keys: Vec<Bytes> = keys.into_iter().cloned().collect();

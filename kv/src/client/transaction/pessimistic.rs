@@ -82,6 +82,10 @@ impl<L: Link> Transaction<'_, L> {
 fn value_of(mut response: PessimisticLockResponse) -> Result<Option<Bytes>> {
     match (response.values.pop(), response.not_founds.pop()) {
         (Some(value), Some(not_found)) => Ok((!not_found).then_some(value)),
-        _ => Err(Error::Refused("the store has locked the key, but has returned no value".to_owned())),
+        _ => Err(Error::Refused(
+            "the store's response to a pessimistic lock request is incomplete: it has locked the key, but \
+             has not returned the key's current value, which the request asked for"
+                .to_owned(),
+        )),
     }
 }

@@ -43,9 +43,12 @@ pub struct CompactionPolicy {
     pub step_bytes_max: u64,
     /// The disk space that must stay free while a key range is compacted, in bytes.
     pub free_bytes_min: u64,
-    /// Whether to compact at once. Otherwise the compactor avoids work that ongoing writes would soon undo:
-    /// it waits until a table has existed since the previous pass and its garbage has stopped growing, and it
-    /// deletes journals only when the database is idle.
+    /// Whether to reclaim disk space at once. If `false`, the compactor postpones work that would be wasted
+    /// while writes continue:
+    ///
+    /// - It skips a table file that is new since the compactor's previous run, or whose garbage is still
+    ///   growing.
+    /// - It deletes journal (write-ahead log) files only when the database is idle.
     pub is_forced: bool,
 }
 
@@ -95,13 +98,17 @@ pub struct Compactor {
 #[derive(Default)]
 struct Family {
     tables: BTreeMap<TableId, Known>,
-    /// The version of the set of tables, the sequence number of the newest write, and the policy's garbage
-    /// percentage when the compactor last found nothing left to do. It skips the column family until one of
-    /// them changes.
+    /// The state in which the compactor last found nothing to do in this column family. It skips the column
+    /// family until one of the three values changes:
+    ///
+    /// 1. The version number of the set of table files.
+    /// 2. The sequence number of the newest write.
+    /// 3. The configured percentage of garbage at which a table file is compacted.
     finished_at: Option<(u64, Option<SeqNo>, u64)>,
 }
 
-/// The compactor's samples and garbage estimate for one table file.
+/// The compactor's knowledge of one table file: a sample of its keys, and the amount of deleted or
+/// overwritten data that it has estimated from that sample.
 #[derive(Default)]
 struct Known {
     samples: Option<Samples>,
@@ -109,9 +116,9 @@ struct Known {
     garbage_bytes: u64,
     /// Whether the table's estimated garbage has changed since the compactor last ran.
     is_changing: bool,
-    /// The garbage estimate and the policy's garbage percentage when a full read of the table's key range
-    /// last showed that compacting it is not worthwhile. The range is not read again until one of the two
-    /// changes.
+    /// Set when a full read of the table's key range has shown too little garbage to compact it. Holds two
+    /// values from that moment: the estimated garbage in bytes, and the configured garbage threshold in
+    /// percent. The range is not read again until one of them changes.
     rejected_at: Option<(u64, u64)>,
 }
 
@@ -222,7 +229,8 @@ impl Pass<'_> {
     }
 
     /// Updates each table's garbage estimate, and returns the tables whose key ranges are worth compacting.
-    /// Those with the least live data come first, because they free space for the others.
+    /// Compacting needs free disk space for a copy of the live data. The tables with the least live data
+    /// therefore come first: they need the least space, and what they free is available for the later ones.
     fn choose(&mut self, keyspace: &Keyspace, family: &mut Family) -> Result<Vec<TableId>> {
         let tables = tables_of(&keyspace.tree);
         self.sample(&tables, family)?;
@@ -243,8 +251,9 @@ impl Pass<'_> {
         Ok(chosen.into_iter().map(|(.., id)| id).filter(|_| garbage >= GARBAGE_BYTES_MIN).collect())
     }
 
-    /// Samples the keys of the tables that have not been sampled yet, so that their garbage can be estimated.
-    /// Also forgets the tables that no longer exist.
+    /// Samples the keys of each table file (SST) that has not been sampled yet. The samples are used to
+    /// estimate how much of the file is deleted or overwritten data. Also forgets the files that no longer
+    /// exist.
     fn sample(&mut self, tables: &[Table], family: &mut Family) -> Result<()> {
         let mut before = std::mem::take(&mut family.tables);
         let mut due = Vec::new();
@@ -308,7 +317,9 @@ impl Pass<'_> {
         Ok(self.fits(2 * live_bytes)?.then_some((overlap, live_bytes)))
     }
 
-    /// Compacts the range of the table `id`, if that is still worthwhile.
+    /// Compacts the key range that the table file `id` covers: rewrites its live entries, and deletes the
+    /// files within it. Does nothing if the range turns out to hold too small a share of deleted or
+    /// overwritten data.
     fn step(&mut self, cf: Cf, family: &mut Family, id: TableId) -> Result<()> {
         let tables = tables_of(&self.open.keyspace(cf)?.tree);
         let Some(table) = tables.iter().find(|table| table.id() == id) else { return Ok(()) };
@@ -336,8 +347,10 @@ impl Pass<'_> {
         if rewritten_bytes > 0 { self.open.flush_now(cf) } else { Ok(()) }
     }
 
-    /// Runs the merges that fjall's thread would run after its next flush, because tables can be deleted only
-    /// while none is due. Returns `false` if that thread is merging, or if the disk has no space for a merge.
+    /// Runs the pending merges of table files now, instead of leaving them to fjall's background thread. The
+    /// compactor may delete table files only when no merge is pending, because a merge could change the set
+    /// of files during the deletion. Returns `false` if the background thread is merging, or if the disk has
+    /// no space for a merge.
     fn run_due_merges(&mut self, keyspace: &Keyspace, family: &Family) -> Result<bool> {
         while (self.go_on)() && self.open.db.active_compactions() == 0 {
             let bytes = match Open::due_merge(keyspace) {

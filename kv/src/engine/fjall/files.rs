@@ -15,11 +15,13 @@ use crate::engine::{Cf, Error, KEY_BYTES_MAX, Result};
 
 /// fjall starts a new journal at the first flush after the current one has about this size, in bytes.
 pub(super) const JOURNAL_BYTES: u64 = 64 << 20;
-/// The size of one batch of filler data, in bytes. The compactor fills a journal with such batches, so that
-/// fjall replaces it. Another writer waits for at most one batch.
+/// The size of one batch of filler data, in bytes. fjall starts a new journal file only when the current one
+/// is full, so the compactor writes filler until the old file can be deleted. It writes in batches of this
+/// size, so that a concurrent write is delayed by at most one batch.
 pub(super) const PADDING_BYTES: u64 = 1 << 20;
-/// The number of closed snapshots after which fjall recomputes its oldest open snapshot. Opening and closing
-/// this many forces that, so that obsolete table files can be deleted.
+/// fjall recomputes which snapshot is its oldest open one each time this many snapshots have been closed.
+/// Obsolete table files can be deleted only after that. To trigger it, the compactor opens and closes this
+/// many snapshots.
 const SNAPSHOTS_PER_SEARCH: usize = 10_000;
 
 /// The disk space that a database's journals use.
@@ -91,8 +93,8 @@ impl Open {
         Ok(())
     }
 
-    /// Writes the memtables of `cf` to a table. Unlike a flush by fjall's thread, this starts no merge, for
-    /// which the disk may have no space.
+    /// Flushes the memtables of `cf` to a table file. A flush by fjall's background thread can go on to merge
+    /// table files. This one does not, because the disk may be too full for a merge.
     pub(super) fn flush_now(&self, cf: Cf) -> Result<()> {
         let keyspace = self.keyspace(cf)?;
         let writers = self.lock(cf)?;
@@ -121,13 +123,15 @@ impl Open {
     ///
     /// # Concurrency
     /// The deletion selects tables by range, so the set of tables must not change between the comparison and
-    /// the deletion. The flush lock keeps new tables out. No merge is running, and none can start, because
-    /// fjall chooses merges from the set of tables alone. The column family's lock keeps a writer from
-    /// changing a key just before its old value is written again.
+    /// the deletion. The flush lock keeps new tables out. The function also checks that no merge is running
+    /// or due. Whether a merge is due depends only on the set of tables, so none can start while that set is
+    /// unchanged. The column family's lock keeps a writer from changing a key just before its old value is
+    /// written again.
     ///
     /// # Crash
-    /// The journal is synced before the tables are deleted. It then has the kept entries, and the newer
-    /// entries because of which others were skipped.
+    /// The journal is synced before the tables are deleted, so the rewritten entries survive a crash. An
+    /// entry of `kept` is not rewritten if the memtable has a newer write of its key. The same sync makes
+    /// that newer write durable.
     pub(super) fn delete_tables(&self, cf: Cf, overlap: Overlap, kept: Kept) -> Result<bool> {
         let keyspace = self.keyspace(cf)?;
         let tree = &keyspace.tree;
@@ -182,12 +186,16 @@ impl Open {
         self.poison_if_failed(keyspace.rotate_memtable()).map(drop)
     }
 
-    /// Returns a batch that sets one key to the state that it already has. The caller holds the column
-    /// family's lock.
+    /// Returns a marker: a batch that rewrites one key with its current state, and so changes no data. The
+    /// caller holds the column family's lock.
     ///
-    /// fjall keeps a journal until each column family has a table entry that is at least as new as its
-    /// entries in the journal. After such entries were deleted as garbage, a marker takes their place. The
-    /// padding is overwritten within the batch, so it takes space only in the journal.
+    /// fjall deletes a journal file only when each column family's writes in it have been flushed. It judges
+    /// that by the newest sequence number in the column family's table files. If the compactor has deleted
+    /// the newest entries as garbage, the journal looks unflushed. Flushing a marker supplies a new enough
+    /// entry again.
+    ///
+    /// The batch also writes `padding_bytes` of filler, which serves to fill up the current journal file. The
+    /// same batch overwrites the filler, so it takes space only in the journal.
     fn marker(&self, keyspace: &Keyspace, padding_bytes: u64) -> Result<OwnedWriteBatch> {
         // A key next to the newest table does not widen the range of the next merge.
         let version = keyspace.tree.current_version();

@@ -60,8 +60,8 @@ impl Samples {
         Ok(Samples(samples))
     }
 
-    /// Estimates the bytes of garbage in `table`, which is one of the `tables` of `tree`. Entries in
-    /// memtables count too.
+    /// Estimates the bytes of deleted or overwritten data in `table`, which is one of the `tables` of `tree`.
+    /// An entry is garbage even if the write that replaced or deleted it is still in a memtable.
     pub(super) fn estimate(&self, table: &Table, tree: &AnyTree, tables: &[Table]) -> Result<u64> {
         let mut garbage = 0;
         for sample in &self.0 {
@@ -76,7 +76,8 @@ impl Samples {
 }
 
 impl Sample {
-    /// Returns whether a table other than `own` has an older value of this key.
+    /// Returns whether this sampled entry shadows an older value of its key in another table file (SST).
+    /// `own` is the file that holds the entry, and `tables` are the files to search.
     fn hides_a_value(&self, own: &Table, tables: &[Table]) -> Result<bool> {
         let may_have = |table: &&Table| table.metadata.key_range.contains_key(&self.key);
         for table in tables.iter().filter(may_have).filter(|table| table.id() != own.id()) {
@@ -100,14 +101,17 @@ pub(super) struct Overlap {
     pub(super) outside: Vec<Table>,
 }
 
-/// The entries that must be written again before the tables of an [`Overlap`] are deleted.
+/// The live key-value pairs and the still-needed tombstones in a group of overlapping table files (an
+/// [`Overlap`]). The compactor writes them to the database again before it deletes those files, so that no
+/// data is lost.
 #[derive(Default)]
 pub(super) struct Kept {
     /// The keys with their values. `None` is a tombstone.
     pub(super) entries: Vec<(Slice, Option<Slice>)>,
     /// The size of `entries` on disk, in bytes.
     pub(super) bytes: u64,
-    /// The size of all entries in the tables that will be deleted, including their garbage, in bytes.
+    /// The total size of the entries, both live and garbage, in the table files that the compactor is about
+    /// to delete, in bytes.
     pub(super) out_of_bytes: u64,
 }
 
@@ -126,9 +130,9 @@ impl Overlap {
         self.inside.iter().map(|table| table.metadata.file_size).sum()
     }
 
-    /// Collects the entries that must be rewritten so that deleting the tables within the range changes the
-    /// result of no read. Returns `None` if they would take more than `memory_bytes_max`, or if `go_on`
-    /// returns `false`.
+    /// Collects the entries that reads still depend on from the table files that lie within this overlap's
+    /// key range. Once those entries have been written again, the files can be deleted safely. Returns `None`
+    /// if the entries would take more than `memory_bytes_max`, or if `go_on` returns `false`.
     pub(super) fn kept(&self, memory_bytes_max: u64, go_on: &dyn Fn() -> bool) -> Result<Option<Kept>> {
         let bounds = || self.range.min().clone()..=self.range.max().clone();
         let merge =

@@ -38,10 +38,11 @@ fn the_memory_engine_conforms() {
 enum Layout {
     /// The data stays in memtables of the default size, which no test fills.
     Memtables,
-    /// The data is in small memtables and in the tables that the background thread flushes and compacts.
+    /// The test runs the engine with small memtables, so that fjall's background thread flushes and compacts
+    /// the written data while the test runs.
     Background,
-    /// The data is in table files only: every write is followed by a flush and a compaction into the last
-    /// level.
+    /// The test flushes and compacts the engine into its last level after every write, so that all reads come
+    /// from table files and none from a memtable.
     Tables,
 }
 

@@ -31,9 +31,9 @@ fn open(path: &Path) -> FjallEngine {
     FjallEngine::open_with(path, &Cf::ALL, &options).unwrap()
 }
 
-/// Returns batch number `n` of the fixed sequence of batches that the test writes. The column families fill
-/// at different rates, so a batch is usually in a table for one of them and only in the journal for the
-/// others.
+/// Returns batch number `n` of the fixed sequence of batches that the test writes. A batch writes different
+/// amounts to each column family, so their memtables are flushed at different times. At a crash, a batch is
+/// therefore usually flushed in part, and the rest of it exists only in the journal.
 fn batch(n: usize) -> WriteBatch {
     let mut batch = WriteBatch::new();
     batch.put(Cf::Default, "filler", &FILLER[..]);
@@ -120,9 +120,13 @@ impl log::Log for SyncLog {
     fn flush(&self) {}
 }
 
-/// Simulates a power loss after a memtable was flushed ahead of its journal. The background thread syncs the
-/// journal, another memtable is then sealed, and the thread flushes it. Afterwards the test discards the part
-/// of the journal that was not synced when the flush started.
+/// Simulates a power loss just after the flush of a memtable whose writes the background thread has not
+/// synced to the journal. The steps are:
+///
+/// 1. The background thread syncs the journal.
+/// 2. Another memtable fills up and is sealed.
+/// 3. The background thread flushes that memtable too.
+/// 4. The test discards the part of the journal that was not synced when this flush started.
 fn lose_power_after_a_late_flush(path: &Path) {
     let engine = open(path);
     let journal = SYNC_LOG.journal.get_or_init(|| journals(path).pop().unwrap());

@@ -1,4 +1,5 @@
-//! Snapshots of [`FjallEngine`] in interleavings that the tests force.
+//! Tests what a snapshot of [`FjallEngine`] shows when it overlaps with other operations of the engine. Each
+//! test forces one particular order of events.
 
 use std::ops::Bound::Unbounded;
 use std::thread;
