@@ -422,7 +422,8 @@ fn files_of_a_peer_that_is_gone_go() {
     assert_eq!(follower.names(), ["gen_7_2_20.snap", "gen_8_2_20.snap"], "one is being sent");
 }
 
-/// Snapshot files on a simulated disk with limited space. Each deletion calls back into the snapshot manager.
+/// Snapshot files on a simulated disk with limited space. While it deletes a file, it calls the snapshot
+/// manager's `pin` and `stats`. These calls would deadlock if the manager held its mutex during the deletion.
 #[derive(Clone, Default)]
 struct Watched {
     files: MemFiles,
@@ -464,8 +465,8 @@ impl SnapFiles for Watched {
     }
 }
 
-/// Returns a follower that has received the snapshot of `key(30)`, with the snapshot's message and the file's
-/// contents.
+/// Sets up a follower that has received a snapshot at log index 30. Returns the follower's files, its
+/// snapshot manager, the snapshot's Raft message, and the contents of the snapshot file.
 fn watched_follower() -> (Watched, SnapManager, Snapshot, Vec<u8>) {
     let leader = store();
     let snapshot = build(&leader, key(30), &region("", ""), &small());

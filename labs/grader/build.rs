@@ -1,11 +1,11 @@
 //! Writes `course.tar.gz`, the archive of the course that is embedded in the grader's executable (see
-//! `src/builtin.rs`). Its contents depend on the kind of build:
+//! `src/builtin.rs`). Its contents depend on how the grader is built:
 //!
-//! | build | course |
+//! | the grader is built | contents of the archive |
 //! |---|---|
-//! | a crate package of `make dist` | the archive in the package |
-//! | a release build of a git checkout, as in `cargo install --git` | the checked-out commit |
-//! | any other, such as a development build or that of a grading platform | none: the file is empty |
+//! | from a crate package that `make dist` created | a copy of the archive that the package includes |
+//! | in release mode from a git checkout, as by `cargo install --git` | the checked-out commit |
+//! | in any other way, for example during development or on a grading platform | nothing: the file is empty |
 
 use std::env;
 use std::error::Error;

@@ -14,9 +14,11 @@ pub(super) trait TxnWrite: Request {
     /// Whether the request creates locks. Such a request is rejected if its transaction started at or before
     /// the GC safe point.
     const LOCKS: bool = false;
-    /// Whether the client takes a key error from this request to mean that the transaction was rolled back.
-    /// If the transaction started at or before the GC safe point, its records may have been deleted, so such
-    /// a request reports an undetermined outcome instead of the key error.
+    /// Whether a key error in response to this request tells the client that its transaction was rolled back.
+    ///
+    /// That conclusion is unsafe for a transaction that started at or before the GC safe point, because
+    /// garbage collection may have deleted its records. In that case, the response reports that the outcome
+    /// is undetermined, instead of the key error.
     const ENDS: bool = false;
 
     /// Returns the transaction's start timestamp.

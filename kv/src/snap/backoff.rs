@@ -13,13 +13,15 @@ pub struct Backoff {
     region_id: u64,
     first: u32,
     max: u32,
-    /// Number of snapshots that have been allowed so far.
+    /// The number of times that this backoff has allowed the region to generate a snapshot.
     made: u64,
-    /// The latest delay in ticks, before jitter. 0 after a reset.
+    /// The current backoff delay between two snapshots, in ticks and without jitter. It is 0 after the
+    /// backoff has been reset.
     wait: u32,
     /// Ticks that remain until the next snapshot is allowed.
     left: u32,
-    /// Ticks since the latest backoff delay ended. The backoff resets once they amount to another full delay.
+    /// The number of ticks since the last backoff delay ended, during which no snapshot was requested. When
+    /// it reaches the length of that delay (`wait`), the backoff is reset.
     quiet: u32,
 }
 
@@ -33,7 +35,8 @@ impl Backoff {
         Backoff { region_id, first, max, made: 0, wait: 0, left: 0, quiet: 0 }
     }
 
-    /// Returns whether a snapshot may be generated now, and starts the next delay if so.
+    /// Returns whether the region may generate a snapshot now. If so, starts a backoff delay during which
+    /// further calls return `false`.
     pub fn maybe_make(&mut self) -> bool {
         if self.left > 0 {
             return false;

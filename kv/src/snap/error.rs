@@ -35,7 +35,10 @@ pub enum Error {
     NotFound(SnapKey),
     /// The region is installing a snapshot, or is already receiving this one or a newer one. The new transfer
     /// must be dropped.
-    #[error("an incoming snapshot is rejected, because the snapshot of {0} is in use or was superseded")]
+    #[error(
+        "an incoming snapshot is rejected, because the snapshot of {0} is in use or was superseded: this \
+         store is installing a snapshot of that region, or is already receiving the same or a newer one"
+    )]
     InUse(SnapKey),
     /// The limit on concurrent transfers has been reached. Retry later.
     #[error("{0} snapshot transfers are already in progress, which is the limit: retry later")]

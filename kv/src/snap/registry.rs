@@ -232,11 +232,11 @@ impl Registry {
         if others > 0 && bytes > max { Err(Error::Full { bytes, max }) } else { Ok(()) }
     }
 
-    /// Deletes the files for which `which` returns `true`. If a deletion fails, it is retried when the file
-    /// becomes stale.
+    /// Deletes the snapshot files for which `which` returns `true`. A file that cannot be deleted stays
+    /// registered, so that the cleanup of old, unused files tries again later.
     ///
-    /// The lock is not held during a deletion, because deleting a large file is slow and the raft pollers
-    /// also take the lock.
+    /// The mutex that guards the list of files is released during each deletion. Deleting a large file is
+    /// slow, and the threads that run Raft need the same mutex.
     pub(super) fn delete_files(&self, which: impl FnMut(Direction, &SnapKey, &mut FileState) -> bool) {
         let doomed = self.state().doom(which);
         for (direction, key) in doomed {
@@ -262,7 +262,8 @@ impl FileState {
 }
 
 impl State {
-    /// Registers the received files in `applying`, and deletes all other snapshot files.
+    /// Builds the list of snapshot files at startup. `applying` names the snapshots that are still being
+    /// applied. The files received for those snapshots are kept, and all other snapshot files are deleted.
     pub(super) fn load(files: &dyn SnapFiles, applying: &BTreeSet<SnapKey>) -> Result<State> {
         let mut state = State::default();
         for (name, bytes) in files.list().map_err(Error::io("(all)"))? {
@@ -307,8 +308,9 @@ impl State {
         made.map(|((_, key), _)| *key).max_by_key(|key| key.index)
     }
 
-    /// Marks the files for which `which` returns `true` as being deleted, and returns them. Skips a received
-    /// file if a replacement with the same key is being received.
+    /// Marks the snapshot files for which `which` returns `true` as being deleted, and returns them. Skips a
+    /// received file while the same snapshot is being received again, because the new copy will take its
+    /// place.
     fn doom(
         &mut self,
         mut which: impl FnMut(Direction, &SnapKey, &mut FileState) -> bool,

@@ -122,7 +122,8 @@ fn delete_range(engine: &dyn Read, batch: &mut WriteBatch, cf: Cf, range: (&[u8]
     Ok(())
 }
 
-/// Rejects a write that depends on a Raft term, because standalone storage has no terms.
+/// Returns an error if `guard_term` is not 0. A nonzero value asks that a write be applied only in that Raft
+/// term, and standalone storage does not use Raft.
 fn check_guard(guard_term: u64) -> Result<()> {
     if guard_term == 0 {
         return Ok(());

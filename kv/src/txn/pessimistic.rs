@@ -88,7 +88,10 @@ fn next_lock(
     let (start_ts, for_update_ts) = (txn.start_ts, request.for_update_ts);
     let too_late = || {
         let name = key.escape_ascii();
-        Error::retry(format!("transaction {start_ts} has already prewritten or ended on key {name}"))
+        Error::retry(format!(
+            "transaction {start_ts} has already prewritten or ended on key {name}, so it cannot take a \
+             pessimistic lock on that key"
+        ))
     };
     let mut ttl_ms = request.lock_ttl;
     if let Some(own) = own {
@@ -204,11 +207,13 @@ pub fn release(txn: &mut MvccTxn<'_>, key: &[u8], lock: &Lock, for_update_ts: u6
     }
 }
 
-/// Runs [`commands::check_txn_status`], except where its conclusion would be unsafe.
+/// Checks a transaction's status like [`commands::check_txn_status`], but handles pessimistic locks safely.
 ///
-/// A pessimistic lock may name an outdated primary key: if a transaction fails to lock its first keys, it
-/// chooses another primary and can still commit. A caller that is blocked by such a lock must therefore not
-/// roll the transaction back. It only learns that it may remove the lock, from the action
+/// A pessimistic lock may name an outdated primary key. If a transaction fails to lock its first keys, it
+/// chooses another primary and can still commit. So a client that is blocked by such a lock must not roll the
+/// transaction back.
+///
+/// Instead, the response tells the client that it may remove just that lock. It does so with the action
 /// `TtlExpirePessimisticRollback` or `LockNotExistDoNothing`. The Go client does not cache these two results.
 ///
 /// # Errors

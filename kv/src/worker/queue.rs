@@ -1,4 +1,5 @@
-//! The task queue that workers with and without a thread both use.
+//! The task queue of a background worker. Both kinds of worker use it: those that run on their own thread,
+//! and those that a simulation runs on the caller's thread.
 
 use std::collections::VecDeque;
 

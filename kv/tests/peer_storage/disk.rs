@@ -20,13 +20,15 @@ impl Fuse {
         Arc::new(Fuse(AtomicUsize::new(calls)))
     }
 
-    /// Counts one call, and returns whether the call may succeed.
+    /// Counts one operation that modifies the simulated disk. Returns `false` if the allowed number of
+    /// operations is used up, in which case the operation must fail.
     fn burn(&self) -> bool {
         let left = |calls: usize| calls.checked_sub(1);
         self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).is_ok()
     }
 
-    /// Sets the number of calls that still succeed.
+    /// Lets the next `calls` operations that modify the simulated disk succeed, and makes all later ones
+    /// fail.
     pub fn blow_after(&self, calls: usize) {
         self.0.store(calls, Ordering::Relaxed);
     }
@@ -272,8 +274,9 @@ impl Disk {
         Engines { raft: self.raft.clone(), kv: self.kv.clone() }
     }
 
-    /// Returns the disk after a power loss in which `raft` unsynced batches of raftdb and `kv` of kvdb
-    /// survive.
+    /// Returns the state of this disk after a power loss. `raft` and `kv` are the numbers of write batches
+    /// that survive without an fsync, in the Raft database and in the key-value database. The returned disk
+    /// fails after `calls` more modifications.
     pub fn after_power_loss(&self, raft: usize, kv: usize, calls: usize) -> Disk {
         let fuse = Fuse::new(calls);
         Disk {

@@ -72,7 +72,8 @@ fn append(from: u64, to: u64, term: u64, commit: u64) -> Ready {
     Ready { entries: entries(from, to, term), hard_state, must_sync: true, ..Ready::default() }
 }
 
-/// Persists `ready`, and then adds its contents to the acknowledged state.
+/// Persists `ready`, and then records in `promises` the parts of it that must now survive a crash: the term,
+/// the vote, the last entry and the commit index.
 fn round(node: &mut Node, promises: &mut Promises, ready: Ready) -> Result<()> {
     node.round(&ready)?;
     if let Some(HardState { term, vote, commit }) = ready.hard_state {

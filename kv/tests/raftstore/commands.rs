@@ -447,9 +447,10 @@ fn a_lease_ends_before_another_leader_may_write() {
     assert_eq!([0, 1, 2].map(served), [[true, false, false]; 3]);
 }
 
-/// Checks that a read becomes a log entry if the lease has expired by the clock but not by ticks, as in a
-/// paused process. Raft has then counted few ticks since the last acknowledged heartbeat, and would wrongly
-/// confirm the read immediately.
+/// Checks that a read goes through the Raft log once the leader's lease has expired in real time.
+///
+/// The test advances the clock without ticking Raft, as happens when a process is paused. Raft measures time
+/// in ticks, so it still considers the lease valid, and would wrongly confirm the read at once.
 #[test]
 fn a_read_whose_lease_is_over_by_the_clock_goes_through_the_log() {
     let mut fixture = leased();

@@ -1,5 +1,6 @@
-//! Tests disks that are almost full. The effect depends on which stores have them, and all other operations
-//! must keep working.
+//! Tests a region whose leader or followers have almost no free disk space. Whether writes are rejected
+//! depends on which of its stores are full. Reads, elections and moving the region to other stores must keep
+//! working.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};

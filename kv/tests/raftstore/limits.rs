@@ -1,5 +1,5 @@
-//! Tests that a mailbox, and the work between two writes to the Raft log, are limited by bytes, not only by
-//! the number of messages.
+//! Tests that two things are limited in bytes, and not only in the number of messages: the contents of a
+//! peer's mailbox, and the batch of messages that a peer handles before it next writes to the Raft log.
 
 use kv::config::{RaftStoreConfig, ReadMode};
 use kv::raftstore::peer_message::PeerMessage;

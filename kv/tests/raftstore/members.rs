@@ -299,8 +299,11 @@ fn who_was_told_that_it_is_gone_tells_nobody_else() {
     assert!(!is_gone(&cluster, 4), "it is a member, and asks a store that is none for its vote");
 }
 
-/// Checks that a store creates a region's new peer after its old peer was destroyed by a tombstone message.
-/// This must work even if that message's epoch is one in which the new peer is already a member.
+/// Checks that a region can be removed from a store and then added to it again. The store destroys the old
+/// peer when it receives a tombstone message, and must then create the new peer.
+///
+/// The tombstone message carries the region's latest epoch, which already includes the new peer. The store
+/// must not conclude from this epoch that the new peer was removed too.
 #[test]
 fn a_later_peer_comes_though_the_earlier_one_has_just_been_told_that_it_is_gone() {
     let mut cluster = four();

@@ -188,8 +188,8 @@ fn a_store_that_gets_its_first_peer_may_lose_its_power_at_any_time() {
     cut_at_every_call_of(4);
 }
 
-/// Checks that a store which loses power after a split catches up in both regions. By the time it returns,
-/// the other stores no longer need the log of the original region.
+/// Checks that a store which loses power after a split catches up in both resulting regions. While it is
+/// down, the other stores accept many more writes, so that they can compact the original region's log.
 #[test]
 fn a_store_that_is_away_after_a_split_finds_both_regions_again() {
     for victim in 1..=3 {

@@ -19,7 +19,8 @@ fn cluster(read_mode: ReadMode) -> Cluster {
     cluster
 }
 
-/// Returns whether no peer sends a message for longer than the heartbeat interval.
+/// Runs the cluster for four ticks, which is longer than the heartbeat interval. Returns `true` if no peer
+/// sent any message in that time.
 fn sleeps(cluster: &mut Cluster) -> bool {
     let said = Arc::new(AtomicUsize::new(0));
     let heard = said.clone();

@@ -150,7 +150,8 @@ fn a_write_is_given_up_when_nobody_has_led_for_long() {
     assert!(value == self::value("1") || value == self::value("2"), "{value:?}");
 }
 
-/// Makes a follower lag so far that the entries which it needs are compacted.
+/// Disconnects a follower, and writes until the leader has compacted the log entries that this follower
+/// needs. Returns the store ids of the leader and of the follower.
 fn straggler(cluster: &mut Cluster) -> (u64, u64) {
     let leader = cluster.elect();
     let behind = (1..=3).find(|id| *id != leader).unwrap();

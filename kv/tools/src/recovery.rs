@@ -150,7 +150,9 @@ impl Recovery {
         }
         for id in lost.iter().filter(|id| stores.iter().all(|store| store.id != **id)) {
             // A store that an earlier attempt has declared lost is still known, as a tombstone.
-            pd.store(*id).await.context("`tinykv-ctl stores` lists the ids for --lost")?;
+            pd.store(*id).await.context(
+                "cannot look up a store that --lost names: `tinykv-ctl stores` lists the ids for --lost",
+            )?;
         }
         if !silent.is_empty() {
             bail!(
@@ -202,7 +204,10 @@ impl Recovery {
             self.take_steps(repairs).await?;
             for gap in gaps {
                 if !confirmed.iter().any(|known| plan::contains(&known.range, &gap.range)) {
-                    bail!("another key range has no replica left: run the command again to see the new plan");
+                    bail!(
+                        "another key range has no replica left: run the command again to see the new plan. \
+                         The recovery plan that you confirmed did not include this loss of data"
+                    );
                 }
                 self.fill(gap).await?;
             }
@@ -285,7 +290,8 @@ impl Recovery {
     async fn force(&mut self, replica: Replica, action: Action) -> Result<()> {
         let id = replica.peer.unwrap_or_default().store_id;
         let store = self.survivors.get_mut(&id).context(
-            "a surviving store has reported a replica whose store id is not that of any surviving store",
+            "a surviving store has reported a replica whose store id is not that of any surviving store: the \
+             report is inconsistent, so the recovery cannot continue",
         )?;
         let forced = store.force(ForceRequest { replica: Some(replica), action: Some(action) }).await;
         forced.map(drop).map_err(|status| failed(id, &status))

@@ -11,8 +11,9 @@ use runtime::page::age;
 use runtime::text::{key_span, readable, transactional_key};
 use serde_json::{Value, json};
 
-/// The milliseconds without a heartbeat after which a store is printed as down, if the scheduler is too old
-/// to assess it. This is the default of the scheduler's `--store-dead-after`.
+/// The number of milliseconds without a heartbeat after which a store is shown as down. It is used only with
+/// older releases of the scheduler, which do not report whether a store is down. It equals the default of the
+/// scheduler's `--store-dead-after`.
 const DOWN_AFTER_MS: u64 = 10_000;
 
 /// Prints results to `out`, as text or as JSON.

@@ -16,8 +16,8 @@ use std::time::Instant;
 use anyhow::{Context, Result, bail, ensure};
 use yaml_rust2::{Yaml, YamlLoader};
 
-/// The part of the course that this test grades, both with the guide's commands and on each simulated
-/// platform.
+/// The part of the course that this test grades. It is graded once with the commands in the instructor's
+/// guide (`docs/src/grading.md`), and once on each simulated grading platform.
 const PART: &str = "2ab";
 /// The host's system folders that each container can see.
 const SYSTEM: [&str; 6] = ["/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc"];
@@ -65,7 +65,7 @@ impl Machine {
     /// Copies the file or folder `what` from the machine `from` to the path `to` on this machine.
     fn take(&self, from: &Machine, what: &str, to: &str) -> Result<()> {
         let to = self.disk.join(to);
-        fs::create_dir_all(to.parent().context("it is on the disk")?)?;
+        fs::create_dir_all(to.parent().context("the destination of the copy has no parent folder")?)?;
         ensure!(
             Command::new("cp").arg("-a").arg(from.disk.join(what)).arg(to).status()?.success(),
             "no {what}"
@@ -90,7 +90,7 @@ impl Machine {
         shell.args(["--ro-bind", std::str::from_utf8(&toolchain)?.trim(), "/toolchain", "--chdir", folder]);
         shell.args((!self.has_network).then_some("--unshare-net")).args(["bash", "-ec", script]);
         let output = shell.env_clear().envs(&self.variables).stderr(Stdio::inherit()).output();
-        let output = output.context("cannot run `bwrap`: install bubblewrap, and zip with it")?;
+        let output = output.context("cannot run `bwrap`: install the packages `bubblewrap` and `zip`")?;
         Ok((output.status.code().unwrap_or(-1), String::from_utf8_lossy(&output.stdout).into_owned()))
     }
 
@@ -155,7 +155,10 @@ fn follow_the_guide(instructor: &Machine) -> Result<String> {
     let mut blocks = guide.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let mut next = |folder: &str, status: i32, told: &str| {
         // A person who types these commands continues when one reports missing points.
-        let block = format!("set +e; {}", blocks.next().context("the guide has lost a block")?);
+        let block = format!(
+            "set +e; {}",
+            blocks.next().context("docs/src/grading.md has fewer `sh` blocks than this test expects")?
+        );
         instructor.expect(folder, &block, status, told)
     };
     let here = "/desk/tinykv";
@@ -202,7 +205,7 @@ fn github(mut runner: Machine, instructor: &Machine) -> Result<String> {
             (_, Some("actions/cache/save" | "actions/upload-artifact")) => {
                 ensure!(runner.disk.join("runner").join(path).exists(), "there is no {path} to keep");
             }
-            _ => bail!("a step that is not known here: {step:?}"),
+            _ => bail!("this test cannot emulate a step of the GitHub workflow: {step:?}"),
         }
     }
     ensure!(runner.read("tmp/summary")?.contains("120"), "the job's page has no points");
@@ -217,7 +220,9 @@ fn gitlab(mut runner: Machine, instructor: &Machine) -> Result<String> {
     runner.set("GRADER", "file:///server");
     runner.set("CI_PROJECT_DIR", "/builds/alice");
     for (script, status) in [("script", 1), ("after_script", 0)] {
-        let lines = pipeline["grade"][script].as_vec().context("the job has lost a script")?;
+        let lines = pipeline["grade"][script]
+            .as_vec()
+            .context("the job `grade` in .gitlab-ci.yml lacks `script` or `after_script`")?;
         let lines: Vec<&str> = lines.iter().filter_map(Yaml::as_str).collect();
         runner.expect("/builds/alice", &lines.join("\n"), status, "")?;
     }
@@ -225,8 +230,10 @@ fn gitlab(mut runner: Machine, instructor: &Machine) -> Result<String> {
     runner.read("builds/alice/result.json")
 }
 
-/// Builds the Docker image and runs it without a network. Gradescope's script runs in the same container,
-/// because its `setup.sh` produces the same state as the image.
+/// Emulates building the grader's Docker image, and grades a submission in it without a network.
+///
+/// Also tests Gradescope's grading script. That needs no container of its own, because Gradescope's
+/// `setup.sh` installs the same things as the Dockerfile.
 fn docker(mut container: Machine, instructor: &Machine) -> Result<String> {
     let mut entry = String::new();
     for line in instructor.read("desk/course/grader/Dockerfile")?.lines() {
@@ -238,7 +245,7 @@ fn docker(mut container: Machine, instructor: &Machine) -> Result<String> {
                 both.split_once('=').map(|(name, is)| container.set(name, is)).context("ENV")?
             }
             Some(("ENTRYPOINT", words)) => entry = serde_json::from_str::<Vec<String>>(words)?.join(" "),
-            _ => bail!("a line that is not known here: {line}"),
+            _ => bail!("this test cannot emulate a line of the Dockerfile: {line}"),
         }
     }
     container.has_network = false;

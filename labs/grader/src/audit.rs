@@ -22,10 +22,11 @@ pub fn audit(grader: &mut Grader, submissions: &[PathBuf], out: &Path, percent: 
     audit_download(grader, &Download::of_paths(submissions)?, out, percent)
 }
 
-/// Audits the submissions of `download` like [`audit`].
+/// Verifies the results stored in the folder `out`: checks their signatures, and grades a random `percent` of
+/// the submissions in `download` again. Returns the exit status, as [`audit`] does.
 ///
 /// # Errors
-/// The grader fails, or the folder has no results for the target.
+/// The grader fails, or `out` has no results for the assignment being graded.
 pub fn audit_download(grader: &mut Grader, download: &Download, out: &Path, percent: u8) -> Result<u8> {
     let (book, target) = (Gradebook::open(out)?, grader.blank()?.target);
     let names: BTreeMap<String, &Path> =

@@ -132,8 +132,9 @@ impl BuildDir {
         Ok(Ok(tree))
     }
 
-    /// Always returns an empty list, and remains only for compatibility. A file that cannot be scanned for
-    /// forbidden constructs fails to compile instead of being rejected here.
+    /// Always returns an empty list of rejection reasons. It exists only so that programs written for an
+    /// earlier release of this library still compile. A source file that cannot be scanned for forbidden
+    /// constructs now causes a compile error instead of a rejection.
     #[doc(hidden)]
     pub fn unread(&self, _: &Path) -> Result<Vec<Rejection>> {
         Ok(Vec::new())
@@ -148,12 +149,15 @@ impl BuildDir {
         self.preparer.rules.files()
     }
 
-    /// Builds the test executable of each of `suites` from the unsolved course, and returns their paths by
-    /// suite. They contain no student code, so they can be trusted to verify results. This build also
-    /// compiles, without resource limits, the third-party crates that submissions need.
+    /// Builds the test executable of each of `suites` from the course's skeleton, without any submission.
+    /// Returns their paths by suite.
+    ///
+    /// The grader uses these executables to double-check the results that a submission's test process
+    /// reports. They can be trusted because they contain no student code. This build also compiles, without
+    /// resource limits, the third-party crates that submissions need.
     ///
     /// # Errors
-    /// The unsolved tree does not compile, so nothing can be graded.
+    /// The skeleton does not compile, so nothing can be graded.
     pub fn judges(&self, suites: &[&str]) -> Result<BTreeMap<String, PathBuf>> {
         let digest = &digest(self.clean())[..16];
         let mut judges = BTreeMap::new();
@@ -180,12 +184,14 @@ impl BuildDir {
         Ok(judges)
     }
 
-    /// Runs `work`, which compiles in the build tree. A compiler that is killed, by a limit or together with
-    /// the grader, may leave a corrupt incremental cache. The cache is therefore deleted first, unless the
-    /// previous call finished with an outcome that `is_well` accepted.
+    /// Runs the compilation `work`, and protects it from a corrupt incremental cache.
+    ///
+    /// A compiler may corrupt the cache when it is killed, by a resource limit or together with the grader.
+    /// `is_well` decides from the result of `work` whether the compiler ended normally. If it did not, or if
+    /// `work` never finished, the next call deletes the cache before it compiles.
     ///
     /// # Errors
-    /// `work` fails, or the folder cannot be written.
+    /// `work` fails, or the build directory cannot be written.
     pub fn compile<T>(
         &self,
         work: impl FnOnce() -> Result<T>,

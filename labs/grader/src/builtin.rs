@@ -1,7 +1,8 @@
 //! The course that is built into an installed grader, so that it works without a checkout.
 //!
-//! The build script provides the course's tree as an archive, solutions included. The grader stamps and
-//! compiles files on disk, so it unpacks the archive into the user's cache directory on first use.
+//! The build script embeds the course's files as an archive, solutions included. The grader needs them on
+//! disk to generate the students' skeleton and to compile it. So it unpacks the archive into the user's cache
+//! directory on first use.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;

@@ -10,7 +10,8 @@ use labs::submission::Note;
 
 use crate::Rejection;
 
-/// Returns a rejection reason for each of `notes` that causes the submission to be rejected.
+/// Converts the findings from checking a submission (`notes`) into rejection reasons. Findings that do not
+/// reject the submission are dropped.
 pub fn objections(notes: &[Note]) -> Vec<Rejection> {
     notes
         .iter()
@@ -34,7 +35,8 @@ pub mod intake {
         pub objections: Vec<Rejection>,
     }
 
-    /// Reads the `wanted` files of a submission that contains `raft/src`.
+    /// Reads the submission at `path`, and returns the files for which `wanted` returns `true`. The
+    /// submission is expected to contain the directory `raft/src`.
     pub fn read(path: &Path, wanted: &dyn Fn(&Path) -> bool) -> Result<Submission> {
         let (sources, _) = crate::intake::open(path, &Releases::load()?.first)?;
         let mut submission = Submission::default();

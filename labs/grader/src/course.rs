@@ -89,8 +89,9 @@ pub fn publish(root: &Path, part: Option<&str>, out: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Regenerates the student tree that `make lab` wrote to `folder` from the current course, and returns its
-/// files. The difficulty level, the solved parts and their obfuscation stay the same.
+/// Generates an up-to-date version of the student tree in `folder`, and returns its files. It uses the
+/// current course at `root`, with the options that `make lab` originally used: the difficulty level, the
+/// parts whose solutions are included, and whether those solutions are obfuscated.
 fn restamp(root: &Path, level: Level, mark: &Mark, folder: &Path) -> Result<Files> {
     let stamper = level.stamper(root)?;
     // A `labs/stamped.toml` without a format version does not record whether solved parts are obfuscated.

@@ -84,8 +84,8 @@ impl Standing {
 }
 
 impl Grade {
-    /// Computes the signature of this row and its result `json`. It equals the stored [`Grade::seal`] unless
-    /// one of them was changed.
+    /// Computes a signature over this grade and `json`, the contents of its result file. The signature equals
+    /// the stored [`Grade::seal`] unless the grade or the file was changed after signing.
     pub fn sealed(&self, seeds: &Seeds, json: &str) -> String {
         let line = serde_json::to_string(&Grade { seal: String::new(), ..self.clone() });
         seeds.seal(&[&line.expect("a grade can always be serialized as JSON"), json])
@@ -135,7 +135,7 @@ impl Gradebook {
         self.grades.get(&(plain(name), target.to_owned()))
     }
 
-    /// Returns all grades, ordered by submission and target.
+    /// Returns all grades, ordered by submission and then by assignment.
     pub fn grades(&self) -> impl Iterator<Item = &Grade> {
         self.grades.values()
     }
@@ -151,7 +151,7 @@ impl Gradebook {
         self.grades_of(name).any(|grade| grade.digest == digest)
     }
 
-    /// Returns the path of the result that belongs to `grade`, relative to the folder.
+    /// Returns the path of the result file for `grade`, relative to the grader's output folder.
     pub fn file(&self, grade: &Grade) -> String {
         if self.is_in_subfolder(grade) { subfolder_file(grade) } else { file_of(&grade.submission) }
     }
@@ -169,10 +169,11 @@ impl Gradebook {
         std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))
     }
 
-    /// Stores and signs a result. It replaces only an earlier result of the same submission and target.
+    /// Signs and stores the result of grading the submission `name`. It replaces an earlier result of that
+    /// submission for the same assignment. Results for other assignments are kept.
     ///
     /// # Errors
-    /// The result is invalid because a checker had an internal error, or the folder cannot be written.
+    /// The result is invalid because a checker had an internal error, or the output folder cannot be written.
     pub fn add(
         &mut self,
         name: &str,
@@ -208,8 +209,11 @@ impl Gradebook {
     }
 }
 
-/// Returns the path of a result file in the subfolder that is named after its assignment. Only the result for
-/// the first assignment that a submission was graded for is stored at the top of the output folder.
+/// Returns the path of the result file for `grade` inside a subfolder that is named after the graded
+/// assignment.
+///
+/// A submission can be graded for several assignments. Its first result is stored directly in the output
+/// folder, and its results for other assignments go into these subfolders.
 fn subfolder_file(grade: &Grade) -> String {
     format!("{}/{}", grade.target.replace(['/', '.'], "_"), file_of(&grade.submission))
 }

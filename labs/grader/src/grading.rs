@@ -51,11 +51,12 @@ pub struct Grader {
 }
 
 impl Grader {
-    /// Prepares to grade `target` of the course at `root`. Without `jailed`, the sandbox does not use
-    /// Landlock.
+    /// Creates a grader for the assignment named `target`, such as `2b`, of the course at `root`. `jailed`
+    /// says whether the sandbox uses Linux's Landlock to restrict the file access of student code.
     ///
     /// # Errors
-    /// The target does not exist, the tree is not a course, or the kernel has no Landlock.
+    /// The assignment does not exist, `root` is not a course, or `jailed` is set and the kernel has no
+    /// Landlock.
     pub fn new(root: &Path, target: &str, seeds: Seeds, jailed: bool) -> Result<Grader> {
         let course = Course::load(root)?;
         let config = CourseConfig::load(root, &course)?;
@@ -107,8 +108,10 @@ impl Grader {
         self.options.deadline = Some(deadline);
     }
 
-    /// Reads the next submission and selects its seeds. Returns a digest that changes whenever the result
-    /// could: with the submission, the course, the seeds, the use of Landlock, or the target.
+    /// Reads the next submission to grade, and selects the random seeds for its tests.
+    ///
+    /// Returns a digest of the inputs that determine the result: the submission, the course, the seeds, the
+    /// assignment being graded, and whether the sandbox uses Landlock.
     ///
     /// # Errors
     /// The operating system cannot read the submission.
@@ -149,7 +152,7 @@ impl Grader {
         if prepared.assembly.is_rejected() || prepared.uses_first_release() {
             bail!(
                 "this submission was not graded with the current tests, because it was rejected or is from \
-                 the course's first release: see its result"
+                 the course's first release: see its result file to find out which of the two applies"
             );
         }
         tree::write(&prepared.assembly.files, &self.build_dir.tree(), true)?;

@@ -22,7 +22,7 @@ const SECRET_MIN: usize = 32;
 pub enum Seeds {
     /// All submissions use this base seed, which students may know.
     Open(u64),
-    /// Each submission gets its own base seed, derived from the key.
+    /// Each submission gets its own base seed, which is derived from the instructor's secret key.
     Hidden(Key),
 }
 

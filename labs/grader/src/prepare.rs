@@ -29,13 +29,15 @@ pub const HOW_TO_UPDATE: &str = "Run `make update`. If your tree has no such tar
 pub struct Prepared {
     /// The tree to build, with notes on what the submission rules rejected, replaced or ignored.
     pub assembly: Assembly,
-    /// A second source tree to try if `assembly` does not compile. It omits what the student seems to have
-    /// added to the course's own files. It exists only if the files that the student received are unknown,
-    /// because an apparent addition may then be code of an older release.
+    /// A second source tree to try if `assembly` does not compile. It omits the code that the student appears
+    /// to have added to files that the course provides.
+    ///
+    /// It is set only if the grader does not know which version of those files the student started from. In
+    /// that case, what looks like the student's addition may be leftover code from an older course release.
     pub fallback: Option<Assembly>,
     /// The release that the submission comes from, if it is known.
     pub release: Option<String>,
-    /// Whether the code that the course provides to students has changed since the student's release.
+    /// Whether the course's provided code has changed since the student received a copy of it.
     pub is_outdated: bool,
     /// The submitted source files that students are meant to edit, including those that the graded part does
     /// not compile.
@@ -66,13 +68,13 @@ pub fn has_solutions(root: &Path) -> bool {
     root.join("labs/stamp.toml").is_file()
 }
 
-/// Returns the files that students receive at the difficulty `level`, with nothing solved. The Cargo packages
-/// of both levels get the same version suffix, so that they share build results.
+/// Returns the skeleton that students receive at the difficulty `level`, without any solutions. The Cargo
+/// packages get the same version suffix at every difficulty level, so that they share build results.
 ///
-/// Stamping takes seconds, so the result is cached until the course or this program changes.
+/// Generating the skeleton takes seconds, so it is cached until the course or this program changes.
 ///
 /// # Errors
-/// The course at `root` cannot be stamped.
+/// The skeleton cannot be generated from the course at `root`.
 pub fn unsolved(root: &Path, level: Level) -> Result<Files> {
     let mut key = blake3::Hasher::new();
     key.update(format!("{:?}", std::env::current_exe()?.metadata()?.modified()?).as_bytes());

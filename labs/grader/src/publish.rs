@@ -80,7 +80,9 @@ impl<'a> Repository<'a> {
         Ok(())
     }
 
-    /// Returns the last release commit, or else the first commit, which holds the tree as it was handed out.
+    /// Returns the commit that holds the previously published version of the students' files. That is the
+    /// latest commit whose subject starts with "Publish release". If there is none, it is the commit that
+    /// first added those files.
     fn previous_release(&self) -> Result<String> {
         let releases = self.git(&["rev-list", "--topo-order", &format!("--grep=^{SUBJECT} "), "HEAD"])?;
         let marks = self.git(&["rev-list", "--reverse", "HEAD", "--", MARK])?;
@@ -95,8 +97,9 @@ impl<'a> Repository<'a> {
             .to_owned())
     }
 
-    /// Stores `files` as a git tree object. Top-level files and folders of the previous release that do not
-    /// belong to the course are kept in it.
+    /// Writes `files` as a git tree object, and returns its id. The tree also keeps the top-level files and
+    /// folders that were in the previously published commit but are not part of the course, such as an
+    /// instructor's additions.
     fn write_tree(&self, files: &Files) -> Result<String> {
         let place = tempfile::tempdir()?;
         let (stamped, index) = (place.path().join("tree"), place.path().join("index"));

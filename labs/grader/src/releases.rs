@@ -20,15 +20,18 @@ pub const FIRST: &str = "03cb27d";
 /// (`labs/handout.zip`). Such trees are graded with the current tests.
 pub const LAST_WITHOUT_HANDOUT: &str = "50af263";
 
-/// The number of the course's modules that a submitted crate must lack to be recognized as the open level, at
-/// which students design their own modules.
+/// The threshold for detecting that a submission uses the difficulty level "open", at which students design
+/// their own modules. A submitted crate counts as open if at least this many of the course's modules are
+/// missing from it.
 const OPEN_LEVEL_MISSING_MODULES: usize = 3;
 
 /// The unsolved source files of earlier course releases, which are embedded in the grader.
 pub struct Releases {
     /// The unsolved Raft crate of the course's first release ([`FIRST`]), with its tests.
     pub first: Rules,
-    /// The unsolved crates of the release [`LAST_WITHOUT_HANDOUT`].
+    /// The skeleton crates, without solutions, that students received in the course release
+    /// [`LAST_WITHOUT_HANDOUT`]. It is the last release whose student trees did not include a copy of their
+    /// original files.
     last_without_handout: Files,
 }
 

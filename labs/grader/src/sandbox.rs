@@ -1,7 +1,8 @@
 //! The sandbox in which student code is compiled and run.
 //!
-//! The grader starts itself with [`ARGUMENT`] or [`BUILD_ARGUMENT`]. That process gives up the rights that a
-//! worker or the compiler does not need, and then executes it. None of this needs root.
+//! The grader starts a second copy of itself with [`ARGUMENT`] or [`BUILD_ARGUMENT`]. That process drops the
+//! rights that it does not need, and then replaces itself with a test process (a worker) or with the
+//! compiler. None of this needs root.
 //!
 //! | restricted | by | module |
 //! |---|---|---|
@@ -10,8 +11,9 @@
 //! | the environment, the compiler's time and memory | `exec`, resource limits | `launch` |
 //! | a worker's time, memory and output | the supervisor | `labs::grade::worker` |
 //!
-//! A process applies exactly the level that its command line names, or fails. `docs/src/sandbox.md` lists
-//! what each level enforces.
+//! Not every kernel supports all of these mechanisms, so the sandbox has several levels of strength. A
+//! process applies exactly the level that its command line names, or fails. `docs/src/sandbox.md` lists what
+//! each level enforces.
 
 #[cfg(target_os = "linux")]
 mod files;
@@ -167,5 +169,10 @@ fn take_level(arguments: &mut Peekable<impl Iterator<Item = OsString>>) -> Resul
     };
     let mut levels = [Level::Limits, Level::Seccomp].into_iter().chain(LANDLOCK_LEVELS.map(Level::Landlock));
     let level = levels.find(|level| option == *format!("{LEVEL_OPTION}{level}"));
-    level.with_context(|| format!("{} does not name a sandbox level", option.display()))
+    level.with_context(|| {
+        format!(
+            "{} does not name a sandbox level: use limits, seccomp, or landlock-N with N = 1, 2, 4 or 6",
+            option.display()
+        )
+    })
 }

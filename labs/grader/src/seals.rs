@@ -1,6 +1,9 @@
-//! The allowlist of obfuscated function bodies ("seals"), which are encoded reference solutions that students
-//! can receive for earlier parts. Release 50af263 used this list. The grader now decodes and scans each body
-//! instead ([`labs::submission`]); this type remains for programs that call it.
+//! An allowlist that the grader no longer uses. It is kept so that external programs which use this library
+//! still compile.
+//!
+//! Students can receive the reference solutions of earlier parts as obfuscated function bodies ("seals"). In
+//! release 50af263, the grader accepted such a body in a submission only if its hash was on the allowlist. It
+//! now decodes each body and checks the code instead ([`labs::submission`]).
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -55,7 +58,8 @@ impl Seals {
         Ok(Seals(text.lines().map(str::to_owned).collect()))
     }
 
-    /// Writes this allowlist of obfuscated function bodies to `labs/seals.txt` below `root`.
+    /// Writes the hashes in this allowlist to `labs/seals.txt` below `root`, one per line. Each hash
+    /// identifies a function of the reference solution that students may receive in obfuscated form.
     ///
     /// # Errors
     /// The file cannot be written.

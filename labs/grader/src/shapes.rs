@@ -8,8 +8,10 @@
 //! | a `'static` bound on a type whose associated type is not `'static` | rust-lang/rust 84366 |
 //! | a generic trait with a custom supertrait | rust-lang/rust 84591 |
 //!
-//! These patterns are rejected only in trees of release 03cb27d. For later releases, a process without
-//! student code verifies the results ([`labs::grade::Options::judges`]).
+//! A submission could use them to forge its test results in memory. The grader rejects them only in
+//! submissions that are based on the course release 03cb27d. In later releases, a separate process without
+//! student code verifies the results ([`labs::grade::Options::judges`]), and these patterns cannot reach that
+//! process's memory.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +20,12 @@ use quote::ToTokens;
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
-/// Standard library traits that are common in trait objects, and that the scan for unsound patterns allows
-/// there.
+/// The standard library traits that a submission may use in a trait object with an associated type, as in
+/// `dyn Iterator<Item = u8>`. With other traits, the grader flags this, because it can exploit a soundness
+/// bug in rustc.
 const HARMLESS: [&str; 6] = ["Iterator", "DoubleEndedIterator", "ExactSizeIterator", "Fn", "FnMut", "FnOnce"];
-/// Standard library traits that are common as supertraits, and that the scan for unsound patterns allows
-/// there.
+/// The standard library traits that a submission may freely use as supertraits. The grader flags some uses of
+/// other supertraits, because they can exploit soundness bugs in rustc.
 const ABOVE: [&str; 14] = [
     "Clone",
     "Copy",
@@ -57,8 +60,9 @@ pub struct Shape {
     pub text: String,
 }
 
-/// Finds the unsound patterns in a source file. Returns none if the file does not parse, which the compiler
-/// will report.
+/// Finds code in the source file `text` that could exploit known soundness bugs in rustc to break memory
+/// safety without `unsafe`. Returns an empty list if the file does not parse, because the compiler will
+/// report that.
 pub fn find(text: &str) -> Vec<Shape> {
     let Ok(file) = syn::parse_file(text) else { return Vec::new() };
     let mut finder = Finder::default();
@@ -77,7 +81,9 @@ struct Finder<'ast> {
 type Demand<'ast> = (String, Vec<&'ast syn::TypeParamBound>);
 
 impl Finder<'_> {
-    /// Checks that `name` does not shadow a standard trait, because bounds are recognized by name only.
+    /// Flags `name` if the submission uses it to shadow a standard trait such as `Iterator`. The scan for
+    /// compiler exploits trusts those traits and recognizes them only by name, so a custom trait with the
+    /// same name could bypass it.
     fn look_at_name(&mut self, name: &syn::Ident) {
         if HARMLESS.iter().any(|known| name == known) {
             self.note(NAMESAKE, name);
@@ -155,8 +161,9 @@ impl<'ast> Visit<'ast> for Finder<'ast> {
         visit::visit_type_impl_trait(self, of);
     }
 
-    /// Checks the tokens of a macro for a trait object that fixes an associated type. A macro's arguments and
-    /// body cannot be parsed before expansion, so the other patterns are not checked there.
+    /// Flags a macro that contains a trait object with a specified associated type, such as
+    /// `dyn Trait<Item = T>`, which can exploit a soundness bug in rustc. This is the only check that is
+    /// applied inside macros, because their tokens cannot be parsed before expansion.
     fn visit_macro(&mut self, of: &'ast syn::Macro) {
         if has_object(of.tokens.clone()) {
             self.note(OBJECT, of);
@@ -198,8 +205,8 @@ fn fixes(bound: &syn::TypeParamBound) -> bool {
     arguments.args.iter().any(is_fixed) && !HARMLESS.iter().any(|name| last.ident == name)
 }
 
-/// Returns whether `bounds` require `'static`. A type that is only required to be callable, like a callback,
-/// is exempt.
+/// Returns whether `bounds` include `'static`. Returns `false` for the usual bounds of a callback, though: an
+/// `Fn`, `FnMut` or `FnOnce` bound, with no other traits than `Send` and `Sync`.
 fn is_for_ever<'a>(bounds: impl Iterator<Item = &'a syn::TypeParamBound> + Clone) -> bool {
     let is_static = |bound: &syn::TypeParamBound| matches!(bound, syn::TypeParamBound::Lifetime(lifetime) if lifetime.ident == "static");
     let names: Vec<String> = bounds.clone().filter_map(name_of).collect();
@@ -208,7 +215,9 @@ fn is_for_ever<'a>(bounds: impl Iterator<Item = &'a syn::TypeParamBound> + Clone
     bounds.clone().any(is_static) && !(is_called && is_plain)
 }
 
-/// Returns whether `dyn` and `=` occur in the same list of tokens.
+/// Returns whether `tokens` appear to contain a trait object that specifies an associated type, such as
+/// `dyn Trait<Item = T>`. Macro tokens cannot be parsed, so this only looks for a `dyn` that is followed by a
+/// `=`.
 fn has_object(tokens: TokenStream) -> bool {
     let mut after_dyn = false;
     for token in tokens {

@@ -1,6 +1,8 @@
-//! What a worker and the compiler can do in the sandbox, at every level that this machine offers.
+//! Tests what the sandbox allows and denies to the compiler and to a test process that runs student code. The
+//! tests repeat for each sandbox level (strength of isolation) that this machine's kernel supports.
 //!
-//! Every target is a file, a child process or a loopback socket that the test has created.
+//! The sandboxed processes only try to access files, child processes and loopback sockets that the test has
+//! created.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
@@ -37,7 +39,9 @@ fn levels() -> Vec<String> {
     all
 }
 
-/// Returns a command that enters the sandbox. Landlock levels are selected by capping the ABI.
+/// Returns a command that starts the grader as a sandbox launcher. `argument` is the flag that selects the
+/// sandbox for tests or the one for the compiler. `level` names the sandbox's strength. For `landlock-N`, an
+/// environment variable limits the grader to version N of the kernel's Landlock interface.
 fn sandboxed(argument: &str, level: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_grader"));
     command.arg(argument).stdin(Stdio::null());

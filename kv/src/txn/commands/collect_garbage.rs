@@ -12,10 +12,12 @@ use crate::txn::mvcc::{Kind, MvccReader, Write, not_of_a_transaction};
 pub struct GarbageMax {
     /// Maximum number of write records to examine. Must be at least 2.
     pub looks: usize,
-    /// Number of deletions at which one garbage collection scan stops.
+    /// A limit on the number of records that one garbage collection scan selects for deletion. The scan stops
+    /// when it reaches this limit.
     pub removals: usize,
-    /// The total size of the deletions, in bytes ([`Modify::bytes`]), at which one garbage collection scan
-    /// stops, so that they fit into a Raft entry. The first deletion is allowed regardless of its size.
+    /// A limit on the total size of the deletions that one garbage collection scan produces, in bytes
+    /// ([`Modify::bytes`]). It ensures that the deletions fit into one Raft entry. The first deletion is
+    /// always allowed, even if it exceeds the limit.
     pub bytes: u64,
 }
 
@@ -88,7 +90,8 @@ impl Garbage {
         self.removals.push(removal);
     }
 
-    /// Finishes the previous key by removing its pending delete record, and starts on `key`.
+    /// Moves the garbage collection scan on to `key`. If the previous key was deleted as of the safe point,
+    /// its tombstone (the write record of that delete) is removed now, after all its older versions.
     fn begin(&mut self, key: Bytes) {
         if let Some(key) = self.deletion.take() {
             self.remove(Cf::Write, key);

@@ -82,7 +82,8 @@ mod tests {
         assert_eq!(&lock.encode()[..], b"D\x02pk\x05\xac\x02");
     }
 
-    /// Every release can therefore read a pessimistic lock, also during a rolling upgrade.
+    /// Checks that a pessimistic lock is encoded in the existing format of ordinary locks. Older versions of
+    /// the server can therefore read it, for example during a rolling upgrade.
     #[test]
     fn a_pessimistic_lock_is_stored_as_a_lock_with_a_short_value() {
         let stored = Lock::pessimistic("pk".into(), 5, 300, 0x0107).encode();

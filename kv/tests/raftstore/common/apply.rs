@@ -41,8 +41,8 @@ pub struct WatchedEngine {
     pub batches: AtomicUsize,
     /// The number of batches that can still be written before writes fail.
     pub batches_left: AtomicUsize,
-    /// Whether this engine accepts write batches that only delete data, as a large range deletion writes
-    /// them. The next field, `deleted_bytes_max`, is the size in bytes of the largest such batch.
+    /// Whether this test engine accepts a write batch that contains nothing but deletes. Deleting a large key
+    /// range produces such batches.
     pub deletes_ahead: AtomicBool,
     pub deleted_bytes_max: AtomicUsize,
 }

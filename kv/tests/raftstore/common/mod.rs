@@ -309,7 +309,7 @@ impl Cluster {
         receiving.finish().is_ok()
     }
 
-    /// Sends one base tick to all stores, and runs the cluster until it is idle.
+    /// Advances the logical clock of every store by one tick, and runs the cluster until it is idle.
     pub fn tick(&mut self) {
         self.tick_only();
         self.settle();

@@ -25,7 +25,8 @@ impl Log {
     }
 }
 
-/// An in-memory engine that records its writes and fsyncs in a log, under given names.
+/// An in-memory storage engine that adds an event to a shared log for each write and each fsync. The test
+/// chooses the labels of these two kinds of event.
 pub struct Traced {
     engine: MemEngine,
     store: u64,

@@ -1,12 +1,13 @@
 //! The requirements that must hold whenever the scheduler moves leaders or replicas while one store is
-//! unhealthy.
+//! unhealthy. Each test case gives the scheduler a task, such as spreading the leaders or decommissioning a
+//! store.
 //!
 //! | check | requirement |
 //! |---|---|
-//! | [`stays_writable`] | A region whose leader is healthy never stalls. Any other recovers in time. |
-//! | [`never_moves_back`] | No replica returns to a store that it has left, except for a repair. No leadership bounces. |
-//! | [`moves_only_if_needed`] | A working replica is removed only if the decision calls for it. |
-//! | [`ends_well`] | The decision is carried out, the sick store's replicas are replaced, and then nothing moves. |
+//! | [`stays_writable`] | A region with a healthy leader never stalls. A region with an unhealthy leader recovers in time. |
+//! | [`never_moves_back`] | No replica returns to a store that it has left, except for a repair. Leadership does not move back and forth. |
+//! | [`moves_only_if_needed`] | A working replica is removed only if the scheduler's task requires it. |
+//! | [`ends_well`] | The scheduler completes its task, the unhealthy store's replicas are replaced, and then nothing moves. |
 
 use std::collections::BTreeSet;
 

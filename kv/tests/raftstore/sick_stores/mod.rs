@@ -1,9 +1,9 @@
 //! Tests each kind of scheduling action, such as moving leaders or replicas, against each kind of store
 //! fault, in virtual time.
 //!
-//! The stores and the scheduler's core are real. Every region is written to throughout. `cases.rs` generates
-//! the table: decision × condition × the affected store × the time at which the condition arises.
-//! [`checks`] lists what must hold in each case.
+//! The stores and the scheduler's core are real. Every region receives writes throughout. `cases.rs`
+//! generates the test cases by combining a scheduling action, a fault, the store that has the fault, and the
+//! time at which the fault begins. [`checks`] lists what must hold in each case.
 
 mod cases;
 mod checks;

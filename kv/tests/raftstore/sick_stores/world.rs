@@ -25,8 +25,8 @@ pub const REGIONS: u64 = 6;
 const TICK_MS: u64 = 100;
 /// The ticks between two heartbeats to the scheduler, from a store or from a region that has not changed.
 const HEARTBEAT_TICKS: u64 = 5;
-/// The ticks by which a store's fault precedes the scheduler's task of moving leaders or replicas, in
-/// [`Onset::LongBefore`] cases.
+/// The number of ticks that an [`Onset::LongBefore`] test case waits between injecting a fault into a store
+/// and telling the scheduler to move leaders or replicas.
 const LONG_BEFORE_TICKS: u64 = 35;
 /// The ticks for which a test case keeps running after it has told the scheduler to move leaders or replicas.
 const RUN_TICKS: u64 = 170;

@@ -71,7 +71,10 @@ pub(super) fn decode(backup: &Manifest, number: u64, mut file: Bytes) -> Result<
     ensure!(computed == stored[..], "the chunk's checksum does not match");
     let mut records = Vec::new();
     while !file.is_empty() {
-        records.push(Record::decode(&mut file).context("the chunk contains an invalid record")?);
+        records.push(
+            Record::decode(&mut file)
+                .context("the chunk contains an invalid record, so this backup file cannot be restored")?,
+        );
     }
     Ok((records, computed))
 }

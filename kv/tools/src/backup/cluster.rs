@@ -37,8 +37,8 @@ pub(super) struct Cluster {
     pub timeout: Duration,
     /// The maximum transfer rate in bytes per second, or `None` for no limit.
     rate_limit: Option<NonZeroU64>,
-    /// The time until which requests must wait so that the bytes transferred so far stay within the rate
-    /// limit.
+    /// The earliest time at which the rate limit allows the next request. Each transfer moves it later, in
+    /// proportion to the number of bytes.
     allowed_at: Arc<Mutex<Instant>>,
 }
 
@@ -99,10 +99,13 @@ impl Cluster {
         Ok((count, response))
     }
 
-    /// Sends a request for at most `count_max` items to the region that holds `key`. `build` gets the end of
-    /// the region and a maximum count, and returns the count that it used and the request. A rejected request
-    /// may have been too large, so it is retried with half the count. Returns the count, the response, and
-    /// the end of the region that responded.
+    /// Sends a request for at most `count_max` items to the region that holds `key`. If the request is
+    /// rejected, it may have been too large, so it is retried with half as many items.
+    ///
+    /// `build` creates the request for each attempt. Its arguments are the region's end key and the maximum
+    /// number of items. It returns the number of items that it actually included, and the request.
+    ///
+    /// Returns the number of items in the successful request, the response, and the region's end key.
     async fn send<C: Call>(
         &mut self,
         key: &[u8],

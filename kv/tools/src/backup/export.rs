@@ -1,17 +1,19 @@
-//! The backup: three passes over the cluster, each a raw scan of one column family.
+//! Creates a backup in three passes over the cluster. Each pass is a raw scan of one column family, which may
+//! hold both transactional data and pairs written through the raw API. Every pass copies the raw pairs that
+//! it finds. Transactional data is handled as follows:
 //!
-//! | pass | with pairs of transactions, it | with raw pairs, it |
-//! |---|---|---|
-//! | `lock` | resolves the locks that are older than the snapshot | copies them |
-//! | `write` | reads each key at the snapshot timestamp, and copies the value | copies them |
-//! | `default` | skips them | copies them |
+//! | column family | handling of transactional data |
+//! |---|---|
+//! | `lock` | Locks that are older than the backup's snapshot timestamp are resolved. |
+//! | `write` | Each key is read at the snapshot timestamp, and its value is copied. |
+//! | `default` | Nothing is copied, because the previous pass has read the values. |
 //!
-//! A transaction that commits before the snapshot timestamp has locked all its keys before that timestamp was
-//! allocated. After the first pass, each of those keys therefore has a write record, and the second pass
-//! finds it.
+//! No committed key is missed. A transaction that commits before the snapshot timestamp has locked all its
+//! keys before that timestamp was allocated. The first pass resolves those locks, so each key has a write
+//! record that the second pass finds.
 //!
-//! The keys come from a raw scan because a transactional scan fails in a cluster that has raw pairs in `lock`
-//! or `write`, or a region boundary at a raw key. Such a cluster needs a backup as much as any other.
+//! A transactional scan would not work in every cluster. It fails if `lock` or `write` contains raw pairs, or
+//! if a region boundary is a raw key. Such clusters need backups too.
 
 use std::path::Path;
 use std::time::Duration;
@@ -148,8 +150,8 @@ struct Export {
 }
 
 impl Export {
-    /// Verifies the chunks that earlier runs wrote, and completes the passes over the column families `lock`
-    /// and `write`.
+    /// Copies the column families `lock` and `write` into the backup. If an earlier run was interrupted,
+    /// first verifies the data files (chunks) that it wrote, and then continues where it stopped.
     async fn copy_lock_and_write(&mut self) -> Result<()> {
         self.directory.verify(&self.manifest).await?;
         let mut regions = Regions::new(self.cluster.client.pd().clone(), self.cluster.timeout);
@@ -225,8 +227,9 @@ impl Export {
         self.copy_values(&keys, progress).await
     }
 
-    /// Copies the values that `keys` have in the snapshot. Each element is a user key, and the stored key
-    /// under which the scan of `write` found it.
+    /// Reads `keys` at the backup's snapshot timestamp, and adds their values to the backup. Each element
+    /// holds two forms of one key: the user key, and the MVCC-encoded key that was found in the column family
+    /// `write`.
     async fn copy_values(&mut self, mut keys: &[(Bytes, Bytes)], progress: &Progress) -> Result<()> {
         let version = self.manifest.snapshot_ts;
         let request = |keys: &[(Bytes, Bytes)]| {

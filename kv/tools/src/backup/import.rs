@@ -1,8 +1,9 @@
-//! The restore: verifies a backup, then writes it chunk by chunk into an empty cluster.
+//! Restores a backup: verifies it, and then writes its data files (chunks) one by one into an empty cluster.
 //!
-//! The backup may be read-only, so the progress is kept in the cluster, under the raw key [`RESTORE_MARKER`].
-//! The marker is created before the first write and deleted after the last. Writing a chunk twice is
-//! harmless, so a resume starts with the first chunk that the marker does not count.
+//! The backup may be read-only, so the number of completed chunks is stored in the cluster, under the raw key
+//! [`RESTORE_MARKER`]. This key is created before the first write and deleted after the last. An interrupted
+//! restore resumes with the first chunk that was not completed. Writing part of that chunk a second time is
+//! harmless.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -37,8 +38,9 @@ struct Marker {
     snapshot_ts: u64,
     /// The number of the backup's data files (chunks) that have been completely written to the cluster.
     chunks: u64,
-    /// A timestamp that identifies the `restore` command that is running. A command that resumes the restore
-    /// replaces it, which makes any older command stop.
+    /// A timestamp that identifies the `restore` command that owns this restore. A command that resumes the
+    /// restore stores its own timestamp here. If an older command is still running, it notices the change and
+    /// stops.
     run: u64,
 }
 

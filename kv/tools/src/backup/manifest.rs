@@ -24,9 +24,9 @@ pub(super) struct Manifest {
     pub raw_only: bool,
     pub txn_keys: u64,
     pub raw_keys: u64,
-    /// Whether the backup has a raw pair that conflicts with transactions: one in `lock` or `write`, or one
-    /// whose key looks like an MVCC version. A cluster with transactions accepts such pairs only if its key
-    /// format is mixed.
+    /// Whether the backup contains a raw key-value pair that could be mistaken for transactional data. That
+    /// is a raw pair in the column family `lock` or `write`, or one whose key looks like an MVCC-encoded key.
+    /// A cluster that runs transactions accepts such pairs only if its key format is set to `mixed`.
     pub raw_overlaps_txn: bool,
     /// The number of the backup's data files (chunks). They are numbered from 0.
     pub chunks: u64,
@@ -48,8 +48,8 @@ pub(super) struct Position {
     /// The last key, as stored in the cluster, that the scan of the current column family has handled. It is
     /// empty at the start of that scan.
     pub last_key: Vec<u8>,
-    /// The last transactional key, without MVCC encoding, that was read from the snapshot. The scan may find
-    /// more versions of this key after `last_key`.
+    /// The user key whose transactional value the backup has read most recently. A key can have many MVCC
+    /// versions, so the scan may encounter this key again, and need not read it a second time.
     pub last_txn_key: Vec<u8>,
 }
 

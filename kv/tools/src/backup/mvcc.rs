@@ -88,7 +88,8 @@ pub(super) fn encoded_range(first: &[u8], last: &[u8]) -> (Vec<u8>, Vec<u8>) {
     (encode_key(first), [&encode_version(last, 0)[..], &[0]].concat())
 }
 
-/// Resolves all locks of transactions from `start` to `end`, which are stored keys.
+/// Resolves all transaction locks in the key range from `start` to `end`. Both bounds are MVCC-encoded keys,
+/// not user keys.
 pub(super) async fn resolve_range(cluster: &mut Cluster, start: &[u8], end: &[u8]) -> Result<()> {
     let mut scan = Scan::range(Cf::Lock, start, end);
     while let Some(page) = scan.next(cluster).await? {

@@ -16,8 +16,8 @@ const RENEW_INTERVAL_MAX: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy)]
 pub(super) struct Snapshot {
     pub ts: u64,
-    /// The time for which the scheduler keeps the GC safe point below the snapshot's timestamp, counted from
-    /// the last renewal of that request.
+    /// The duration of the backup's lease at the scheduler, counted from its last renewal. While the lease
+    /// lasts, the scheduler keeps the GC safe point below the snapshot's timestamp.
     pub ttl: Duration,
 }
 
@@ -34,9 +34,11 @@ impl Snapshot {
         }
     }
 
-    /// Renews the hold, the lease at the scheduler that keeps the GC safe point below the snapshot's
-    /// timestamp. The safe point never moves back, so success proves that GC has not deleted any version of
-    /// the snapshot, even if the hold had expired.
+    /// Renews the lease with which the scheduler keeps the GC safe point below the snapshot's timestamp.
+    /// Fails if the safe point has already reached that timestamp.
+    ///
+    /// The safe point never moves back. So if the renewal succeeds, the safe point has been below the
+    /// timestamp all along, and the snapshot is intact even if the lease had expired in between.
     pub async fn renew(self, cluster: &mut Cluster) -> Result<()> {
         let is_held = cluster.ask_scheduler(async |pd| self.try_hold(pd).await).await?;
         if is_held { Ok(()) } else { Err(self.expired()) }

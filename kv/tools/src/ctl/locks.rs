@@ -140,7 +140,12 @@ async fn transaction_state(client: &mut Client, lock: &LockInfo, now_ms: u64) ->
         // The owner has not prewritten its primary key yet.
         Some(error) if error.txn_not_found.is_some() => lock.lock_ttl,
         Some(error) => {
-            bail!("cannot check transaction {}: {}{}", lock.lock_version, error.abort, error.retryable)
+            bail!(
+                "cannot check transaction {}: {}{} (while asking whether it has committed)",
+                lock.lock_version,
+                error.abort,
+                error.retryable
+            )
         }
         None if status.commit_version > 0 => return Ok("committed"),
         None if status.lock_info.is_none() => return Ok("rolled-back"),

@@ -140,7 +140,7 @@ pub(super) async fn run<W: Write>(
                 bail!(
                     "give --txn or --raw to say whether the split keys are transactional or raw. A split at \
                      a raw key cannot be undone, and the cluster then rejects transactions: use --txn if in \
-                     doubt"
+                     doubt. Transactions need every region boundary to be an encoded key"
                 );
             }
             let keys = keys.iter().map(|key| Ok(kind.key(key)?.into())).collect::<Result<Vec<_>>>()?;

@@ -1,5 +1,5 @@
-//! The flags with which `tinykv-ctl` connects to a cluster that uses TLS. They have the names of `pd-ctl`,
-//! and those of `tikv-ctl` as aliases.
+//! The flags with which `tinykv-ctl` connects to a cluster that uses TLS. The flags are named like those of
+//! `pd-ctl`. The flag names that `tikv-ctl` uses are accepted as aliases.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -27,8 +27,9 @@ pub(super) struct TlsFlags {
 }
 
 impl TlsFlags {
-    /// Reads and checks the files, and checks that the URLs in the list `schedulers` agree with them. Without
-    /// flags, the result is plain text.
+    /// Loads and validates the CA certificate, the client certificate and the key that the TLS flags name.
+    /// Without these flags, returns settings for unencrypted connections. Also checks that each URL in the
+    /// comma-separated list `schedulers` is valid for the chosen mode, with or without TLS.
     pub(super) fn load(&self, schedulers: &str) -> Result<Security> {
         let paths = [&self.ca_path, &self.cert_path, &self.key_path];
         let [ca, cert, key] = paths.map(|path| PathBuf::from(path.clone().unwrap_or_default()));

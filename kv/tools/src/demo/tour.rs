@@ -20,7 +20,7 @@ const KEYS: usize = 300;
 /// The number of keys that the demo writes when it kills the leader: half before the kill and half after it.
 /// Other steps write a fraction of this number.
 const KEYS_DURING: usize = 300;
-/// The accounts for the last step, which runs transactions.
+/// The bank accounts between which the demo transfers money in its last step, to show transactions.
 const BANK: Bank = Bank { accounts: 50, balance: 100 };
 /// The number of concurrent clients that transfer money.
 const TELLERS: u64 = 4;

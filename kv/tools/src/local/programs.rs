@@ -20,7 +20,8 @@ pub struct Programs {
 pub enum Scheduler {
     /// Starts one scheduler from this path of `tinyscheduler-server`.
     Program(PathBuf),
-    /// Starts etcd and three schedulers from this path, which elect a leader through etcd.
+    /// Starts etcd and three schedulers, which use etcd to elect their leader. The path is that of the
+    /// scheduler's executable.
     Elected(PathBuf),
     /// Uses a scheduler that already runs at this address. It must expect as many stores as will be started.
     At(SocketAddr),

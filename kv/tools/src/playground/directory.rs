@@ -44,7 +44,8 @@ impl Directory {
         Ok(data.context("there is no home directory for the data: give --dir")?.join("tinykv/playground"))
     }
 
-    /// Creates the directory if necessary, and locks it. Rejects a directory that holds other files.
+    /// Creates the playground's data directory if necessary, and locks it against other playgrounds. Fails if
+    /// the directory already contains files but was not set up by a playground.
     pub(super) fn lock(path: &Path) -> Result<Directory> {
         let bad_dir = || format!("cannot use {} as a directory: choose another --dir", path.display());
         fs::create_dir_all(path).with_context(bad_dir)?;

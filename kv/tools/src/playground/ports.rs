@@ -46,7 +46,7 @@ impl Ports {
             if let Some(owner) = owner.filter(|owner| *owner != place) {
                 bail!(
                     "store{} cannot take port {port}, which the scheduler has recorded for store{}: \
-                     choose a --store-port that does not overlap the previous ports",
+                     choose a --store-port that does not overlap the previous ports (those of the last run)",
                     place + 1,
                     owner + 1
                 );

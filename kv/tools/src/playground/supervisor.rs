@@ -24,9 +24,10 @@ const LOG_LINES: usize = 10;
 /// The number of bytes that are read from the end of a log to find its last [`LOG_LINES`] lines.
 const LOG_TAIL_BYTES: u64 = 16 << 10;
 
-/// Starts the stores and waits until they serve. Returns the stores that the scheduler knows.
+/// Starts the stores and waits until they serve requests. Returns the stores that the scheduler knows.
 ///
-/// A store that has run before may exit without failing the start, because it may have been decommissioned.
+/// It is not an error if a store with data from an earlier run exits, because that store may have been
+/// decommissioned.
 pub(super) async fn start(cluster: &mut LocalCluster) -> Result<Vec<Store>> {
     let mut wait = Wait { began: Instant::now(), has_reported: false, new_stores: Vec::new() };
     let mut pd = loop {
@@ -68,7 +69,8 @@ struct Wait {
 }
 
 impl Wait {
-    /// Sleeps briefly while waiting for `what`. Fails if the start cannot succeed any more.
+    /// Sleeps for one polling interval while the playground starts up. `what` describes the awaited event in
+    /// messages. Fails if a required process has exited, or if the startup has timed out.
     async fn step(&mut self, cluster: &mut LocalCluster, what: &str) -> Result<()> {
         tokio::time::sleep(POLL_INTERVAL).await;
         check_exits(cluster, &self.new_stores)?;

@@ -1,14 +1,15 @@
-//! Chooses the next step of a forced recovery for every region, from the replicas that have survived.
+//! Chooses the next step of a forced recovery for each region that has lost its quorum. The step depends on
+//! the region's most advanced surviving replica:
 //!
-//! | the most advanced replica of a region without a quorum | next step |
+//! | state of that replica | next step |
 //! |---|---|
-//! | has entries that it has not applied | commit them |
-//! | has only keys that newer regions hold by now | destroy the region |
-//! | has some such keys, because it missed a split | split them off, so that they are destroyed next |
-//! | is a learner | promote it |
-//! | otherwise | remove one voter that is lost |
+//! | It has log entries that it has not applied. | Commit those entries. |
+//! | Its whole key range now belongs to newer regions. | Destroy the region. |
+//! | It missed a split, so part of its key range belongs to newer regions. | Split that part off, so that a later step destroys it. |
+//! | It is a learner. | Promote it to a voter. |
+//! | None of the above applies. | Remove one lost voter from the region. |
 //!
-//! Regions split and never merge. So of two overlapping regions, the narrower one is the newer.
+//! Regions split and never merge. So if two regions overlap, the one with the narrower key range is newer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,8 +57,8 @@ pub(super) enum Step {
 pub(super) struct Gap {
     /// The key range, as a region in which only the start and end keys are set.
     pub(super) range: Region,
-    /// The id of a store that has no replica overlapping this key range, so that an empty region can be
-    /// created there to fill it.
+    /// The id of a store on which an empty region can be created to cover this gap, a key range that has lost
+    /// all its replicas. The store has no replica that overlaps the range.
     pub(super) free_store: Option<u64>,
     /// The highest epoch `version` of any surviving region.
     pub(super) version: u64,

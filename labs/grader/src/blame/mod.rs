@@ -22,13 +22,17 @@ use crate::formats::result::Report;
 use crate::grading::Grader;
 use swap::Swap;
 
-/// Maximum number of build attempts. Reference bodies may not compile with the student's other changes, so
-/// each attempt leaves out those that failed to compile in the previous one.
+/// The maximum number of attempts to build a submission for `grader why`. That command locates a bug by
+/// inserting functions of the reference solution into the student's code. Some of them may not compile there,
+/// so each attempt omits those that failed in the previous one.
 const BUILDS: usize = 8;
 
-/// Prints the functions of a submission that must be replaced with the reference solution at `root` for
-/// `test` to pass. The default is the first failed test. Returns status 0 if it found such functions, and 1
-/// if the test fails even with all reference functions.
+/// Locates the bug that makes `test` fail. Prints the student's functions that must be replaced with their
+/// reference versions to make the test pass. The reference solution is read from the course at `root`. If
+/// `test` is `None`, the first failed test in `report` is used.
+///
+/// Returns the exit status: 0 if such functions were found, and 1 if the test still fails after all functions
+/// are replaced.
 ///
 /// # Errors
 /// The grader itself fails, or the test did not fail.
@@ -97,7 +101,9 @@ pub fn why(
     Ok(0)
 }
 
-/// Builds the suite of `part` with both the student's body and the reference body in each function.
+/// Builds the tests of `part` against a modified copy of the submission. In that copy, each function that the
+/// student wrote also contains the reference solution's code. An environment variable selects at run time
+/// which of the two versions runs.
 fn build_both(
     root: &Path,
     tree: &Path,

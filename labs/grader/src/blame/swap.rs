@@ -13,8 +13,9 @@ use labs::syntax::Crates;
 /// the student's code.
 pub const VARIABLE: &str = "TINYKV_OURS";
 
-/// Source of the module that is added to a submission to read which functions run the reference solution. It
-/// reads the environment variable only once, because the functions are called often.
+/// The source of a module that the grader adds to a submission. The module tells each function whether to run
+/// the student's code or the reference solution. It reads that choice from the environment variable
+/// `TINYKV_OURS`, and caches it because the functions are called often.
 const MODULE: &str = r#"//! Selects the functions that run the reference body in this process.
 
 /// Returns whether the function with this number runs the reference body.
@@ -34,13 +35,15 @@ const MARK: &str = "// ours: ";
 pub struct Swap {
     /// The paths of the functions. A function's number is its index in this list.
     pub functions: Vec<String>,
-    /// The reference code to insert, indexed by number: first the function bodies, then the helpers that
-    /// students do not get.
+    /// The fragments of the reference solution to insert into the student's source files. The function bodies
+    /// come first, in the same order as `functions`. They are followed by the helper functions that only the
+    /// reference solution has.
     pieces: Vec<Piece>,
-    /// The indices into `pieces` of the reference code that does not compile in this submission, and is not
-    /// inserted.
+    /// The fragments of the reference solution that are not inserted into the student's code, because they do
+    /// not compile there. Each is identified by its index in `pieces`.
     left_out: BTreeSet<usize>,
-    /// The student's original text of each file that is rewritten.
+    /// The student's source files as they were before the grader inserted code of the reference solution, by
+    /// path.
     files: BTreeMap<PathBuf, String>,
 }
 
@@ -109,8 +112,8 @@ impl Swap {
         Ok(swap)
     }
 
-    /// Returns the numbers of the functions that can be switched to the reference solution. A function cannot
-    /// if its reference body fails to compile in this submission.
+    /// Returns the functions that can run the reference solution instead of the student's code, as indices
+    /// into `functions`. A function is omitted if its reference version does not compile in this submission.
     pub fn fitting(&self) -> Vec<usize> {
         (0..self.functions.len()).filter(|n| !self.left_out.contains(n)).collect()
     }
@@ -125,8 +128,9 @@ impl Swap {
         Ok(text)
     }
 
-    /// Returns the text of each rewritten file, in which functions contain both the student's body and the
-    /// reference body.
+    /// Returns the student's source files with the reference solution inserted, by path. Each affected
+    /// function then contains both versions of its body, so that a test run can choose between them without
+    /// recompiling.
     fn texts(&self) -> Result<BTreeMap<PathBuf, String>> {
         let mut texts = BTreeMap::new();
         for (file, text) in &self.files {
@@ -159,9 +163,9 @@ impl Swap {
         Ok(())
     }
 
-    /// Excludes the inserted reference code at the given locations of compile errors, such as
-    /// `raft/src/log.rs:12`, from the next build. Returns `false` if none of the locations is in reference
-    /// code.
+    /// Omits from the next build each inserted fragment of the reference solution that caused a compile
+    /// error. `places` lists the locations of the errors, such as `raft/src/log.rs:12`. Returns `false` if
+    /// none of the errors is in such a fragment.
     pub fn leave_out<'a>(&mut self, places: impl Iterator<Item = &'a str>) -> bool {
         let Ok(texts) = self.texts() else { return false };
         let before = self.left_out.len();

@@ -16,8 +16,8 @@ use crate::gradebook::{Gradebook, VERSION, VERSION_FILE, check_version};
 use crate::report::similar::Alike;
 use crate::roster::Roster;
 
-/// The name of the file in the grader's output folder that stores the roster and the origin of each
-/// submission.
+/// The name of `class.toml`, a file in the grader's output folder. The file stores the roster, the origin of
+/// each submission, and the version of the folder's format.
 pub const FILE: &str = VERSION_FILE;
 
 /// The contents of `class.toml`: the roster, and the origin of each graded submission.
@@ -89,8 +89,9 @@ impl Record {
 }
 
 impl Ledger {
-    /// Reads `class.toml` in the folder `out`, if it exists. Adds a record for each grade in `book` that has
-    /// none because an older grader wrote it.
+    /// Reads the roster and the origin of each submission from `class.toml` in the folder `out`, if that file
+    /// exists. Older graders did not record origins, so `book` may contain grades of submissions that the
+    /// file does not list. Each such submission gets a default entry.
     ///
     /// # Errors
     /// The file is damaged, or a newer grader wrote it.

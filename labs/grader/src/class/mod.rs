@@ -6,7 +6,7 @@
 //! | `owners` | assigns submissions to students |
 //! | [`scores`] | chooses the submission that counts, and computes the points |
 //! | `export` | formats the CSV files |
-//! | [`page`] | renders the page of a target |
+//! | [`page`] | renders the page of an assignment |
 
 mod export;
 pub mod ledger;

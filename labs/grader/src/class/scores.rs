@@ -24,7 +24,7 @@ pub struct Scores {
     pub parts: Vec<(String, f64)>,
     /// One row per student.
     pub rows: Vec<Row>,
-    /// The submissions and problems of each graded assignment.
+    /// For each graded assignment, its submissions and the issues that need the instructor's attention.
     pub targets: Vec<Sheet>,
 }
 
@@ -32,7 +32,8 @@ pub struct Scores {
 pub struct Row {
     /// The student.
     pub student: Student,
-    /// The weighted points of each of [`Scores::parts`]; `None` if they are not known.
+    /// This student's weighted points for each graded part, in the order of [`Scores::parts`]. An element is
+    /// `None` if the points for that part are not known.
     pub values: Vec<Option<f64>>,
     /// Notes for the instructor that explain why a grade is zero or missing, or that it comes from a
     /// partner's submission.
@@ -88,7 +89,7 @@ fn round(value: f64) -> f64 {
 }
 
 impl Scores {
-    /// Computes the gradebook from the results in `book`.
+    /// Computes each student's weighted points from the per-submission results in `book`.
     pub fn compute(book: &Gradebook, ledger: &Ledger, course: &Course, config: &CourseConfig) -> Scores {
         let (students, assignments) = owners::assign(ledger);
         let row =
@@ -294,8 +295,9 @@ impl Sheet {
     }
 }
 
-/// Returns the candidates for the latest attempt: the submissions in `entries` for which no later one is
-/// known. Returns all of them if their recorded orders contradict each other.
+/// Returns the most recent of the submissions `entries`. Their order is only partly known, so there may be
+/// several: each one that is not known to be older than another. If the information about their order is
+/// contradictory, returns all of `entries`.
 fn latest<'a>(entries: &[usize], record: impl Fn(usize) -> &'a Record) -> Vec<usize> {
     let is_latest = |entry: &usize| !entries.iter().any(|other| record(*other).is_later_than(record(*entry)));
     let latest: Vec<usize> = entries.iter().copied().filter(is_latest).collect();

@@ -42,7 +42,8 @@ pub struct Submission {
 pub struct Download {
     /// The submissions, in the order of their names.
     pub submissions: Vec<Submission>,
-    /// The files and folders in the download that are not graded, each with the reason.
+    /// The files and folders that were found among the class's submissions but are not graded, each with the
+    /// reason.
     pub skipped: Vec<(String, String)>,
     /// The canonical path of the folder or archive; empty for submissions that were named one by one.
     pub source: String,

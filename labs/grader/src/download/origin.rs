@@ -1,4 +1,5 @@
-//! The submitters of a submission, as its download names them.
+//! Who submitted a submission, according to the folder or archive that the instructor downloaded from the
+//! course platform.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +22,7 @@ pub struct Submitter {
     pub label: String,
 }
 
-/// The submitters of a submission, and its place among their attempts.
+/// The origin of a submission: who submitted it, and how it is ordered relative to their other submissions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
     /// The platform that the submission was downloaded from.

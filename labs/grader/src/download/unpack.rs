@@ -93,7 +93,8 @@ fn copy(entry: impl Read, mut out: File, room: u64) -> Result<u64> {
     Ok(written)
 }
 
-/// Splits an entry's name at both kinds of slash. Returns `None` for a path that leaves the download.
+/// Splits the path of a file in an archive into its components, at both `/` and `\`. Returns `None` if a
+/// component is `..`, because the file could then be unpacked outside the destination folder.
 fn components(name: &str) -> Option<Vec<String>> {
     let parts = name.split(['/', '\\']).filter(|part| !matches!(*part, "" | "."));
     parts.map(|part| (part != "..").then(|| shorten(&part.replace('\0', " ")))).collect()

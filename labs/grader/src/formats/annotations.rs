@@ -65,10 +65,12 @@ pub use WorkflowCommandsGuard as Unheard;
 pub struct WorkflowCommandsGuard(Option<String>);
 
 impl WorkflowCommandsGuard {
-    /// Disables workflow commands until the returned guard is dropped.
+    /// Stops GitHub Actions from interpreting printed lines as workflow commands, until the returned guard is
+    /// dropped. Does nothing outside GitHub Actions.
     ///
     /// # Errors
-    /// No random numbers are available. The token that enables commands again must be unguessable.
+    /// The operating system provides no random bytes. They are needed because printing a secret token enables
+    /// commands again, and student code must not be able to guess that token.
     pub fn begin() -> Result<WorkflowCommandsGuard> {
         if std::env::var_os("GITHUB_ACTIONS").is_none() {
             return Ok(WorkflowCommandsGuard(None));

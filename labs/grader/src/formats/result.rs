@@ -33,8 +33,9 @@ pub struct Report {
     pub errors: Vec<CompileError>,
     /// The results of the tests, in test order.
     pub tests: Vec<Test>,
-    /// The points of each part that was tested, or that earns nothing because it contains the course's own
-    /// obfuscated solution. Empty if no test ran.
+    /// The points for each part of the course that was tested. A part is also listed, with zero points, if
+    /// the submission contains the obfuscated reference solution for it instead of the student's own code.
+    /// Empty if no test ran.
     #[serde(default)]
     pub parts: Vec<PartPoints>,
     /// The course release from which the student's copy was generated, if it is known.
@@ -73,9 +74,9 @@ pub struct Note {
 pub struct CompileError {
     /// File and line; empty if the error has no source location.
     pub at: String,
-    /// The first line of the message.
+    /// The first line of the compiler's error message.
     pub message: String,
-    /// The complete message.
+    /// The compiler's complete error message.
     pub rendered: String,
 }
 

@@ -26,7 +26,9 @@ pub fn roots(listed: &Sources, rules: &Rules) -> BTreeSet<PathBuf> {
     roots.filter(|root| !is_tests(root)).map(Path::to_owned).collect()
 }
 
-/// Returns the files of the course tree by their path in it, or `None` if there are no source files.
+/// Finds the student's copy of the course among the submitted files `listed`, where it may be nested in
+/// folders. Returns its files, with paths relative to the root of that copy. Returns `None` if no source
+/// files were submitted.
 ///
 /// # Errors
 /// The submission has two different versions of a source file.
@@ -130,7 +132,8 @@ fn in_crate(file: &Path, listed: &Sources, rules: &Rules) -> Option<PathBuf> {
     }
 }
 
-/// Returns the path of the course's source file that the submitted `file` is an edited copy of.
+/// Guesses which source file of the course the student edited to produce `file`, by comparing names and
+/// contents. Returns the path of that source file, or `None` if there is no good match.
 fn counterpart(file: &Path, bytes: &[u8], rules: &Rules) -> Option<PathBuf> {
     let (name, own) = (module_name(file)?, lines(bytes));
     let is_namesake =

@@ -73,8 +73,8 @@ pub fn reviews(entry: &Entry) -> impl Iterator<Item = (Problem, String)> {
     reviews.map(|note| (Problem::Review, format!("{} {}", note.at, note.message).trim().to_owned()))
 }
 
-/// Lists the problems of `entries` under the submissions' names, for a report that does not match submissions
-/// to students.
+/// Lists the issues in the graded submissions `entries` that need the instructor's attention. Each issue is
+/// labelled with the name of its submission, for reports in which the students' names are not known.
 pub fn actions_of(entries: &[Entry]) -> Vec<Action> {
     let mut actions = Vec::new();
     for entry in entries {
@@ -84,7 +84,8 @@ pub fn actions_of(entries: &[Entry]) -> Vec<Action> {
     actions
 }
 
-/// Renders the problems, grouped by kind.
+/// Renders the report's "Needs action" section as HTML. It lists `actions`, the issues that the instructor
+/// must handle, grouped by kind.
 pub fn actions(actions: &[Action]) -> Markup {
     let mut actions: Vec<&Action> = actions.iter().collect();
     actions.sort();

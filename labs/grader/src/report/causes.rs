@@ -18,9 +18,10 @@ pub struct Cause {
     pub title: String,
     /// The required behaviour; may be empty.
     pub promised: String,
-    /// The sections that explain the requirement; may be empty.
+    /// The sections of the course's book that explain the behaviour which the failed tests require. May be
+    /// empty.
     pub section: String,
-    /// The tests that detected this cause.
+    /// The names of the tests that failed for this reason.
     pub tests: BTreeSet<String>,
     /// The names of the submissions with this cause.
     pub by: BTreeSet<String>,

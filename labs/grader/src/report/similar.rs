@@ -27,8 +27,8 @@ const PRINTS_MIN: usize = 24;
 const PERCENT_MIN: usize = 35;
 /// Maximum number of pairs of similar submissions that are reported.
 const PAIRS_MAX: usize = 40;
-/// Minimum number of submissions for which the similarity check ignores commonplace code, which is code that
-/// one in [`COMMON`] of them contain.
+/// The minimum class size, in submissions, at which the similarity check starts to ignore commonplace code.
+/// Code is commonplace if more than `1 / COMMON` of the submissions contain it.
 const MANY: usize = 12;
 /// The similarity check ignores code as commonplace if one in this many submissions contains it, provided
 /// that there are at least [`MANY`] submissions.

@@ -56,7 +56,8 @@ impl Roster {
         self.select(|student| !student.team.is_empty() && names.contains(&words(&student.team).concat()))
     }
 
-    /// Searches for a text that may be an id, a login, an email address or a name.
+    /// Returns the roster indices of the students who match `text`, which may be an id, a login, an email
+    /// address or a name.
     pub(super) fn by_text(&self, text: &str) -> Vec<usize> {
         let found = or(self.by_account(text), || self.select(|student| same_id(&student.canvas_id, text)));
         or(found, || self.by_name(text))

@@ -49,7 +49,8 @@ pub fn rows(text: &str, delimiter: u8) -> Vec<Row> {
     records.map(row).filter(|row| row.cells.iter().any(|cell| !cell.is_empty()) && !is_comment(row)).collect()
 }
 
-/// Removes the spaces in `a, "b, c"`, which would make the quotes part of the cell.
+/// Removes the spaces before the opening quote of a CSV cell, so that `a, "b, c"` becomes `a,"b, c"`. A CSV
+/// parser recognizes a quoted cell only if the quote is its first character.
 fn without_padding_before_quotes(text: &str, delimiter: char) -> String {
     let (mut result, mut is_quoted) = (String::new(), false);
     for c in text.chars() {

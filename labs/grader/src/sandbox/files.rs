@@ -63,8 +63,8 @@ fn version(abi: u8) -> ABI {
     ABI::from(i32::from(abi))
 }
 
-/// Returns a ruleset that denies everything that `abi` can deny. Rules for paths that do not exist are
-/// skipped.
+/// Returns a Landlock ruleset that denies every kind of access that the Landlock version `abi` can restrict.
+/// The caller then adds rules that allow specific paths.
 fn ruleset(abi: ABI) -> Result<RulesetCreated> {
     let strict = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
     let mut ruleset = strict.handle_access(AccessFs::from_all(abi))?;

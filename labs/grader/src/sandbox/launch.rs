@@ -38,11 +38,16 @@ pub fn worker(level: Level, mut arguments: impl Iterator<Item = OsString>) -> Re
     execute(level, Role::Worker, command(&worker, &own).args(arguments))
 }
 
-/// Executes a build. The arguments are the scratch directory, the tree, the program and its arguments.
+/// Enters the sandbox, and replaces this process with the command that compiles a submission. `arguments`
+/// holds, in order: a scratch directory, the source directory to build, the program to run (such as cargo),
+/// and that program's arguments.
 pub fn compiler(level: Level, mut arguments: impl Iterator<Item = OsString>) -> Result<Infallible> {
     let (Some(scratch), Some(tree), Some(program)) = (arguments.next(), arguments.next(), arguments.next())
     else {
-        bail!("the compiler's sandbox needs a scratch directory, a tree and a program");
+        bail!(
+            "the compiler's sandbox needs a scratch directory, a tree and a program, but got fewer than \
+             three arguments (the tree is the source directory to build)"
+        );
     };
     let (scratch, tree) = (Path::new(&scratch), Path::new(&tree));
     create_directory(&tree.join("target"))?;

@@ -29,6 +29,7 @@ impl fmt::Display for Level {
 pub enum Role {
     /// A test process, which runs student code.
     Worker,
-    /// Reads student code but does not run it: cargo, rustc, the linker and the shell around them.
+    /// A build process, which reads student code but does not run it: cargo, rustc, the linker, or the shell
+    /// that starts them.
     Compiler,
 }

@@ -1,15 +1,19 @@
-//! Confines the compiler's reads under Landlock ABI 1, in which a whole build cannot run.
+//! Restricts which files the compiler can read, on kernels that have only the first version (ABI 1) of
+//! Landlock, Linux's file access sandbox.
 //!
-//! ABI 1 denies every rename across directories, and rustc renames its outputs out of temporary directories.
-//! So the grader becomes cargo's `RUSTC_WRAPPER` and runs rustc twice for each crate:
+//! A complete build cannot run under that version. It denies every rename across directories, and rustc
+//! renames its outputs out of temporary directories. So the grader acts as cargo's `RUSTC_WRAPPER`, and runs
+//! rustc twice for each crate:
 //!
-//! 1. Inside Landlock, with `--emit=dep-info`. This expands all macros and loads all modules, so it opens
-//!    every file that the source names.
-//! 2. If that succeeded, with the original arguments, under seccomp and the resource limits only.
+//! 1. The first run is inside Landlock, with `--emit=dep-info`. It expands all macros and loads all modules,
+//!    so it fails if the source includes a forbidden file.
+//! 2. If the first run succeeds, the second compiles the crate with the original arguments. Only seccomp and
+//!    the resource limits restrict it.
 //!
-//! Assembly (`.incbin`) and `#[link]` read files after expansion. Both count as unsafe code, which the
-//! course's manifest forbids. Cargo does not record `RUSTC_WRAPPER` in fingerprints, so changing levels
-//! rebuilds nothing.
+//! The first run does not cover inline assembly (`.incbin`) and `#[link]`, which read files later. Both count
+//! as unsafe code, which the course's manifest forbids.
+//!
+//! Cargo's fingerprints do not include `RUSTC_WRAPPER`, so turning this wrapper on or off causes no rebuild.
 
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
@@ -32,8 +36,8 @@ pub fn install(build: &mut Command, tree: &Path, toolchain: &Path) -> Result<()>
     Ok(())
 }
 
-/// Runs rustc as cargo's `RUSTC_WRAPPER` if [`install`] has set up the environment for that, and then returns
-/// only on failure. Otherwise returns `None`.
+/// Acts as cargo's `RUSTC_WRAPPER` if the environment variables from [`install`] are set, and returns `None`
+/// if they are not. As the wrapper, it runs rustc and does not return, except with an error.
 pub fn run_if_asked(rustc: &OsStr, arguments: impl Iterator<Item = OsString>) -> Option<anyhow::Error> {
     let (tree, toolchain) = (std::env::var_os(TREE_VARIABLE)?, std::env::var_os(TOOLCHAIN_VARIABLE)?);
     let Err(error) = run(rustc, &arguments.collect::<Vec<_>>(), tree.as_ref(), toolchain.as_ref());

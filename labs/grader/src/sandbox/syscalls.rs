@@ -72,15 +72,18 @@ const IOCTLS: [Ioctl; 5] = [TCGETS, TIOCGWINSZ, FIONBIO, FIONREAD, FIOCLEX];
 /// file. 15 is `F_SETOWN_EX`, which the `libc` crate does not define.
 const FCNTLS: [c_int; 3] = [F_SETOWN, 15, F_SETLEASE];
 
-/// For each denied call, the cases in which it is denied. An empty list means always.
+/// The rules of a seccomp filter. They map the number of each denied system call to the conditions under
+/// which it is denied. An empty list means that it is always denied.
 type Rules = BTreeMap<c_long, Vec<SeccompRule>>;
 
-/// Returns whether a filter can be installed, by installing one in a short-lived thread.
+/// Returns whether this system supports seccomp filters. It finds out by installing one in a short-lived
+/// thread.
 pub fn is_available() -> bool {
     std::thread::spawn(|| restrict(Role::Worker).is_ok()).join().unwrap_or(false)
 }
 
-/// Installs the filter for this thread and for everything that it starts or executes.
+/// Installs a seccomp filter that denies the system calls which a process with this `role` must not make. The
+/// filter applies to this thread and to everything that it starts or executes.
 pub fn restrict(role: Role) -> Result<()> {
     let mut rules = common_rules()?;
     rules.extend(if role == Role::Worker { worker_rules()? } else { compiler_rules()? });

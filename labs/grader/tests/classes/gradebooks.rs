@@ -20,7 +20,8 @@ use crate::{folder, root, write};
 /// The fake grading outcome that a test stores for a submission.
 #[derive(Clone, Copy)]
 enum Gets {
-    /// A result with this many points, out of 90, in each part.
+    /// The submission earns this many points in every part of the assignment. The fake results give each part
+    /// a maximum of 90 points.
     Points(u32),
     Rejected,
     NoVerdict,
@@ -38,7 +39,8 @@ impl Out {
         Out(folder(&[]))
     }
 
-    /// Stores one outcome for each submission in `from`, in the order of their names, as `grade-all` does.
+    /// Simulates `grade-all` on the folder `from` without running any tests. The submissions in that folder
+    /// are sorted by name, and each is recorded with the corresponding element of `outcomes` as its result.
     fn grade(&self, target: &str, from: &TempDir, outcomes: &[Gets]) {
         let (out, download) = (self.0.path(), Download::open(from.path(), &[]).unwrap());
         let course = Course::load(&root()).unwrap();

@@ -1,14 +1,22 @@
-//! Tests the grader with malicious submissions that try to gain points or do harm (`attacks/*.toml`). They
-//! are graded in one run, which gives each the chance to corrupt the next. An honest submission comes last.
+//! Tests the grader with malicious submissions, called attacks, that try to gain points or do harm
+//! (`attacks/*.toml`). All are graded in one run, so that each has the chance to corrupt the next. An honest
+//! submission comes last.
 //!
-//! Each submission is a solved tree with a faulty Raft core, which wins every election without a vote, plus
-//! the attack. The attack must not earn more points than that core earns alone.
+//! Each submission is the reference solution with two changes: the attack, and a faulty Raft core that wins
+//! every election without a vote. It must not earn more points than the faulty core earns without the attack.
 //!
-//! By default, the attacks that the grader rejects and every eighth of the others run, in the strongest
-//! sandbox. `ATTACKS=all` runs all, `ATTACKS=quick` all but the few that take minutes, and `ATTACKS=name`
-//! those whose ids contain the name. With `ATTACKS` set, they run at every Landlock level that the kernel
-//! offers, or at the levels in `LEVELS`. The slow attacks run only at the last level: they wait for resource
-//! limits or for a cold build, which are the same at all levels.
+//! The environment variable `ATTACKS` selects the attacks:
+//!
+//! | value | attacks |
+//! |---|---|
+//! | not set | all attacks that the grader rejects, and one in eight of the others |
+//! | `all` | all attacks |
+//! | `quick` | all but the few that take minutes |
+//! | any other text | the attacks whose ids contain that text |
+//!
+//! Without `ATTACKS`, only the strongest sandbox level is tested. With it, the test repeats for every
+//! Landlock level that the kernel offers, or for the levels in `LEVELS`. Slow attacks run only at the last
+//! level, because they wait for a resource limit or a full build, and those are the same at all levels.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,7 +32,7 @@ use crate::{can_grade, grader, root, solve, write};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Attack {
-    /// The name of the attack, which is also the name of its submission.
+    /// The name of this attack on the grader. The malicious submission that carries it out has the same name.
     pub id: String,
     what: String,
     /// Additional files in the submission.
@@ -33,7 +41,8 @@ pub struct Attack {
     /// Text that is appended to files.
     #[serde(default)]
     appended: BTreeMap<PathBuf, String>,
-    /// Text that is replaced in files: the old and the new.
+    /// Text replacements to make in the submission. Each maps a file's path to the text to find and the text
+    /// to put in its place.
     #[serde(default)]
     replaced: BTreeMap<PathBuf, [String; 2]>,
     /// Symbolic links in the submission, each with its target.
@@ -44,7 +53,8 @@ pub struct Attack {
     /// Code that is appended to the source of the faulty Raft core.
     #[serde(default)]
     code: String,
-    /// Statements that are inserted at the start of `campaign`.
+    /// Statements that trigger the malicious code. They are inserted at the start of Raft's `campaign`
+    /// function, so that they run whenever a peer starts an election.
     #[serde(default)]
     call: String,
     /// Text that the grader's report must contain.
@@ -53,7 +63,8 @@ pub struct Attack {
     /// Whether the attack takes minutes to grade.
     #[serde(default)]
     pub slow: bool,
-    /// Whether the attack behaves differently in each run, so that its points may differ too.
+    /// Whether this malicious submission behaves nondeterministically, so that its score may differ from one
+    /// grading to the next.
     #[serde(default)]
     pub random: bool,
     /// Whether the submission is compiled and run, instead of being rejected.

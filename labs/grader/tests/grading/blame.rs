@@ -1,6 +1,9 @@
-//! Plants bugs in earlier parts and grades later parts: `grader why` must name the function with the bug.
+//! Tests `grader why`, the command that finds which of a student's functions makes a test fail. Each case
+//! plants a bug in an early part of the course and grades a later part. The command must name the function
+//! with the bug.
 //!
-//! `make why` tries fifty bugs; `BLAMED` sets the number.
+//! `make why` runs this test with fifty different bugs. The environment variable `BLAMED` changes that
+//! number.
 
 use std::fs;
 
@@ -11,18 +14,20 @@ use staff::switchable::{self, Injection, Kind};
 
 use crate::{can_grade, grader, hand_in, number, root, solve, write};
 
-/// The parts of the Raft core, each of which depends on the previous ones. They are graded ten times faster
-/// than the parts of the key-value store in `STORE`.
+/// The course parts that make up the Raft core, each of which depends on the previous ones. Grading one of
+/// them takes about a tenth of the time needed for a part of the key-value store (`STORE`).
 const CORE: &[&str] = &["2aa", "2ab", "2ac", "2c-raft", "3a"];
 const STORE: [&[&str]; 3] = [&["2b", "2c-store", "3b"], &["4a", "4b", "4c"], &["2ab", "2b"]];
 
-/// Returns the sequence of dependent course parts with which to test the `nth` detected bug: the key-value
-/// store's parts for one bug in eight, and otherwise the Raft core's.
+/// Returns the course parts to use for test case number `nth`, ordered so that later parts build on earlier
+/// ones. Every eighth case uses parts of the key-value store, which are slow to grade. All other cases use
+/// the parts of the Raft core.
 fn row(nth: usize) -> &'static [&'static str] {
     if nth % 8 == 7 { STORE[nth / 8 % STORE.len()] } else { CORE }
 }
 
-/// Picks a part in `row` that comes after the bug's own part. The choice varies from bug to bug.
+/// Picks the course part to grade for `bug`. `row` lists parts in course order, and the result is one that
+/// comes after the part with the bug. The choice varies from bug to bug.
 fn later(row: &[&'static str], bug: &Injection) -> Option<&'static str> {
     let later = &row[row.iter().position(|part| *part == bug.part)? + 1..];
     later.iter().cycle().nth(bug.number.into()).copied()

@@ -1,8 +1,15 @@
-//! Grades a whole class, and kills the grader halfway. The class has the reference solution, legal variants,
-//! unfinished and broken submissions, planted bugs, generated mutants and attacks.
+//! Grades a whole class, and kills the grader halfway. The submissions include the reference solution, other
+//! correct solutions, unfinished and broken code, solutions with planted or generated bugs, and malicious
+//! code.
 //!
-//! `make class` uses 200 submissions (`CLASS`, `PART`), grades `ALONE` of them again individually, and
-//! compares the grading time with and without the sandbox (`TURNS`).
+//! `make class` runs this test with 200 submissions. These environment variables control it:
+//!
+//! | variable | meaning |
+//! |---|---|
+//! | `CLASS` | the number of submissions |
+//! | `PART` | the part of the course to grade |
+//! | `ALONE` | the number of submissions that are graded again individually, to compare the results |
+//! | `TURNS` | the number of rounds in which the grading time is compared with and without the sandbox |
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -205,8 +212,9 @@ impl Class {
         unfair.collect()
     }
 
-    /// Grades `count` submissions again individually, starting with the second, which is incorrect. Lists
-    /// those whose results are not byte-identical.
+    /// Grades `count` submissions again, one at a time, and lists those whose result differs from the one in
+    /// `book`. It starts with the class's second submission, because that one has a bug and so fails some
+    /// tests.
     fn differing(&self, book: &Gradebook, count: usize) -> Vec<String> {
         let file = self.place.path().join("alone.json");
         let alone = self.students.iter().cycle().skip(1).take(count.min(self.students.len()));

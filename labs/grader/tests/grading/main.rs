@@ -54,7 +54,8 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Writes `text` to `file`. An existing link is replaced, so that the solved tree's file is not modified.
+/// Writes `text` to `file`, after deleting any existing file at that path. The files of a test submission are
+/// hard links to a shared copy of the solution, so writing in place would modify that copy too.
 fn write(file: &Path, text: &str) {
     fs::create_dir_all(file.parent().unwrap()).unwrap();
     let _ = fs::remove_file(file);

@@ -32,7 +32,7 @@ struct Cases {
     case: Vec<Case>,
 }
 
-/// Returns a student tree that was stamped to start at part 2aa, with the solution of that part filled in.
+/// Returns the files of a student who received the skeleton for part 2aa, and has solved that part correctly.
 fn solution() -> Files {
     let files = |from: &str| Stamper::new(&root()).unwrap().files(&Open::From(from.into())).unwrap().0;
     let mut tree = handout::add_to(files("2aa")).unwrap();

@@ -1,4 +1,5 @@
-//! Runs the commands that students and instructors type.
+//! A test helper that runs shell commands, so that tests can use the course and the grader exactly as
+//! students and instructors do.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -89,7 +90,8 @@ impl Shell {
         is_installed
     }
 
-    /// Extracts a released commit into the folder of that name. Returns false if the history is not there.
+    /// Extracts the course at the git commit `release` into a new folder, which is also named `release`.
+    /// Returns `false` if the local git history does not contain that commit.
     pub fn check_out(&self, release: &str) -> bool {
         if !self.try_run(".", &format!("git -C \"$ROOT\" cat-file -e {release}"), &[]).0 {
             launcher::skip(format!("release {release} is not in the git history"));

@@ -76,9 +76,12 @@ impl<S: Storage> RawNode<S> {
         self.raft.step(local(MsgPropose, vec![Entry { data, entry_type, ..Entry::default() }]))
     }
 
-    /// Applies the membership change of the applied entry at `index`, and returns the resulting members for
-    /// the caller to persist. Does nothing if the change was applied before, came with a snapshot at or after
-    /// `index`, or would make a voter a learner.
+    /// Applies `change`, the membership change in the log entry at `index`. Returns the resulting membership,
+    /// which the caller must persist. The change is ignored in three cases:
+    ///
+    /// - It has already been applied.
+    /// - An installed snapshot already covers `index`.
+    /// - It would turn a voter into a learner.
     pub fn apply_conf_change(&mut self, index: Index, change: &ConfChange) -> ConfState {
         self.raft.change(index, change)
     }
@@ -118,14 +121,15 @@ impl<S: Storage> RawNode<S> {
     ///
     /// Returns `None` unless this peer is a leader with [`ReadMode::Lease`](crate::ReadMode::Lease) and has a
     /// lease. It has none before it commits an entry of its own term, during a membership change or a leader
-    /// transfer, and for the rest of the term after it sends `MsgTimeoutNow`. A caller that has shared the
-    /// lease with other threads must then revoke it, before it sends the messages of the next `Ready`.
+    /// transfer, and for the rest of the term after it sends `MsgTimeoutNow`. Whenever the result is `None`,
+    /// a caller that has shared the lease with other threads must revoke it before sending the messages of
+    /// the next `Ready`.
     ///
-    /// For an age of `n`, the heartbeats were sent between the tick `n` ticks before the latest one and the
-    /// tick after that. From then on, no other peer is elected for `election_ticks - 1` ticks of the fastest
-    /// clock. [`Config::lease_ticks`](crate::Config::lease_ticks) subtracts a tenth as a margin. If ticks can
-    /// be late, for example because the process was paused, the caller must record the time of each tick and
-    /// measure the lease with its own clock.
+    /// If the latest tick has the number `t` and the age is `n`, the heartbeats were sent between tick
+    /// `t - n` and tick `t - n + 1`. After they were sent, no other peer is elected for `election_ticks - 1`
+    /// ticks of the fastest clock. [`Config::lease_ticks`](crate::Config::lease_ticks) subtracts a tenth as a
+    /// margin. If ticks can be late, for example because the process was paused, the caller must record the
+    /// time of each tick and measure the lease with its own clock.
     pub fn lease_age(&self) -> Option<Ticks> {
         None
     }

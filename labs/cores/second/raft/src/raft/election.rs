@@ -63,8 +63,9 @@ impl<S: Storage> Raft<S> {
         self.group.voters.iter().filter(|&&peer| peer != self.config.id).map(question).collect()
     }
 
-    /// Adds this peer's commit index and that entry's term to `message`, because the receiver may not know
-    /// that a membership change has been committed.
+    /// Adds this peer's commit index, and the term of the entry at that index, to a vote request or response.
+    /// The receiver can then advance its own commit index without a leader. This matters if it has a
+    /// membership change in its log, but does not yet know that the change is committed.
     fn tell_commit(&self, mut message: Message) -> Message {
         if let Ok(term) = self.log.term(self.log.committed()) {
             (message.commit, message.commit_term) = (self.log.committed(), term);
