@@ -72,8 +72,8 @@ enum Stage {
     Reported,
     /// Entries were applied, but the new apply state is not in a write batch yet.
     Applied,
-    /// The new applied index is in the pending write batch or in the engine. The peer FSM is notified after
-    /// the batch is written.
+    /// The apply FSM has put its new applied index into a write batch, but has not reported that index to the
+    /// peer FSM yet. It does so after the batch is written to the engine.
     Put,
     /// The peer is being destroyed or halted, and the apply FSM sends it no further progress reports.
     Destroyed,
@@ -166,7 +166,8 @@ impl Apply {
         self.term
     }
 
-    /// Records the Raft term in which the peer sent the latest committed entries.
+    /// Records the peer's Raft term at the time when the peer passed its latest committed entries to this
+    /// apply FSM.
     pub fn set_term(&mut self, term: u64) {
         self.term = term;
     }
@@ -329,7 +330,8 @@ impl ApplyContext {
         self.reports.push(Report { region_id, message, is_urgent });
     }
 
-    /// Queues a message that wakes the region's peer up after the current batch is written.
+    /// Arranges for the region's peer to be woken up with an empty message. The message is sent only after
+    /// the current write batch has been written.
     pub fn wake(&mut self, region_id: RegionId) {
         self.reports.push(Report { region_id, message: PeerMsg::Noop, is_urgent: true });
     }

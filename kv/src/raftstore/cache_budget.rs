@@ -15,7 +15,7 @@ pub struct CacheBudget(Arc<Account>);
 struct Account {
     bytes_max: u64,
     used: AtomicU64,
-    /// Number of caches that share the budget.
+    /// Number of Raft entry caches, one per peer, that share the store's memory limit for cached entries.
     caches: AtomicU64,
 }
 
@@ -30,7 +30,8 @@ impl CacheBudget {
         self.0.used.load(Ordering::Relaxed)
     }
 
-    /// Registers a new cache that shares the budget.
+    /// Registers one more Raft entry cache among those that share the store's memory limit for cached
+    /// entries.
     pub(super) fn join(&self) {
         self.0.caches.fetch_add(1, Ordering::Relaxed);
     }

@@ -233,7 +233,8 @@ pub struct Fatal {
 }
 
 impl Fatal {
-    /// Creates the switch for a running store. A stop is reported to `observer`.
+    /// Creates the flag that stops a store after a fatal error, such as a failed disk write. The flag is not
+    /// set at first. `observer` is notified when the store is stopped.
     pub fn new(observer: Arc<dyn Observer>) -> Fatal {
         Fatal { stopped: AtomicBool::new(false), observer }
     }

@@ -41,8 +41,9 @@ pub fn usage_at(free_bytes: u64, reserve_bytes: u64) -> DiskUsage {
     usage_with_merges(free_bytes, reserve_bytes, 0)
 }
 
-/// Returns the usage level like [`usage_at`], for a store whose engines need `merge_bytes` of free space for
-/// their next merges.
+/// Classifies a disk with `free_bytes` left as `Normal`, `AlmostFull` or `AlreadyFull`. Unlike [`usage_at`],
+/// it also allows for the `merge_bytes` of free space that the storage engines need for their next
+/// compactions of data files.
 pub fn usage_with_merges(free_bytes: u64, reserve_bytes: u64, merge_bytes: u64) -> DiskUsage {
     if free_bytes < reserve_bytes / 2 {
         DiskUsage::AlreadyFull
@@ -53,8 +54,10 @@ pub fn usage_with_merges(free_bytes: u64, reserve_bytes: u64, merge_bytes: u64) 
     }
 }
 
-/// Returns the free space below which a store rejects new data, if its engines need `merge_bytes` for their
-/// next merges. The merges may use half of `reserve_bytes`. A reserve of 0 disables the check, and stays 0.
+/// Returns the free disk space below which a store rejects new data. That is
+/// `reserve_bytes / 2 + merge_bytes`, but at least `reserve_bytes`. `merge_bytes` is the space that the
+/// storage engines need for their next compactions of data files. Returns 0 if `reserve_bytes` is 0, which
+/// disables the check.
 pub fn reserve_with_merges(reserve_bytes: u64, merge_bytes: u64) -> u64 {
     if reserve_bytes == 0 { 0 } else { reserve_bytes.max(merge_bytes.saturating_add(reserve_bytes / 2)) }
 }
@@ -155,12 +158,14 @@ pub struct MateDisks(BTreeMap<u64, Word>);
 #[derive(Clone, Copy, Debug)]
 struct Word {
     usage: DiskUsage,
-    /// The local peer's tick count when the message with this disk usage arrived.
+    /// The time at which the other peer's report of its disk usage arrived, in ticks of the local peer's
+    /// clock.
     at: u64,
 }
 
 impl MateDisks {
-    /// Records the disk usage that `peer_id` reported in a message received at base tick `now`.
+    /// Records the disk usage that `peer_id` reported in a Raft message. `now` is the time of arrival, in
+    /// ticks of the local peer's clock.
     pub fn hear(&mut self, peer_id: u64, usage: DiskUsage, now: u64) {
         self.0.insert(peer_id, Word { usage, at: now });
     }
@@ -180,14 +185,17 @@ impl MateDisks {
         self.0.get(&peer_id).filter(|word| now.saturating_sub(word.at) < ticks).map(|word| word.usage)
     }
 
-    /// Returns whether `peer_id` reported enough free space less than `ticks` base ticks before `now`. A peer
-    /// without a recent report does not count.
+    /// Returns whether `peer_id` has recently reported that its disk has enough free space. A report is
+    /// recent if its age at the time `now` is below `ticks`. Both are measured in ticks of the local peer's
+    /// clock.
     pub fn has_room(&self, peer_id: u64, now: u64, ticks: u64) -> bool {
         self.recent_usage(peer_id, now, ticks) == Some(DiskUsage::Normal)
     }
 
-    /// Returns whether `peer_id` still accepts log entries: less than `ticks` base ticks before `now`, it
-    /// reported a disk that is `Normal` or `AlmostFull`.
+    /// Returns whether `peer_id` has recently reported that its disk can still take log entries. A follower
+    /// takes entries even if its disk is `AlmostFull`, and drops them only at `AlreadyFull`. A report is
+    /// recent if its age at the time `now` is below `ticks`. Both are measured in ticks of the local peer's
+    /// clock.
     pub fn accepts_entries(&self, peer_id: u64, now: u64, ticks: u64) -> bool {
         let word = self.0.get(&peer_id).filter(|word| now.saturating_sub(word.at) < ticks);
         word.is_some_and(|word| word.usage != DiskUsage::AlreadyFull)

@@ -187,7 +187,10 @@ impl Replicas {
         clear_prepare_bootstrap(&self.engines)?;
         let births = StoreMsg::Births(vec![Birth { region: Arc::new(region), campaigns: true }]);
         if self.store.router.force_send_store(births).is_err() {
-            log::debug!("the recreated region will start at the next restart, because the store is stopping");
+            log::debug!(
+                "the store is stopping, so the region that the administrator has recreated on it will not \
+                 run until the store restarts"
+            );
         }
         Ok(())
     }

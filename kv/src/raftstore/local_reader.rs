@@ -88,8 +88,11 @@ impl LocalReader {
         serve(reads, snapshot).ok()
     }
 
-    /// Returns whether the region's data has stayed in place since the reader found `delegate`, the leader's
-    /// published lease. That lease is always revoked before the data is deleted or replaced by a snapshot.
+    /// Returns whether the region's data is still in place, so that a read under the leader's lease is valid.
+    /// `delegate` is the copy of the lease that the reading thread looked up earlier.
+    ///
+    /// A peer always withdraws its lease before its data is deleted or replaced by a snapshot. So the data is
+    /// in place if the store still lists a lease with the same peer, term and epoch version.
     fn is_whole(&self, region_id: RegionId, delegate: &ReadDelegate) -> bool {
         let meta = self.store_meta.lock().expect("the lock is not poisoned");
         // Compare the version as well: a part of the range may have been split off and then deleted.

@@ -133,8 +133,9 @@ pub enum PeerMsg {
     SignificantMsg(SignificantMsg),
     /// A notification that can be dropped without harm.
     CasualMsg(CasualMsg),
-    /// A notice that a region split has given this peer its region, which the message holds. It is sent if a
-    /// Raft message had already created the peer, without a key range or members.
+    /// A notice to an uninitialized peer that a split has just created its region on this store. It carries
+    /// that region's key range and members. The peer exists already because a Raft message for it arrived
+    /// before this store applied the split.
     Born(Arc<metapb::Region>),
     /// The message that tells a newly created peer FSM to start its timers. It is always the first that the
     /// FSM receives.
@@ -202,8 +203,8 @@ pub enum CasualMsg {
     HandOver,
     /// The peer should start an election now, because no other peer is likely to become the leader.
     Campaign,
-    /// A periodic request that a hibernating peer asks the scheduler whether it is still a member of its
-    /// region, without waking up.
+    /// A periodic timer event for a hibernating peer. Without waking up, the peer asks the scheduler whether
+    /// it is still a member of its region.
     AskInSleep,
     /// The region's size and split keys from a scan of its data, or `None` if the scan failed.
     SizeFound(Option<SizeFound>),
@@ -219,7 +220,8 @@ pub enum CasualMsg {
     Gone {
         /// Raft id of the removed peer.
         peer_id: u64,
-        /// A region epoch in which the peer is not a member.
+        /// The evidence of the removal: an epoch of the region at which the member list does not include the
+        /// peer.
         since: metapb::RegionEpoch,
     },
 }
@@ -389,8 +391,9 @@ pub enum ExecResult {
     Split {
         /// All regions after the split, in key order. One of them keeps the id of the original region.
         parts: Vec<Arc<metapb::Region>>,
-        /// The new regions whose peer on this store the split has initialized. For each of the other new
-        /// regions, this store has a newer peer, which will receive a snapshot.
+        /// The ids of the new regions for which the split has initialized a peer on this store. A new region
+        /// is missing from this list if the store already has a newer peer of it. That peer gets its data
+        /// from a snapshot instead.
         born: Vec<RegionId>,
     },
 }

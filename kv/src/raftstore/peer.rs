@@ -127,8 +127,8 @@ pub struct Peer {
     /// The checksums that the replicas have reported for the latest consistency check that this peer started
     /// as the leader.
     pub(super) check_round: Option<Box<CheckRound>>,
-    /// The log index of the consistency check that this replica has failed. It is set until the replica is
-    /// durably marked as corrupt.
+    /// The log index of a consistency check that this replica has failed, while that failure is not yet
+    /// recorded on disk. It becomes `None` once the replica is durably marked as corrupt.
     pub(super) unreported_halt: Option<u64>,
 
     // ---- time ----
@@ -142,7 +142,8 @@ pub struct Peer {
     pub(super) life: Lifecycle,
     /// The time at which this peer last heard from a leader, which is used to detect a missing leader.
     pub(super) contact: LeaderContact,
-    /// The peers that were tried as targets of a leader transfer, because the store is about to stop.
+    /// The peers to which this leader has already tried to transfer its leadership during a graceful shutdown
+    /// of its store.
     pub(super) heirs: TransferTargets,
     /// The status that was last reported to the observer.
     told: Option<PeerStatus>,
@@ -455,7 +456,8 @@ impl Admitted {
         Admitted { pin, _claim: claim }
     }
 
-    /// Releases the snapshot's reserved key range, and deletes its file unless it is still in use elsewhere.
+    /// Abandons a received snapshot. Its key range, which was reserved so that no overlapping snapshot is
+    /// accepted, becomes free again. Its file is deleted unless it is still in use elsewhere.
     pub fn discard(self) {
         log::debug!("the snapshot of {} is no longer needed", self.pin.key());
         self.pin.discard();

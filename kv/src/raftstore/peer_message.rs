@@ -11,11 +11,12 @@ use super::{RegionId, StoreId};
 
 /// Estimated memory use of a log entry apart from its data, in bytes.
 pub const ENTRY_OVERHEAD_BYTES: usize = 64;
-/// Maximum payload in bytes of a message without entries that counts as a control message. A mailbox accepts
-/// control messages even when it is too full for data.
+/// The size limit for control messages, in bytes of payload. A control message is a Raft message that has no
+/// log entries and is within this limit, such as a heartbeat or a vote. A mailbox accepts control messages
+/// even when it is too full for data.
 const WORD_BYTES_MAX: usize = 4 << 10;
 
-/// A message of a peer on another store, for one on this store.
+/// A message that a peer on this store has received from a peer on another store.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeerMessage {
     /// Id of the region that both peers belong to. Never 0.
@@ -26,12 +27,14 @@ pub struct PeerMessage {
     pub to: Peer,
     /// The region epoch that the sender knew.
     pub epoch: RegionEpoch,
-    /// The region's start key, which is set only if the receiving store may create a new peer for this
-    /// message. A [`PeerContent::WakeUp`] message needs no key range, so a consistency check reuses this
-    /// field in it to send a replica's encoded checksum (`ChecksumReport`).
+    /// The region's start key. It is sent only with messages that may make the receiving store create a new
+    /// peer.
+    ///
+    /// In a [`PeerContent::WakeUp`] message, this field has a different use. It can carry a replica's encoded
+    /// checksum for a consistency check (`ChecksumReport`).
     pub start_key: Bytes,
-    /// The region's end key, which is set only if the receiving store may create a new peer for this message.
-    /// An empty key then means no upper bound.
+    /// The region's end key, where empty means no upper bound. It is sent only with messages that may make
+    /// the receiving store create a new peer. The store needs the key range to decide whether it may do so.
     pub end_key: Bytes,
     /// How full the disk of the sender's store is.
     pub disk_usage: DiskUsage,

@@ -26,7 +26,7 @@ pub struct PendingProposals {
 /// The callbacks whose outcome was decided by applying one entry.
 #[derive(Debug, Default)]
 pub struct Resolved {
-    /// The callback that was waiting for exactly this entry, if any.
+    /// The callback of the proposal that became the log entry which was just applied, if this peer has one.
     pub found: Option<Callback>,
     /// The callbacks whose entries were overwritten. Their commands will never take effect.
     pub stale: Vec<Callback>,

@@ -47,9 +47,14 @@ pub const AFTER_RESTORE: &str = "A store that has lost acknowledged writes must 
 /// The highest id that a scheduler may allocate.
 pub const ID_MAX: u64 = 1 << 52;
 
-/// Detects that a store or the scheduler was restored from an old copy. It holds two counters that only grow
-/// (*run* at each start and stop, *generation* as the store writes), and the store's backup of the
-/// scheduler's state.
+/// Detects that a store or the scheduler was restored from an old copy of its data. It persists three things:
+///
+/// - The *run* counter counts the store's starts and stops. If the store's two databases disagree on it, one
+///   of them is an old copy.
+/// - The *generation* counter grows as the store writes. If the scheduler has seen a higher value, the store
+///   is an old copy.
+/// - A backup of the scheduler's state. If the backup is newer than the scheduler's own state, the scheduler
+///   is an old copy.
 pub struct RestoreGuard {
     engines: Engines,
     cluster_id: u64,
@@ -89,7 +94,10 @@ impl RestoreGuard {
         let kv_run = load::<StoreProgress>(&*self.engines.kv, &keys::store_progress_key())?.run;
         let raft_run = self.progress.run;
         let differ = |older: &str, newer: &str, evidence: String| {
-            Err(Error::Corrupt(format!("{older} is an older copy than {newer}: {evidence}. {AFTER_RESTORE}")))
+            Err(Error::Corrupt(format!(
+                "{older} is an older copy than {newer}, the store's other database: {evidence}. \
+                 {AFTER_RESTORE}"
+            )))
         };
         if kv_run > raft_run {
             return differ(
@@ -137,9 +145,11 @@ impl RestoreGuard {
         Ok(pairs.next().transpose()?.and_then(|(key, _)| keys::decode_region_raft_key(&key)))
     }
 
-    /// Increments the run counter (of starts and stops) in both databases, and then the generation counter
-    /// (which the scheduler tracks), so that all earlier copies of the store can be recognized as outdated.
-    /// This also upgrades an older data format.
+    /// Makes all earlier copies of the store's data recognizable as outdated, by incrementing two counters.
+    ///
+    /// The run counter counts starts and stops, and is incremented first, in both databases. The generation
+    /// counter, which the store reports to the scheduler, is incremented last. This function also upgrades an
+    /// older data format.
     ///
     /// # Crash
     /// There are three fsynced writes: to raftdb, to kvdb, and to raftdb again. Between the first and the
@@ -169,10 +179,14 @@ impl RestoreGuard {
         save_progress(&*self.engines.raft, &self.progress)
     }
 
-    /// Builds the report that `store` periodically sends to the scheduler, so that either side can be
-    /// recognized as restored from an old copy. It has the store's generation counter, the highest id that it
-    /// has seen, and its backup of the scheduler's id and timestamp limits. With `with_decisions`, it also
-    /// has the backup of the scheduler's decisions, such as which stores have left.
+    /// Builds the report that `store` periodically sends to the scheduler. The report reveals whether the
+    /// store or the scheduler was restored from an old copy. It contains:
+    ///
+    /// - The store's generation, a counter that grows as the store writes.
+    /// - The highest id that the store has seen.
+    /// - The store's backup of the limits up to which the scheduler has allocated ids and timestamps.
+    /// - If `with_decisions` is set, the store's backup of the scheduler's decisions, such as which stores
+    ///   have left the cluster.
     pub fn report(&self, store: &Store, is_starting: bool, with_decisions: bool) -> ReportRequest {
         ReportRequest {
             cluster_id: self.cluster_id,
@@ -186,11 +200,13 @@ impl RestoreGuard {
         }
     }
 
-    /// Handles the scheduler's response to the store's periodic report. Updates the store's backup of the
-    /// scheduler's id and timestamp limits, and of its decisions, such as which stores have left.
+    /// Handles the scheduler's response to the store's periodic report. The store keeps a backup of the
+    /// scheduler's state, and updates it from the response. That state consists of the limits for allocated
+    /// ids and timestamps, and of decisions such as which stores have left the cluster.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if the store is outdated and must stop. Also fails if the storage engine fails.
+    /// [`Error::Corrupt`] if the response shows that this store's data was restored from an old copy. The
+    /// store must then stop. Also fails if the storage engine fails.
     pub fn on_response(&mut self, response: &ReportResponse) -> Result<()> {
         if let Some(highest) = response.outdated_by {
             return Err(Error::Corrupt(format!(
@@ -256,9 +272,9 @@ impl RestoreGuard {
         let ids = || split.cuts.iter().flat_map(|cut| cut.peer_ids.iter().copied().chain([cut.region_id]));
         if let Some(id) = ids().find(|id| *id <= seen_before) {
             return Err(Error::Invalid(format!(
-                "the scheduler allocated the id {id} for a split, but ids up to {seen_before} may be in use, \
-                 so the scheduler's state is outdated. This store's next heartbeat updates that state, so \
-                 retry the split"
+                "cannot split the region: the scheduler allocated the id {id}, but ids up to {seen_before} \
+                 may be in use already. This means that the scheduler's state is outdated. This store's next \
+                 heartbeat updates that state; retry the split afterwards"
             )));
         }
         self.progress.highest_id = ids().fold(self.progress.highest_id, u64::max);

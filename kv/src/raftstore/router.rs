@@ -72,9 +72,10 @@ impl RaftRouter {
         }
     }
 
-    /// Sends one base tick to the store FSM and to all peers that are awake. Calls must be at least
-    /// `raft_base_tick_ms` apart, and must not make up for missed ticks. Otherwise followers would reach
-    /// their election timeout too early.
+    /// Advances the logical clocks of the store FSM and of all peers that are not hibernating by one tick.
+    ///
+    /// Calls must be at least `raft_base_tick_ms` apart, even after a delay. Followers count their election
+    /// timeout in ticks, so a burst of calls to catch up would make it expire too early in real time.
     pub fn tick(&self) {
         self.peers.tick(|| PeerMsg::Tick);
         if self.peers.send_control(StoreMsg::Tick).is_err() {
@@ -188,7 +189,8 @@ impl Mailboxes for RaftRouter {
         self.peers.force_send_control(message)
     }
 
-    /// Registers the apply FSM before the peer FSM, because the peer sends messages to it.
+    /// Creates and starts `peer` of `region` on this store, with its peer FSM and its apply FSM. The apply
+    /// FSM is registered first, because the peer FSM sends messages to it.
     fn create_peer(
         &self,
         ctx: &StoreContext,

@@ -95,9 +95,11 @@ pub enum Job {
     /// Lets these apply FSMs handle their messages, and writes their changes. They may be any subset of those
     /// that [`ManualStore::jobs`] lists.
     Apply(Vec<Address>),
-    /// Runs the oldest queued task of the worker that generates snapshots and scans regions.
+    /// A step of a store without threads, in which the snapshot worker runs its oldest queued task. That
+    /// worker generates snapshots and scans regions.
     Snapshot,
-    /// Runs the oldest queued task of the worker that installs snapshots and deletes key ranges.
+    /// A step of a store without threads, in which the region worker runs its oldest queued task. That worker
+    /// installs snapshots and deletes key ranges.
     Region,
     /// Runs the next batch of tasks of the worker that deletes compacted log entries.
     RaftLogGc,
@@ -361,7 +363,7 @@ fn clear_stale_data(ctx: &StoreContext) {
     }
 }
 
-/// Implements the accessors that both kinds of store have.
+/// Implements the accessors that `ThreadStore` and `ManualStore` have in common.
 macro_rules! offer {
     ($store:ty) => {
         impl $store {
@@ -461,8 +463,9 @@ impl ManualStore {
         }
     }
 
-    /// Runs one step from [`ManualStore::jobs`] completely. A step that lists several FSMs may be run with
-    /// only some of them.
+    /// Runs `job` to completion on the calling thread. `job` is one of those that [`ManualStore::jobs`]
+    /// returned. If it lists several FSMs, the caller may remove some from the list, and only the rest are
+    /// run.
     pub fn run(&mut self, job: &Job) {
         match job {
             Job::Raft(choice) => self.raft.poll(choice),

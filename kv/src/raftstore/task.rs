@@ -60,7 +60,7 @@ pub enum SnapshotTask {
     DeleteStale {
         /// The current time.
         now: Micros,
-        /// The time in milliseconds after which an unused file is deleted.
+        /// How long a snapshot file may stay unused before it is deleted, in milliseconds.
         keep_ms: u64,
     },
 }
@@ -123,7 +123,8 @@ pub enum JobStatus {
     Cancelled,
     /// The job is complete, and its result is durable.
     Finished,
-    /// The job failed, and the worker has stopped the store.
+    /// The background worker could not complete the job, such as installing a snapshot, and has stopped the
+    /// store with a fatal error.
     Failed,
 }
 
@@ -194,8 +195,8 @@ impl Job {
 pub struct RaftLogGcTask {
     /// Id of the region whose entries are deleted.
     pub region_id: RegionId,
-    /// Index of the first entry to keep. Entries after the truncated index that is durable in kvdb are always
-    /// kept.
+    /// Index of the first log entry to keep. The worker may keep more: it deletes an entry only if kvdb
+    /// durably records that the log is truncated up to that entry.
     pub end_index: u64,
 }
 

@@ -35,7 +35,8 @@ pub trait Job: Copy {
     const COUNT: usize;
     /// Returns this job's index, which is below `COUNT`.
     fn number(self) -> usize;
-    /// Returns the number of base ticks from scheduling this job until it is due.
+    /// Returns how long after being scheduled this periodic job is due, in ticks of `raft_base_tick_ms`
+    /// milliseconds.
     fn interval(self, config: &RaftStoreConfig) -> u64;
 }
 
@@ -74,9 +75,10 @@ impl Job for StoreTick {
 /// The tick counter and the timers of one FSM.
 #[derive(Debug)]
 pub struct Ticker<J> {
-    /// Number of base ticks since the ticker was created.
+    /// The current logical time: the number of ticks since the ticker was created. The store sends a tick
+    /// every `raft_base_tick_ms` milliseconds.
     now: u64,
-    /// For each job, the base tick at which it is due, or `None` if it is not scheduled.
+    /// For each kind of periodic job, the tick count at which it runs next, or `None` if it is not scheduled.
     due: Vec<Option<u64>>,
     jobs: std::marker::PhantomData<J>,
 }
@@ -88,7 +90,7 @@ impl<J: Job> Default for Ticker<J> {
 }
 
 impl<J: Job> Ticker<J> {
-    /// Advances the ticker by one base tick.
+    /// Advances the logical clock by one tick, which stands for `raft_base_tick_ms` milliseconds.
     pub fn tick_clock(&mut self) {
         self.now += 1;
     }

@@ -46,7 +46,7 @@ impl AnswerLimits {
 pub enum Kept {
     /// Both the key and the value.
     Pairs,
-    /// Only the key.
+    /// The response includes only the key of each key-value pair, without the value.
     Keys,
 }
 
@@ -125,8 +125,8 @@ impl Meter {
         } else if self.charge.bytes() + memory > budget {
             // Waiting for other responses would not help.
             Err(Error::TooLarge(format!(
-                "the response would exceed the store's memory for responses, which is {budget} bytes: raise \
-                 its option answers_bytes_max, or ask for {} or fewer pairs per request",
+                "the response would need more than the {budget} bytes of memory that the store allows for \
+                 responses: raise its option answers_bytes_max, or ask for {} or fewer pairs per request",
                 tally.pairs
             )))
         } else if self.charge.grow(memory) {

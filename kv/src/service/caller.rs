@@ -27,7 +27,8 @@ pub(super) struct CallerState {
 
 #[derive(Clone, Copy)]
 enum Request {
-    /// The request has not been queued for latches.
+    /// The initial state: the request is being handled, but has not asked for latches, the in-memory locks
+    /// that a write takes on its keys.
     Running,
     /// The request holds latches or is waiting for them, under this id.
     Queued(CommandId),

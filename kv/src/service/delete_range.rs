@@ -112,7 +112,11 @@ mod tests {
 
     type Told = Arc<Mutex<Vec<Result<()>>>>;
 
-    /// Writes `keys` keys with values of `value` bytes, and then deletes the range `k..l` that contains them.
+    /// Writes `keys` keys with values of `value` bytes, and then deletes the range `k..l` that contains them,
+    /// batch by batch. The storage accepts `good` batches, and rejects the next. The client cancels after it
+    /// has allowed `asked_max` batches beyond the first.
+    ///
+    /// Returns the storage, which records the size of each batch, and the results that the client received.
     fn delete(keys: usize, value: usize, good: usize, asked_max: usize) -> (Arc<Noted>, Told) {
         let engine = Arc::new(MemEngine::new());
         let mut batch = WriteBatch::new();

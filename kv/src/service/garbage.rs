@@ -1,9 +1,12 @@
 //! MVCC garbage collection in the service: rejects transactions that are too old, and deletes old versions.
 //!
 //! The *safe point* is a timestamp that the scheduler stores. Transactions that started at or before it are
-//! rejected, so the versions that only they could read are garbage. However, stores learn a new safe point at
-//! different times, and such a transaction may have written locks until just before. Garbage is therefore
-//! deleted one safe point later:
+//! rejected, so the versions that only they could read are garbage.
+//!
+//! That garbage cannot be deleted right away. Stores learn a new safe point at different times, so some may
+//! still serve those transactions. The transactions may also have left locks, and resolving a lock needs the
+//! records of its primary key. So stores delete the garbage of one safe point only when the next one is set,
+//! after those locks have been resolved:
 //!
 //! ```text
 //!   safe point      100                         200                         300
@@ -31,7 +34,9 @@ use crate::storage::{Callback, Error, Result};
 use crate::txn::commands::{GarbageMax, collect_garbage};
 use crate::txn::mvcc::MvccReader;
 
-/// Limits on one batch of garbage collection. They keep it short, because other requests queue behind it.
+/// Limits on one batch of garbage collection: the write records examined (`looks`), the deletions
+/// (`removals`), and the size of the deletions in bytes. A batch must be quick, because other requests queue
+/// behind it.
 const GARBAGE_MAX: GarbageMax = GarbageMax { looks: 16_384, removals: 1_024, bytes: 4 << 20 };
 
 /// The latest GC safe point that this store has learned, or 0 if there is none yet. Clones share the value.
@@ -53,8 +58,9 @@ impl SafePoint {
         )))
     }
 
-    /// Checks that a snapshot at `ts` is still complete. Unlike a lock, a read may be exactly at the safe
-    /// point, because garbage collection keeps the versions that it sees.
+    /// Checks that garbage collection cannot have deleted any version that a read at `ts` needs. A read
+    /// exactly at the GC safe point is allowed, because the versions that are visible at that timestamp are
+    /// kept.
     ///
     /// # Errors
     /// [`Error::Invalid`] if `ts` is before the safe point.

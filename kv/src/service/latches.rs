@@ -196,9 +196,12 @@ impl Drop for Held {
 }
 
 impl State {
-    /// Returns the commands earlier than `id` that a command for `wanted` must wait for. The search goes from
-    /// newest to oldest and stops at a command whose range covers `wanted`, so that a long queue for one
-    /// range needs a linear number of edges, not a quadratic one.
+    /// Returns the earlier commands that the command `id` must wait for before it gets the latches in
+    /// `wanted`.
+    ///
+    /// The search goes from the newest conflicting command to the oldest. It stops at one whose range covers
+    /// all of `wanted`, because that command already waits for the older ones. So `n` commands on the same
+    /// range need about `n` dependencies, not `n²`.
     fn before(&self, wanted: &Wanted, id: CommandId) -> BTreeSet<CommandId> {
         let Some(family) = self.families.get(&wanted.family()) else { return BTreeSet::new() };
         let mut before = BTreeSet::new();
@@ -339,8 +342,9 @@ impl Wanted {
 }
 
 impl Family {
-    /// Returns the commands earlier than `id` that conflict with `wanted`: all overlapping ranges, and the
-    /// last command in each key's queue, which in turn waits for the rest of that queue.
+    /// Returns the commands earlier than `id` whose latches conflict with `wanted`. Every conflicting command
+    /// that latches a key range is included. Of the commands that latch the same single key, only the latest
+    /// is included, because it already waits for the others.
     fn rivals(&self, wanted: &Wanted, id: CommandId) -> BTreeSet<CommandId> {
         let last = |queue: &BTreeSet<CommandId>| queue.range(..id).next_back().copied();
         let ranges = self.ranges.range(..id);

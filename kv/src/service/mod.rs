@@ -115,8 +115,12 @@ impl KvService {
         Caller::new(self.latches.clone(), &self.answers)
     }
 
-    /// Returns a clone of the service that handles the single request of `caller`. A request without a caller
-    /// is never cancelled, and its response's memory is released from the budget when its callback returns.
+    /// Returns a clone of the service for handling one request from the client `caller`. The request is
+    /// cancelled if `caller` is dropped, and the memory of its response counts against the store's limit
+    /// until then.
+    ///
+    /// Requests on a service that was not obtained from this function are never cancelled. Their responses
+    /// count against the limit only until the response callback returns.
     pub fn for_caller(&self, caller: &Caller) -> KvService {
         KvService { caller: Some(caller.state()), ..self.clone() }
     }
@@ -321,8 +325,10 @@ fn still_waits(caller: Option<Arc<CallerState>>) -> Box<dyn Fn() -> bool + Send>
 }
 
 /// Performs an atomic read-modify-write: takes a snapshot, runs `decide` on it, and writes the resulting
-/// changes. No other write can intervene, because the latches are held throughout and the write must happen
-/// in the snapshot's Raft term.
+/// changes.
+///
+/// The latches are held throughout, so no other write on this store can intervene. A leader on another store
+/// cannot intervene either, because the write is rejected if the Raft term has changed since the snapshot.
 fn read_then_write<A: Response>(
     storage: Arc<dyn Storage>,
     context: Context,

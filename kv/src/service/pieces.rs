@@ -39,7 +39,8 @@ pub(super) struct Piece {
     pub is_last: bool,
 }
 
-/// A function that reads a snapshot and returns the next batch of changes to a key range.
+/// A function that scans the next part of a key range in a snapshot, and returns the changes to write for
+/// that part. It does not write them itself.
 pub(super) type Find = Box<dyn FnMut(&dyn Reader) -> Result<Piece> + Send>;
 
 /// An operation on a key range that is carried out batch by batch.
@@ -66,17 +67,20 @@ pub(super) struct Pieces {
 /// batch completes synchronously, the loop must start the next one, because recursion could overflow the
 /// stack.
 enum Turn {
-    /// The loop in `run` has started a batch and is still inside that call, so it starts the next batch if
-    /// this one completes now.
+    /// The loop in `run` has called `do_piece` to start a batch, and `do_piece` has not returned yet. If the
+    /// batch completes during that call, the loop starts the next one.
     Loop,
-    /// The batch completed synchronously, and the loop continues with this remaining work.
+    /// A batch of writes completed before the call that started it returned. This holds the remaining work,
+    /// with which the loop in `Pieces::run` continues.
     Done(Box<Pieces>),
-    /// The loop has exited, so the completion callback starts the next batch.
+    /// `Pieces::run` has returned while a batch of writes was still in flight. The callback that runs when
+    /// this batch completes must start the next one.
     Doer,
 }
 
 impl Pieces {
-    /// Processes all batches, and then calls `done`.
+    /// Scans and changes the whole key range, one batch of keys after another, and then passes the result to
+    /// the `done` callback.
     pub fn run(self) {
         let mut next = Some(Box::new(self));
         while let Some(pieces) = next {
@@ -111,8 +115,9 @@ impl Pieces {
         storage.async_snapshot(&context, Box::new(callback));
     }
 
-    /// Writes one batch, provided that the region is still in `term`, the Raft term of the snapshot that was
-    /// scanned. Within that term, no other leader can have written to the range.
+    /// Writes `piece`, one batch of changes that was computed from a snapshot taken in the Raft term `term`.
+    /// The write is rejected if the region's term has changed since, because another leader may then have
+    /// modified the same keys.
     fn write_piece(self, term: u64, piece: Piece, done: impl FnOnce(Pieces) + Send + 'static) {
         let Piece { modifies, is_last } = piece;
         let (storage, context) = (self.storage.clone(), self.context);

@@ -250,7 +250,8 @@ impl KvService {
         self.txn_write_with(request, |reader, request| run(reader, request, command), answer);
     }
 
-    /// Works like `txn_write`, for a `command` that returns its changes.
+    /// Takes the latches of the request's keys, and runs `command` on a snapshot. `command` returns the
+    /// response and a list of changes. Writes those changes, and then passes the response to `answer`.
     fn txn_write_with<Q: TxnWrite, A: TxnResponse>(
         &self,
         request: Q,
@@ -297,8 +298,11 @@ fn run<Q: TxnWrite, A: TxnResponse>(
     Ok((answer, txn.into_modifies()))
 }
 
-/// Runs [`commands::prewrite`], which takes a lock of the same transaction for the result of an earlier
-/// attempt, and writes nothing for its key. If that lock is a pessimistic one, the mutation would be lost.
+/// Runs [`commands::prewrite`] for an optimistic transaction, and aborts if the transaction already holds a
+/// pessimistic lock on one of the keys.
+///
+/// `commands::prewrite` treats any existing lock of the same transaction as a sign of a retried request, and
+/// skips that key. With a pessimistic lock, the key's mutation would thus be silently lost.
 fn optimistic_prewrite(
     reader: MvccReader<'_>,
     request: &PrewriteRequest,
@@ -318,8 +322,9 @@ fn optimistic_prewrite(
     Ok((response, modifies))
 }
 
-/// Runs [`commands::commit`], and reports a missing lock as TiKV does. Programs look for the word
-/// `TxnLockNotFound`, and then run the transaction again.
+/// Runs [`commands::commit`]. If the transaction's lock is missing, the error's text starts with
+/// `TxnLockNotFound`, as in TiKV. Applications written for TiKV search the error text for that word to decide
+/// whether to retry the transaction.
 fn commit(txn: &mut MvccTxn<'_>, request: &CommitRequest) -> txn::Result<CommitResponse> {
     commands::commit(txn, request).map_err(|error| match error {
         txn::Error::Key(error) => {
@@ -364,8 +369,9 @@ fn resolve_keys(txn: &mut MvccTxn<'_>, request: &ResolveLockRequest) -> txn::Res
     Ok(ResolveLockResponse::default())
 }
 
-/// Returns a function that yields, batch by batch, the changes that `change` makes for each locked key of a
-/// region. One pass is enough, because the region-wide latch prevents new locks.
+/// Returns a function that scans the locks of a region, one batch per call. It calls `change` for each lock,
+/// and returns the resulting writes. A single scan finds every lock, because the caller holds a latch on the
+/// whole region, which blocks the requests that would add locks.
 fn each_lock(
     change: impl Fn(&mut MvccTxn<'_>, Bytes, &Lock) -> txn::Result<()> + Send + 'static,
     max: PieceMax,

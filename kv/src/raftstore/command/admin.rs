@@ -34,8 +34,11 @@ pub enum AdminCommand {
     /// A log entry of a consistency check, which only the leader proposes. It either starts the check, or
     /// announces the checksum on which a majority of the voters agrees.
     VerifyHash {
-        /// The applied index at which the checksum of the region's data was computed, or `u64::MAX` in an
-        /// entry that starts a consistency check.
+        /// Says which of the two log entries of a consistency check this is:
+        ///
+        /// - `u64::MAX`: the entry starts a check.
+        /// - Any other value: the entry announces a checksum of the region's data, which was computed at this
+        ///   applied index.
         index: u64,
         /// The checksum of the region's data on which a majority of the voters agrees. Empty in an entry that
         /// starts a consistency check.

@@ -64,8 +64,9 @@ impl RaftPoller {
         Ok(())
     }
 
-    /// Counts the batch of peers that was just handled and persisted, and marks the store as busy if that
-    /// took at least an election timeout.
+    /// Measures how long this thread took to process its latest batch of peers and to persist their writes.
+    /// If that took an election timeout or more, logs a warning and marks the store as busy in its
+    /// statistics.
     fn check_busy(&self, peers: usize) {
         let election_ms =
             u64::from(self.ctx.config.raft_election_timeout_ticks) * self.ctx.config.raft_base_tick_ms;

@@ -134,8 +134,9 @@ impl PeerFsm {
         peer.maybe_leave(ctx);
     }
 
-    /// Discards a message after the store has stopped. A command is completed with *outcome unknown*, because
-    /// any other response could be wrong.
+    /// Discards a message for a peer whose store has stopped after a fatal error. If the message is a
+    /// client's command, the client is told that the outcome is unknown. A stopped store cannot trust its own
+    /// state, so it gives no definite response.
     pub fn refuse(message: PeerMsg) {
         if let PeerMsg::RaftCommand(command) = message {
             command.callback.outcome_unknown();

@@ -18,11 +18,13 @@ pub struct RoundBudget {
     /// The peers that could not handle any commands or entries because a round's byte budget was used up,
     /// longest waiting first.
     waiting: VecDeque<RegionId>,
-    /// Whether the first peer in `waiting` has been polled since the last write to the Raft log. If it has
-    /// not been polled by the next write, it is removed from that queue.
+    /// Whether the peer that has waited longest for a share of the byte limit has asked again in this round
+    /// (the time between two writes to the Raft log). If it does not ask, it is assumed to be gone, and loses
+    /// its place in the queue.
     has_first_come: bool,
-    /// Whether the first peer in `waiting` has used its exemption from the byte limit. It may handle one
-    /// message between two writes to the Raft log, even if the limit is reached.
+    /// Whether the peer that has waited longest has already handled its one guaranteed message since the last
+    /// write to the Raft log. That message is allowed even if other peers have used up the byte limit, so
+    /// that no peer starves.
     is_turn_over: bool,
 }
 
@@ -43,9 +45,11 @@ impl RoundBudget {
         (self.used, self.has_first_come, self.is_turn_over) = (0, false, false);
     }
 
-    /// Returns whether the region's peer may handle a message of `bytes` bytes before the next write to the
-    /// Raft log, and counts those bytes if so. `has_taken` says whether the peer has already handled data
-    /// since the last write.
+    /// Returns whether the region's peer may handle a message of `bytes` bytes now, and counts those bytes if
+    /// so. All peers share a limit on the bytes that they handle between two writes to the Raft log.
+    ///
+    /// A rejected peer joins a queue, whose first peer may exceed the limit by one message. The peer does not
+    /// join if `has_taken` is set, which means that it has already handled data since the last write.
     pub fn take(&mut self, region_id: RegionId, bytes: u64, has_taken: bool) -> bool {
         if bytes == 0 {
             return true;
@@ -65,8 +69,9 @@ impl RoundBudget {
         false
     }
 
-    /// Ends a round (one pass over a batch of peers). If the longest-waiting peer was not polled in it, that
-    /// peer has moved to another poller or was destroyed, so it is removed from the queue.
+    /// Ends a round, which is one pass of a poller thread over a batch of peers. Peers that were turned away
+    /// by a round's byte limit wait in a queue for their turn. If the first of them did not ask again in this
+    /// round, it has moved to another poller or was destroyed, so it is removed from the queue.
     pub fn end(&mut self) {
         if !self.has_first_come {
             self.waiting.pop_front();
@@ -78,8 +83,9 @@ impl RoundBudget {
 mod tests {
     use super::*;
 
-    /// Runs `count` rounds in which each peer always has messages of `bytes` bytes. Returns the number of
-    /// messages that each peer handled, and the bytes of the largest round.
+    /// Simulates `count` passes of a poller thread over `peers`, with a limit of 8 bytes per pass. Each peer
+    /// has an endless backlog of messages of `bytes` bytes. Returns how many messages each peer handled, and
+    /// the most bytes that were handled in one pass.
     fn rounds(count: usize, peers: &[RegionId], bytes: u64) -> (Vec<usize>, u64) {
         let mut budget = RoundBudget::new(8);
         let (mut turns, mut fullest) = (vec![0; peers.len()], 0);

@@ -133,9 +133,11 @@ impl StoreFsm {
         }
     }
 
-    /// Notifies each peer whose region has a replica on `store_id` that this replica is unreachable, so that
-    /// Raft sends it only one append at a time until it responds. The transport reports every lost message,
-    /// so this runs at most once per election timeout for each store.
+    /// Notifies each peer whose region has a replica on `store_id` that this replica is unreachable. Raft
+    /// then sends the replica only one append at a time until it responds.
+    ///
+    /// The transport triggers a call for every lost message. To avoid flooding the peers, further calls for
+    /// the same store are ignored for one election timeout.
     fn on_store_unreachable(&mut self, ctx: &StoreContext, store_id: StoreId) {
         let now = ctx.clock.now();
         let pause = u64::from(ctx.config.raft_election_timeout_ticks) * ctx.config.raft_base_tick_ms;

@@ -1,14 +1,16 @@
 //! Rate limiting of consistency checks, over all regions of a store.
 //!
-//! Computing a checksum has a cost in bytes. At `consistency_check_bytes_per_second`, a cost is equivalent to
-//! a pause. Two rules keep a store within that rate, whichever stores lead its regions:
+//! Computing a checksum has a cost in bytes. That cost divided by `consistency_check_bytes_per_second` is the
+//! checksum's *pause*: the time that the store must wait to stay within the rate limit. Two rules apply,
+//! whichever stores lead the store's regions:
 //!
-//! 1. **Debt.** Every checksum adds its pause to the store's debt, which drains in real time. The store
-//!    starts a check only when it has no debt. It skips a check that another store started if its debt
-//!    exceeds `BURST_BYTES`. This rule enforces the limit.
+//! 1. **Debt.** The store's debt is the waiting time that it still owes. Every checksum adds its pause to the
+//!    debt, which shrinks as time passes. The store starts a check only when it has no debt. It also skips a
+//!    check that another store started if its debt is longer than the pause for `BURST_BYTES` bytes. This
+//!    rule enforces the limit.
 //! 2. **Equal shares.** On a store with `n` regions, a region is not checked again for `n` times its pause.
-//!    Replicas report that time to their leader. This rule keeps some regions from using up the budget and
-//!    starving the others.
+//!    Replicas report that time to their leader. This rule keeps some regions from using up the whole rate
+//!    and starving the others.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,9 +20,10 @@ use crate::raftstore::RegionId;
 /// The number of bytes that each consistency check counts towards the rate limit, in addition to the bytes
 /// that it reads. It accounts for one log entry, a few messages, and waking a hibernating region.
 const FIXED_COST_BYTES: u64 = 1 << 20;
-/// The minimum number of bytes that each microsecond of a checksum scan counts towards the rate limit. It
-/// matters for scans that take long but read few bytes, because of tiny pairs, tombstones or a slow machine.
-/// At the default rate limit, even such scans then run for at most 0.5 % of the time.
+/// Converts the duration of a checksum scan into bytes for the rate limit. A scan is charged this many bytes
+/// per microsecond, or the bytes that it read if that is more. This matters for scans that take long but read
+/// few bytes, because of tiny pairs, tombstones or a slow machine. At the default rate limit, even such scans
+/// then run for at most 0.5 % of the time.
 const COST_BYTES_PER_MICROSECOND: u64 = 210;
 /// The burst size of the rate limit for consistency checks. A store that has exceeded the limit by more than
 /// this many bytes skips the checks that other stores start.
@@ -34,14 +37,15 @@ const IN_PROGRESS_MAX: usize = 4;
 pub struct CheckBudget {
     /// The rate limit in bytes per second, or 0 for no limit.
     bytes_per_second: u64,
-    /// The time at which the checksums computed so far are paid off at the rate limit. Until then, the store
-    /// starts no consistency check.
+    /// The time before which the store must start no consistency check, to stay within its rate limit. Each
+    /// computed checksum moves this time forward by its cost in bytes divided by the allowed rate.
     debt_until: Micros,
-    /// The earliest time at which this store may start another consistency check. It keeps a second check
-    /// from starting while the previous one is being committed, and its cost is not counted yet.
+    /// The earliest time at which this store may start another consistency check. A check counts against the
+    /// rate limit only after its log entry is committed and its checksum is computed. This delay keeps a
+    /// second check from starting in the meantime.
     next_start: Micros,
-    /// Number of checksum computations that [`CheckBudget::admit`] has allowed and that have not been counted
-    /// against the rate limit yet.
+    /// Number of checksums that are queued or being computed. [`CheckBudget::admit`] increments it. It is
+    /// decremented when a computation ends, which is also when its cost is counted against the rate limit.
     in_progress: usize,
     /// Regions that are due for a consistency check, in the order of their requests.
     queue: VecDeque<RegionId>,
@@ -97,9 +101,12 @@ impl CheckBudget {
         is_admitted
     }
 
-    /// Charges the cost of a region's checksum scan, which read `bytes` bytes between `began` and `now`.
-    /// Delays the store's next check by the time that this cost takes at the rate limit, and the region's
-    /// next check by `region_count` times as long. `region_count` is the number of regions on the store.
+    /// Counts a finished checksum scan of a region against the rate limit. The scan read `bytes` bytes
+    /// between `began` and `now`.
+    ///
+    /// The store's next check is delayed by the scan's cost in bytes divided by the allowed rate. This
+    /// region's next check is delayed `region_count` times as long, so that each of the store's
+    /// `region_count` regions gets an equal share of the rate.
     pub fn charge(
         &mut self,
         region_id: RegionId,

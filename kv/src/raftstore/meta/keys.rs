@@ -27,8 +27,8 @@ use crate::raftstore::RegionId;
 
 /// The prefix byte of every key that the raftstore writes for its own state.
 const LOCAL: u8 = 0x01;
-/// The second byte of the database keys for a region's Raft log and states. The two-byte key that ends with
-/// this byte has another use: it holds the cluster's first region during bootstrap.
+/// The second byte of the database keys for a region's Raft log and states. The key `[LOCAL, REGION_RAFT]`,
+/// with nothing after it, is special: it holds the cluster's first region during bootstrap.
 const REGION_RAFT: u8 = 0x02;
 /// Second byte of the keys for region states.
 const REGION_META: u8 = 0x03;

@@ -7,11 +7,16 @@ use crate::raftstore::peer_message::PeerMessage;
 
 /// The uninitialized peers of a store, and buffered vote requests for peers that do not exist yet.
 ///
-/// An uninitialized peer normally waits for its first snapshot, but a split may create the same peer. That
-/// happens if this store received the parent region in a snapshot from before the split, and applies the
-/// split only now. The split must then initialize the existing peer, or that peer's vote would be forgotten.
-/// So the apply FSM first reserves the peer ([`Newcomers::begin_birth`]), which prevents its destruction
-/// ([`Newcomers::begin_end`]).
+/// A peer is uninitialized if a Raft message created it, so that it has no key range or data. It normally
+/// gets them from its first snapshot. But it can also get them from a split:
+///
+/// 1. A region splits on the other stores, while this store lags behind.
+/// 2. A message from the new region creates an uninitialized peer here.
+/// 3. This store catches up from a snapshot taken before the split, and then applies the split.
+///
+/// The split must then initialize the existing peer, because a fresh one would forget that peer's vote. So
+/// the apply FSM first marks the peer as needed by the split ([`Newcomers::begin_birth`]). A marked peer
+/// cannot be destroyed ([`Newcomers::begin_end`]).
 #[derive(Debug, Default)]
 pub struct Newcomers {
     peers: BTreeMap<RegionId, Newcomer>,
@@ -30,7 +35,8 @@ struct Newcomer {
 enum Stage {
     /// The peer is waiting for its first snapshot.
     Waits,
-    /// A region split has reserved this uninitialized peer, and is giving it its range, members and data.
+    /// A region split is initializing this peer with its key range, members and data. The peer must not be
+    /// destroyed meanwhile.
     IsBorn,
     /// The peer is being destroyed.
     Ends,
@@ -69,8 +75,8 @@ impl Newcomers {
         }
     }
 
-    /// Returns whether a split has reserved the region's uninitialized peer. The peer may not have been
-    /// notified yet.
+    /// Returns whether a region split that is being applied has started to initialize the region's peer,
+    /// which so far had no key range or data. The peer itself may not know of the split yet.
     pub fn is_born(&self, region_id: RegionId) -> bool {
         self.peers.get(&region_id).is_some_and(|known| known.stage == Stage::IsBorn)
     }

@@ -129,8 +129,9 @@ pub fn tombstone(mut region: Region, ended: Peer, applied: Option<RaftTruncatedS
     RegionLocalState { state, region: Some(region), applied, ..RegionLocalState::default() }
 }
 
-/// Removes the destroyed peer from the `region` of a tombstone, which leaves the actual members. Returns the
-/// id of that peer, or 0 if there is none.
+/// Removes the peer on `store_id` from `region`, and returns its id, or 0 if there is none. `region` comes
+/// from a tombstone, the record of a destroyed peer, which lists that peer along with the region's members.
+/// Afterwards it lists only the members.
 pub fn take_ended(region: &mut Region, store_id: StoreId) -> u64 {
     let ended = find_peer(region, store_id).map_or(0, |peer| peer.id);
     region.peers.retain(|peer| peer.store_id != store_id);

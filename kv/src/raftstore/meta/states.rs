@@ -1,8 +1,9 @@
 //! Loads and encodes the values that are stored under the keys of [`super::keys`].
 //!
-//! Each log entry is stored with its own CRC32 in front of the protobuf message. The database has checksums
-//! too, but one flipped bit in its journal can make it silently drop fsynced data. Raft cannot repair an
-//! entry that was acknowledged and is later read back with different contents.
+//! Each log entry is stored with its own CRC32 in front of the protobuf message. Raft cannot repair an entry
+//! that was acknowledged and is later read back with different contents, so such damage must be detected. The
+//! database's own checksums are not trusted with that: one flipped bit in its journal can make it drop
+//! fsynced data without reporting an error.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;

@@ -36,8 +36,12 @@ pub struct ReadDelegate {
 /// by id or by key take logarithmic time in the number of regions.
 ///
 /// Invariants:
-/// 1. Every range in the index belongs to a region in `regions`, and starts at that region's start key.
-/// 2. Ranges in the index do not overlap, and a claimed range does not overlap the range of another region.
+///
+/// 1. The index by start key (`ranges`) lists only regions that are in `regions`, each under its own start
+///    key.
+/// 2. The key ranges of the indexed regions do not overlap.
+/// 3. A key range that is reserved for an incoming snapshot (`claims`) does not overlap the range of another
+///    region.
 #[derive(Debug, Default)]
 pub struct StoreMeta {
     /// The initialized regions on this store, by id.
@@ -109,9 +113,11 @@ impl StoreMeta {
         self.put_region(region);
     }
 
-    /// Replaces a region that was split with `parts`, one of which keeps the original id. A Raft message may
-    /// already have created the peer of a new region. That peer stays listed as uninitialized (`newcomers`)
-    /// until it has been notified of the split.
+    /// Replaces a region that was split with the resulting `parts`, one of which keeps the original id.
+    ///
+    /// Other stores may have applied the split earlier, and their Raft messages may have created an
+    /// uninitialized peer of a new region here. This function leaves such a peer in the list of uninitialized
+    /// peers (`newcomers`), where it stays until it is notified of the split.
     pub fn split_region(&mut self, parts: &[Arc<Region>]) {
         parts.iter().for_each(|part| self.remove_range(part.id));
         parts.iter().for_each(|part| self.put_region(Arc::clone(part)));

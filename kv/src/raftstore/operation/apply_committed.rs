@@ -208,9 +208,9 @@ impl Peer {
         compactions
     }
 
-    /// Asks the apply FSM to report its applied index immediately if this peer is waiting for that index to
-    /// advance. Without this request, a report does not wake the peer, which reads it only when it has other
-    /// work.
+    /// Asks the apply FSM to report its applied index immediately, if this peer is waiting for that index to
+    /// advance. The apply FSM also sends reports unasked, but those do not wake the peer. They stay in its
+    /// mailbox until it has other work.
     pub fn ask_for_report(&mut self, ctx: &StoreContext) {
         if self.pending_reads.wait_for_apply() {
             self.handed.want_report();

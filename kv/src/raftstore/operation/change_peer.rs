@@ -115,8 +115,9 @@ impl Peer {
     ///
     /// # Errors
     /// The errors of [`changed_region`], and `ServerIsBusy` in these cases:
-    /// - The change removes this leader and leaves a single voter. That voter might never learn that the
-    ///   change was committed, so this function starts a leader transfer to it instead.
+    /// - The change removes this leader and leaves a single voter. If the leader were gone before that voter
+    ///   learned of the commit, the voter would need the removed leader's vote to be elected. So this
+    ///   function starts a leader transfer to that voter instead.
     /// - The change promotes a learner that lags far behind.
     /// - No majority of the new voters could catch up from the log, without a snapshot. A region with a
     ///   single voter is exempt.

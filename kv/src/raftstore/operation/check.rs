@@ -19,7 +19,7 @@ impl Peer {
     /// 1. `StoreNotMatch` if the command is for another store.
     /// 2. `NotLeader` if this peer is not the leader. The error names the leader if it is known.
     /// 3. `EpochNotMatch` if the command is for another peer.
-    /// 4. `StaleCommand` if the sender's term is more than one behind.
+    /// 4. `StaleCommand` if the sender's term is more than one behind this peer's term.
     /// 5. `EpochNotMatch` if the command's epoch does not match the region's.
     /// 6. `KeyNotInRegion` if a key is outside the region.
     pub fn pre_propose_raft_command(&self, ctx: &StoreContext, command: &Command) -> Result<()> {

@@ -48,7 +48,11 @@ pub struct LogExtent {
 
 /// Returns the last index to compact (inclusive), or `None` if the log should not be compacted now.
 ///
-/// The target index is given by the first case that applies:
+/// The indexes below are fields of `log`. `replicated_index` is the last entry that all peers have.
+/// `last_free_index` is the upper limit for compaction: the applied index, or lower if the receiver of a
+/// snapshot will need the later entries.
+///
+/// The *target* is the first entry to keep. It comes from the first case that applies:
 ///
 /// - The log is too large: `applied_index - first_index` is at least `raft_log_gc_count_limit`, or `bytes` is
 ///   at least `raft_log_gc_bytes_limit`. The target is the midpoint between `first_index` and

@@ -244,7 +244,8 @@ impl Apply {
         };
         if !is_sent {
             log::debug!(
-                "{} skips computing its checksum for a consistency check, because the store is stopping",
+                "replica {} skips computing its checksum for a consistency check, because the store is \
+                 stopping",
                 self.tag()
             );
         }

@@ -131,8 +131,8 @@ pub fn bring_to_life(ctx: &StoreContext, births: Vec<Birth>) -> Result<()> {
         for message in campaign.into_iter().chain(votes) {
             if ctx.mailboxes.force_send_peer(region_id, message).is_err() {
                 log::debug!(
-                    "dropped a message for region {region_id}, because the peer that a split created was \
-                     just destroyed"
+                    "dropped a message for the new region {region_id} after a split: its peer on this store \
+                     has already been destroyed, so the message is no longer needed"
                 );
             }
         }
@@ -162,11 +162,12 @@ pub fn tell_gone(ctx: &StoreContext, message: &PeerMessage, epoch: RegionEpoch) 
     });
 }
 
-/// Rejects a vote request on behalf of a destroyed peer, and reports that peer's applied index as the commit
-/// index. Every vote rejection carries a commit index (see [`raft`]).
+/// Rejects a vote request that is addressed to a destroyed peer, on that peer's behalf. Like every vote
+/// rejection (see [`raft`]), the response carries a commit index, here the destroyed peer's applied index.
 ///
-/// The candidate may not know that the peer's removal is committed. If the region had only two voters, no
-/// other peer can tell it, and it would campaign forever.
+/// From that index, the candidate learns that the entry which removed the destroyed peer is committed, and
+/// stops needing that peer's vote. If the region had only two voters, the candidate has no other way to learn
+/// this, and would campaign forever.
 fn tell_applied(ctx: &StoreContext, message: &PeerMessage, epoch: RegionEpoch, applied: RaftTruncatedState) {
     let PeerContent::Raft(request) = &message.content else { return };
     let (msg_type, term) = match request.msg_type() {

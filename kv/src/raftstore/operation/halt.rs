@@ -61,8 +61,9 @@ impl Peer {
     /// should do.
     pub(super) fn log_halted(&self, ctx: &StoreContext) {
         log::error!(
-            "{} is halted, because its data failed a consistency check. Replace it with `tinykv-ctl region \
-             remove-peer {} {}`; if the region has no quorum, see docs/src/consistency-check.md",
+            "replica {} is halted, because its data failed a consistency check. Replace it with `tinykv-ctl \
+             region remove-peer {} {}` (the arguments are the region id and the store id); if the region has \
+             no quorum, see docs/src/consistency-check.md",
             self.tag(),
             self.region_id(),
             ctx.store_id

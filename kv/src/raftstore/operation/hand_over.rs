@@ -1,9 +1,10 @@
 //! Transfers the leadership of all regions away from a store before a graceful shutdown.
 //!
-//! # Propose
-//! No log entry is needed. Each leader on the store passes a transfer target to Raft: the first voter that
-//! qualifies in a probe ([`super::live_target`]), or else the most promising one. The server watches whether
-//! leadership has moved, and repeats the request until it has.
+//! # How a transfer works
+//! No log entry is needed. Each leader on the store sends heartbeats to the other voters, and picks the first
+//! that proves to be alive, up to date and not short of disk space ([`super::live_target`]). If none does, it
+//! prefers a voter that is keeping up with replication and has the longest log. The leader passes this target
+//! to Raft. The server watches whether leadership has moved, and repeats the request until it has.
 //!
 //! During the transfer, clients are redirected to the target. Raft brings the target up to date before it is
 //! elected, so its log contains all earlier proposals. The new leader commits them, and this store applies

@@ -85,9 +85,9 @@ impl Peer {
         }
     }
 
-    /// Runs the periodic liveness check of a hibernating peer. Asks the scheduler whether the peer is still a
-    /// member. A leader also repeats its hibernate request, and a follower wakes up if its leader has stopped
-    /// sending these.
+    /// Runs the periodic liveness check of a hibernating peer, which asks the scheduler whether it is still a
+    /// member of its region. A hibernating leader also tells its followers again to hibernate, which shows
+    /// them that it is alive. A follower that has missed that message for several checks wakes up.
     pub fn ask_in_sleep(&mut self, ctx: &StoreContext) {
         if !self.hibernation.is_asleep() || !self.is_alive() {
             return;

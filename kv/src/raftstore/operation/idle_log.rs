@@ -23,8 +23,9 @@ const LOG_BYTES_MIN: u64 = 16 << 10;
 /// The minimum size in bytes at which an idle region's log is compacted although a follower lags, and will
 /// then need a snapshot.
 const LAGGING_LOG_BYTES_MIN: u64 = 1 << 20;
-/// The factor by which a leader waits longer than `raft_log_idle_ticks` to compact an idle log if a follower
-/// lags. That gives the follower time to restart and catch up.
+/// The multiplier for `raft_log_idle_ticks` while a follower lags. A leader normally compacts its whole log
+/// after that many ticks without a write. The longer wait gives the follower time to restart and catch up
+/// from the log.
 const LAGGING_FACTOR: u64 = 12;
 
 impl Peer {

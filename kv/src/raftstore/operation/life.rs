@@ -35,9 +35,11 @@ impl Peer {
         }
     }
 
-    /// Handles a base tick, and runs the periodic jobs that are due. No job runs while a snapshot is being
-    /// installed. The snapshot has then replaced the log, but its data is not in place yet, so the peer must
-    /// not start an election.
+    /// Advances the peer's clock by one tick (sent every `raft_base_tick_ms`), and runs the periodic jobs
+    /// that are due.
+    ///
+    /// No job runs while a snapshot is being installed. During that time, the peer's Raft state already
+    /// reflects the snapshot but its data does not, so the peer must not start an election.
     pub fn on_base_tick(&mut self, ctx: &StoreContext) {
         if self.life.is_halted() {
             // A halted peer takes no part in Raft, so it learns of its removal only from the scheduler.
@@ -108,7 +110,11 @@ impl Peer {
         let now = self.ticker.now();
         if self.contact.silence(now) >= u64::from(ctx.config.leader_missing_ticks) {
             self.contact.renew(now);
-            log::info!("{} has no leader, and asks the scheduler whether it is still a member", self.tag());
+            log::info!(
+                "replica {} has not heard from a leader, and asks the scheduler whether it has been removed \
+                 from its region",
+                self.tag()
+            );
             ctx.placement.validate_peer(self.region().clone(), self.peer());
         }
     }

@@ -169,12 +169,12 @@ impl Peer {
         }
     }
 
-    /// Returns whether the leader may send a heartbeat to the voter that is being added, to check that it is
-    /// alive. `live` is the number of voters that are known to be live so far.
+    /// Returns whether it is safe to send a heartbeat to the voter that is being added, to check that it is
+    /// alive. `live` is the number of voters that have confirmed this leader so far.
     ///
-    /// A store that receives a message for a newer peer of a region destroys its older peer. So the leader
-    /// must be sure that the new voter's store holds no current member of the region. It is sure once a
-    /// majority has confirmed its leadership, and it has applied all earlier membership changes.
+    /// The heartbeat has a side effect: if the receiving store holds an older peer of the region, it destroys
+    /// that peer. A leader with an outdated member list could thus destroy a current member. So the leader
+    /// waits until `live` is a majority, and until it has applied all earlier membership changes.
     fn may_probe_new_peer(&self, probe: &QuorumProbe, live: usize) -> bool {
         let storage = self.get_store();
         is_majority(live, voters_of(self.region()).len())

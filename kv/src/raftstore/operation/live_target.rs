@@ -1,6 +1,6 @@
 //! Starts a leader transfer only if its target is able to take over now.
 //!
-//! # Propose
+//! # Checking the target
 //! A region accepts no writes from the start of a transfer until the target is elected, or until Raft gives
 //! up after an election timeout. A transfer to a store that has just died would therefore block a healthy
 //! region. So the leader first *probes* the target, as [`super::live_quorum`] does for membership changes,
@@ -9,13 +9,14 @@
 //! | the target must | because otherwise |
 //! |---|---|
 //! | respond at most a third of an election timeout after a majority has | it is dead, frozen or slow |
-//! | hold all entries that were committed when that *attempt* began | writes would wait while it catches up |
+//! | hold all entries that were committed when the probe began | writes would wait while it catches up |
 //! | report enough free disk space | it would reject writes, and transfer the leadership again |
 //!
-//! The time counts from the majority's responses, so that a leader that is slow itself can still be replaced.
+//! The time limit starts when a majority has responded, not when the probe is sent. Otherwise a slow leader
+//! would see every response as late, and could never transfer its leadership.
 //! A follower ignores the probe if its store is stopping, or if it lags in applying its log
-//! (`Peer::declines_transfer`). The leader repeats its attempts for `change_peer_probe_ticks`, and then
-//! rejects the transfer.
+//! (`Peer::declines_transfer`). Each probe is one *attempt*. The leader repeats its attempts for
+//! `change_peer_probe_ticks`, and then rejects the transfer.
 //!
 //! A leader whose own store is stopping takes the first voter that qualifies. If none does in one short
 //! attempt, it has nothing to lose, and tries them one by one ([`super::hand_over`]).
@@ -78,8 +79,9 @@ impl Peer {
         ctx.config.change_peer_probe_ticks > 0 && self.is_alive() && self.is_leader()
     }
 
-    /// Starts a new period of at most `ticks` base ticks, within which the target of a leader transfer must
-    /// respond to a heartbeat and reach the current commit index.
+    /// Starts a new attempt to verify that the target of a leader transfer can take over. The target has at
+    /// most `ticks` ticks of this peer's clock to respond to a heartbeat and to reach the current commit
+    /// index.
     fn new_attempt(&mut self, ticks: u64) -> Attempt {
         self.quorum_probes.started += 1;
         Attempt {
@@ -90,9 +92,12 @@ impl Peer {
         }
     }
 
-    /// Starts the pending leader transfer once a target has shown that it is alive and up to date, and
-    /// rejects the transfer at its deadline. Until then, repeats the heartbeats that check the targets once
-    /// per tick. Called each time the peer has handled a batch of messages.
+    /// Drives a leader transfer that is waiting for proof that its target can take over. There may be several
+    /// candidate targets if the store is stopping.
+    ///
+    /// The transfer starts as soon as one candidate has shown that it is alive and up to date, and is
+    /// rejected at its deadline. Until then, the leader sends heartbeats once per tick. Called each time the
+    /// peer has handled a batch of messages.
     pub(crate) fn advance_transfer_probe(&mut self, ctx: &StoreContext) {
         let Some(mut probe) = self.quorum_probes.transfer.take() else { return };
         if !self.is_alive() || !self.is_leader() || self.term() != probe.term {
@@ -172,9 +177,9 @@ impl Peer {
     }
 }
 
-/// Returns the base ticks by which the target of a leader transfer may respond later than the majority, or
-/// lag in applying its log. That is a third of the election timeout, but at least 2, because the first tick
-/// may come at once.
+/// Returns how many ticks the target of a leader transfer may be late, either in responding after the
+/// majority has, or in applying its log. That is a third of the election timeout, but at least 2 ticks. A
+/// wait of 1 tick could end immediately, if it began just before a tick.
 fn grace_ticks(ctx: &StoreContext) -> u64 {
     u64::from(ctx.config.raft_election_timeout_ticks / 3).max(2)
 }

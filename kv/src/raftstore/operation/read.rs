@@ -35,8 +35,10 @@ impl Apply {
     /// Executes the reads of a command at its position in the log. They see the writes of all earlier
     /// entries, and of no later ones.
     ///
-    /// Returns a response of the matching type for each read, and a snapshot of the data for a `Snap`. Both
-    /// carry `term`, the term of the entry. A write that depends on this read is rejected in any other term.
+    /// Returns a response of the matching type for each read, and a snapshot of the data for a `Snap`. The
+    /// responses and the snapshot carry `term`, the term of the entry. A caller that computes a write from
+    /// what it has read attaches that term to the write. The write is rejected in any other term, because
+    /// another leader may have changed the data.
     ///
     /// # Errors
     /// The errors of [`check_reads`] for the current region, or `Engine` if the engine cannot be read.
@@ -94,8 +96,9 @@ impl Peer {
         }
     }
 
-    /// Returns whether `command` is a read that would wait for the read index request in flight. Such a read
-    /// need not wake the peer, because the response or the next tick will.
+    /// Returns whether `command` is a read that would only be queued, because an earlier `ReadIndex` request
+    /// is still in flight. The peer need not be woken up for such a read. It wakes up anyway when that
+    /// request is confirmed, or at its next tick.
     pub fn gathers_reads(&self, command: &RaftCommand) -> bool {
         matches!(command.command.body, CommandBody::Read(_))
             && self.pending_reads.expect_answer(self.ticker.now())

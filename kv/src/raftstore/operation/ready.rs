@@ -103,16 +103,17 @@ impl Peer {
 
     /// Finishes the `Ready` whose writes have just become durable, if there is one:
     ///
-    /// - The storage adopts the new states (`post_ready`).
-    /// - The remaining messages are sent, and the committed entries go to the apply FSM.
+    /// - The peer's storage updates its in-memory Raft state and apply state (`post_ready`).
+    /// - The messages that had to wait for the writes are sent, and the committed entries go to the apply
+    ///   FSM.
     /// - Raft is advanced, and the confirmed reads are served.
     /// - If Raft's unapplied entries total `UNREPORTED_BYTES_MAX` or more, the peer requests a report from
-    ///   the apply FSM (`handed.want_report`).
+    ///   the apply FSM. Call `handed.want_report` to request this report of the applied index.
     /// - The peer is woken up if Raft already has another `Ready`, or if more reads are waiting to be
-    ///   submitted to Raft (`pending_reads.are_to_be_asked`).
+    ///   submitted to Raft. `pending_reads.are_to_be_asked` says whether there are such reads.
     ///
-    /// If the `Ready` has a snapshot, this calls [`Peer::on_snapshot_accepted`], and holds the messages and
-    /// entries back in `Work` instead of passing them on.
+    /// If the `Ready` has a snapshot, this calls [`Peer::on_snapshot_accepted`]. The messages and entries are
+    /// then not passed on, but kept in the peer's `work` field until the snapshot is installed.
     pub fn post_raft_ready(&mut self, ctx: &StoreContext) {
         let Some(Writing { mut ready, invoke }) = self.work.finish() else { return };
         let messages = std::mem::take(&mut ready.messages);
@@ -146,8 +147,9 @@ impl Peer {
 
     /// Sends Raft messages to other peers, and marks the receiver of a snapshot as catching up.
     ///
-    /// Every outgoing message passes through this function. A message can end the leader's lease, so a lease
-    /// that Raft has given up is revoked first.
+    /// Every outgoing message passes through this function. Some messages, such as `MsgTimeoutNow`, let
+    /// another peer become the leader at once. So if Raft no longer holds the leader's lease, this function
+    /// first stops other threads from serving reads under that lease.
     pub fn send_messages(&mut self, ctx: &StoreContext, messages: Vec<Message>) {
         self.lease.revoke_unless_promised(ctx, self.region_id(), self.raft_group.lease_age());
         if !self.life.speaks() {

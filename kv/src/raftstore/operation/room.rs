@@ -1,16 +1,17 @@
 //! Handles disks that are almost full. [`crate::raftstore::disk`] defines the thresholds.
 //!
-//! # Propose
-//! The leader rejects writes while too few voters have free disk space ([`Peer::check_room`]). Deletions are
-//! the way out of that state, so they may use the first half of the reserve ([`Peer::check_room_for`]). Reads
-//! and admin commands work even on a full disk, because a region must be able to compact its log and to move
-//! to another store.
+//! # Rejecting writes
+//! A store tries to keep `disk_reserve_bytes` of its disk free. The leader rejects writes while too few
+//! voters have that much free space ([`Peer::check_room`]). Deletions are the way out of that state, so they
+//! are accepted down to half of that amount ([`Peer::check_room_for`]). Reads and admin commands work even on
+//! a full disk, because a region must be able to compact its log and to move to another store.
 //!
 //! A leader whose disk is almost full transfers leadership to a peer with free space, if there is one
 //! ([`Peer::leave_full_disk`]).
 //!
-//! A follower whose disk is full rejects snapshots. The leader therefore generates none for it, and does not
-//! let it take a snapshot that another peer is waiting for, such as the learner that will replace it.
+//! A follower whose disk is full rejects snapshots, so the leader generates none for it. The leader may have
+//! generated one for another peer, such as the learner that will replace this follower. It then makes sure
+//! that Raft does not waste that snapshot on the full follower.
 
 use prost::Message as _;
 use proto::disk_usage::DiskUsage;
@@ -57,8 +58,9 @@ impl Peer {
         Err(Error::DiskFull(short.map(|peer| peer.store_id).collect()))
     }
 
-    /// Checks that there is enough free disk space for a write of `modifies`. A write that adds no data needs
-    /// only a leader and a majority of the voters that still accept entries.
+    /// Checks that there is enough free disk space for a write of `modifies`. A write that adds no data, such
+    /// as a deletion, is accepted even on disks that are almost full. It fails only if the leader's disk is
+    /// completely full, or if no majority of the voters has space left for log entries.
     ///
     /// # Errors
     /// The same as [`Peer::check_room`].
@@ -119,9 +121,11 @@ impl Peer {
         self.get_store().wants_snapshot() && self.snapshot_receivers(ctx).reduce(|a, b| a && b) == Some(true)
     }
 
-    /// Returns whether the follower's response in `message` must be withheld from Raft. The response would
-    /// make Raft send that follower the generated snapshot. It is withheld if the follower's disk is too full
-    /// to accept the snapshot, and another follower needs that snapshot.
+    /// Returns whether the leader must drop the heartbeat response in `message`, to avoid wasting a snapshot.
+    ///
+    /// Raft sends a newly generated snapshot to the first lagging follower that responds. If that follower's
+    /// disk is full, it rejects the snapshot, and other followers must wait for a new one. So the response is
+    /// dropped if it comes from such a follower while another one, with free space, needs a snapshot too.
     pub(crate) fn would_waste_snapshot(&self, ctx: &StoreContext, message: &PeerMessage) -> bool {
         let PeerContent::Raft(response) = &message.content else { return false };
         message.disk_usage == DiskUsage::AlreadyFull

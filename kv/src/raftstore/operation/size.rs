@@ -71,7 +71,7 @@ impl Peer {
         let keys = self.split_keys();
         if !keys.is_empty() && self.is_leader() {
             log::info!(
-                "{} holds {} bytes, and requests a split into {} regions",
+                "leader {} finds that its region holds {} bytes, and requests a split into {} regions",
                 self.tag(),
                 self.size.bytes(),
                 keys.len() + 1

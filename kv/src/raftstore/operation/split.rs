@@ -124,7 +124,8 @@ impl Peer {
     ///
     /// Afterwards:
     /// - The store map assigns each key to the right region: this peer's region, a region in `born`, or none.
-    ///   The map changes atomically, so other threads never see a part of the split.
+    ///   This map from key ranges to regions is in `StoreMeta`. It changes atomically, so other threads never
+    ///   see a half-finished split.
     /// - This peer has its smaller region, and treats the size of that region as unknown until it is measured
     ///   again.
     /// - The store starts a peer for each region in `born`.
@@ -142,8 +143,9 @@ impl Peer {
         self.bring_to_life(ctx, new);
     }
 
-    /// Schedules the deletion of the data that the original region has left in the ranges of `regions`. The
-    /// region worker runs its tasks in order, so a snapshot that is scheduled later finds the range empty.
+    /// Schedules the deletion of this store's data in the key ranges of `regions`. A split has cut these
+    /// regions off this peer's region, but creates no peer for them here. The region worker runs its tasks in
+    /// order, so a snapshot that is scheduled later finds the range empty.
     fn clear_ranges(&self, regions: &[Arc<Region>]) {
         for region in regions {
             let (start_key, end_key) = (region.start_key.clone(), region.end_key.clone());
@@ -169,10 +171,10 @@ impl Peer {
 impl Apply {
     /// Applies a committed split to the region.
     ///
-    /// Afterwards this apply FSM has the resulting region that keeps the original id. Each new region that
-    /// gets a peer on this store has a region state (`Normal`) and the apply state of an empty log. The peer
-    /// FSM then receives all resulting regions, and the ids of the new ones that get a peer here. Returns a
-    /// `BatchSplit` response that lists all resulting regions.
+    /// One of the resulting regions keeps the original id, and becomes this apply FSM's region. Each new
+    /// region that gets a peer on this store has a region state (`Normal`) and the apply state of an empty
+    /// log. The peer FSM then receives all resulting regions, and the ids of the new ones that get a peer
+    /// here. Returns a `BatchSplit` response that lists all resulting regions.
     ///
     /// If this store applies the split late, a new region may already have a newer peer or a tombstone here.
     /// The split must not create a peer for such a region or change its stored states, because a removed peer
@@ -212,9 +214,11 @@ impl Apply {
         Ok(AdminResponse { splits, ..cmd_resp::empty_admin(AdminCmdType::BatchSplit) })
     }
 
-    /// Returns whether the split may create the peer of the new `region` on this store, and reserves the peer
-    /// if so. It may not if the store has a different peer of that region, or a stored state such as a
-    /// tombstone.
+    /// Returns whether the split may create the peer of the new `region` on this store. The result is `false`
+    /// if the store has a different peer of that region, or a stored state such as a tombstone.
+    ///
+    /// A Raft message may already have created the same peer, uninitialized. This function then marks that
+    /// peer, so that it is not destroyed before the split has initialized it.
     fn may_be_born(&self, ctx: &ApplyContext, region: &Region) -> Result<bool> {
         let store = &ctx.store;
         let Some(own) = find_peer(region, store.store_id) else { return Ok(false) };
@@ -229,12 +233,16 @@ impl Apply {
     }
 }
 
-/// Checks that `stored`, a region on disk with the same id as the new region `part`, is a later state of
-/// `part`. If it is not, the scheduler has allocated the id twice. Without this check, every store would then
-/// skip creating its peer of `part`, and would delete that region's data.
+/// Checks that the scheduler has not allocated a region id twice. `part` is a region that a split is
+/// creating, and `stored` is a region on disk with the same id. `stored` must be a later state of `part`, so
+/// their key ranges must overlap.
+///
+/// A split creates no peer for a region that is already on disk, and deletes the data in its range. With a
+/// duplicate id, every store would do that, and the data of `part` would be lost.
 ///
 /// # Errors
-/// An engine error, because engine errors stop the store before the entry counts as applied.
+/// Fails if the ranges do not overlap. The failure is reported as an engine error, because that kind of error
+/// stops the store before the entry counts as applied.
 fn check_same_region(part: &Region, stored: &Region) -> Result<()> {
     if ranges_overlap(part, stored) {
         return Ok(());

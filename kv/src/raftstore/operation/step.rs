@@ -58,7 +58,7 @@ impl Peer {
         }
         if self.has_no_room_for(ctx, &message) {
             return log::debug!(
-                "{} drops an append message: the disk is too full for its entries",
+                "replica {} drops an append message: the disk is too full to store more log entries",
                 self.tag()
             );
         }
@@ -120,8 +120,11 @@ impl Peer {
     }
 
     /// Returns whether a notice that this peer is not a member at the epoch `since` is recent enough to act
-    /// on. The epoch's `conf_ver` must be higher than this peer's own. It must also be higher than that of
-    /// every message that this peer received while it was uninitialized.
+    /// on. An old notice could date from before the peer was added. So `since.conf_ver` must be higher than
+    /// the `conf_ver` of this peer's region.
+    ///
+    /// An uninitialized peer does not know its region's epoch. So `since.conf_ver` must also exceed the
+    /// highest `conf_ver` in the messages that the peer received while it was uninitialized.
     fn may_be_gone(&self, since: RegionEpoch) -> bool {
         let own_epoch = self.region().region_epoch.unwrap_or_default();
         since.conf_ver > own_epoch.conf_ver.max(self.contact.counted_at())

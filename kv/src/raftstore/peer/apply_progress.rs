@@ -1,4 +1,5 @@
-//! The part of the log that a peer has sent to its apply FSM: its last index and its size.
+//! Tracks the log entries that a peer has sent to its apply FSM: the index of the last one, and their total
+//! size.
 
 use proto::eraftpb::Entry;
 use raft::LogId;
@@ -7,7 +8,7 @@ use raft::LogId;
 ///
 /// Invariants:
 /// - Each entry is sent once, in order and without gaps.
-/// - `compacting` never moves backwards.
+/// - The index of the latest proposed log compaction (`compacting`) never decreases.
 /// - At most one request for a progress report is outstanding.
 #[derive(Debug, Default)]
 pub struct ApplyProgress {
@@ -15,14 +16,15 @@ pub struct ApplyProgress {
     last_index: u64,
     /// Approximate size in bytes of the entries that were sent to the apply FSM and are not compacted yet.
     bytes: u64,
-    /// An upper bound on the size of the uncompacted entries, in bytes. The estimate in `bytes` assumes that
-    /// all entries are equally large, so it is too low if a compaction leaves the largest ones.
+    /// An upper bound on the total size in bytes of the log entries that are not compacted yet. Unlike the
+    /// estimate in the field `bytes`, it holds even if the entries differ greatly in size.
     bytes_at_most: u64,
-    /// The log's last index at the leader's latest check for an idle region, and the base tick at which the
-    /// leader first saw that index. They show for how long the log has not grown.
+    /// A pair `(index, tick)` that shows for how long the log has not grown. `index` is the log's last index
+    /// when the leader last looked. `tick` is the time at which the leader first saw that index, in ticks of
+    /// its clock.
     idle: (u64, u64),
-    /// The index of the latest log compaction that this peer proposed, and its term as the leader at that
-    /// time.
+    /// The latest log compaction that this peer has proposed: the index up to which it compacts, and the term
+    /// in which the peer proposed it.
     compacting: LogId,
     /// Whether the peer is waiting for the applied index to advance.
     wants_report: bool,
@@ -68,8 +70,8 @@ impl ApplyProgress {
         self.bytes
     }
 
-    /// Returns an upper bound on the size that [`ApplyProgress::bytes`] estimates: that of the entries which
-    /// were sent to the apply FSM and are not compacted yet.
+    /// Returns an upper bound on the total size in bytes of the entries that were sent to the apply FSM and
+    /// are not compacted yet. [`ApplyProgress::bytes`] returns an estimate of the same size.
     pub fn bytes_at_most(&self) -> u64 {
         self.bytes_at_most
     }

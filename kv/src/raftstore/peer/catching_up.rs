@@ -76,8 +76,11 @@ impl CatchingUp {
 mod tests {
     use super::*;
 
-    /// Returns the highest index up to which the log may be compacted, if two followers were sent the
-    /// snapshots at indexes 20 and 30 in term 6.
+    /// Returns the highest index up to which a leader may compact its log in this test's scenario: it has
+    /// sent one follower a snapshot at index 20, and another a snapshot at index 30.
+    ///
+    /// `matched` holds the match indexes of the two followers, and `truncated` is the last compacted index. A
+    /// follower no longer limits compaction once its match index reaches `caught_up`.
     fn floor(matched: [Option<u64>; 2], truncated: u64, caught_up: u64) -> Option<u64> {
         let mut peers = CatchingUp::default();
         peers.sent(6, 2, 10);

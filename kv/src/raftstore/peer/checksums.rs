@@ -67,7 +67,8 @@ pub struct CheckRound {
     pub(in crate::raftstore) term: u64,
     /// Index of the log entry that started the check, at which each replica computes its checksum.
     pub(in crate::raftstore) index: u64,
-    /// The base tick until which the leader waits for checksums, or `None` once the check has ended.
+    /// The time until which the leader waits for the replicas' checksums, in ticks of its clock. It is `None`
+    /// once this consistency check has ended.
     pub(in crate::raftstore) deadline: Option<u64>,
     /// Whether the leader has proposed the log entry that announces the checksum on which a majority agrees.
     pub(in crate::raftstore) has_result_entry: bool,
@@ -88,8 +89,9 @@ pub struct Tally {
 }
 
 impl CheckRound {
-    /// Starts to collect checksums for the check that the entry at `index` started. The leader waits for them
-    /// until the base tick `deadline`.
+    /// Creates the leader's record of one consistency check, in which it collects the replicas' checksums.
+    /// `index` is the log entry that started the check. The leader waits until `deadline`, a time in ticks of
+    /// its clock.
     pub fn new(term: u64, index: u64, deadline: u64) -> CheckRound {
         CheckRound {
             term,

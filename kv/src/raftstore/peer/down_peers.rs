@@ -6,13 +6,15 @@ use std::collections::BTreeMap;
 /// still send heartbeats to the scheduler. Not persisted, so each new leader starts counting from zero.
 #[derive(Debug, Default)]
 pub struct DownPeers {
-    /// For each follower's Raft id, the base ticks that remain until it counts as down.
+    /// For each follower's Raft id, how many more ticks the follower may stay silent before the leader
+    /// considers it down.
     patience: BTreeMap<u64, u32>,
 }
 
 impl DownPeers {
-    /// Advances the timers of `followers` by one base tick, and forgets all other peers. `followers` is empty
-    /// if this peer is not the leader.
+    /// Counts one more tick of silence for each of `followers`, and forgets all other peers. A follower is
+    /// considered down after `down_ticks` ticks without a message. `followers` is empty if this peer is not
+    /// the leader.
     pub fn on_tick(&mut self, followers: impl Iterator<Item = u64> + Clone, down_ticks: u32) {
         self.patience.retain(|id, _| followers.clone().any(|follower| follower == *id));
         for id in followers {

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 /// Number of periodic liveness checks that may pass without a message from the leader before a hibernating
-/// follower wakes up. Every store runs these checks on its own timer, and a hibernating leader sends a
-/// message at each one. So even with a healthy leader, the follower's store may run two checks between two
-/// messages.
+/// follower wakes up.
+///
+/// A hibernating leader sends one message per check of its own store. The stores' timers are not
+/// synchronized, and a message can be slightly late. So even with a healthy leader, the follower's store may
+/// run two checks between two messages.
 const SILENT_ROLL_CALLS_MAX: u32 = 2;
 
 /// Whether a peer is awake or hibernating. A hibernating peer receives no ticks. Not persisted: peers start
@@ -81,14 +83,14 @@ impl Hibernation {
         true
     }
 
-    /// Puts the peer into hibernation, and resets its count of the periodic checks that have passed without a
-    /// message from the leader.
+    /// Puts the peer into hibernation. A hibernating follower periodically checks whether it has heard from
+    /// its leader, and this call resets its count of the checks that found no message.
     pub fn sleep(&mut self) {
         *self = Hibernation::Asleep { roll_calls: 0 };
     }
 
-    /// Counts a periodic liveness check in a hibernating follower. Wakes the follower if its leader has been
-    /// silent for too many checks.
+    /// Records that another period of the store's liveness timer has passed while this follower was
+    /// hibernating. Wakes the follower if too many periods have passed without a message from its leader.
     pub fn on_roll_call(&mut self) {
         match self {
             Hibernation::Asleep { roll_calls } if *roll_calls < SILENT_ROLL_CALLS_MAX => *roll_calls += 1,

@@ -1,19 +1,26 @@
-//! The leader's lease: when it expires by the clock, and the read delegate that lets other threads use it.
+//! Computes when a leader's lease expires, and lets other threads serve reads until then.
 //!
-//! Raft reports the lease's age in ticks since the last heartbeat that a quorum acknowledged
-//! ([`raft::RawNode::lease_age`]). This module converts that age to an expiry time. It also publishes and
-//! revokes the delegate with which other threads serve reads ([`crate::raftstore::local_reader`]).
+//! Raft has no clock. It only reports the lease's age in ticks since the last heartbeat that a quorum
+//! acknowledged ([`raft::RawNode::lease_age`]). This module converts that age to an expiry time. It also
+//! publishes and revokes the *read delegate*, a copy of the lease with which other threads serve reads
+//! ([`crate::raftstore::local_reader`]).
 //!
 //! # Duration
-//! Let `n` be the election timeout in ticks, and `base` the tick interval. A follower that has received a
-//! heartbeat grants no vote for `n - 1` tick intervals, because the first of its `n` ticks may come
-//! immediately. Its ticks may be up to 10 % faster than the leader's clock. So the lease expires no later
-//! than `(n - 1) · base · 9/10` after the heartbeat was sent.
+//! The lease must expire before a follower can vote for another leader. Let `n` be the election timeout in
+//! ticks, and `base` the tick interval.
 //!
-//! The send time is taken to be the clock time of the last tick before the heartbeat. The number of ticks
-//! since then does not matter. So ticks that are late, bunched or missing, for example in a paused process,
-//! can only shorten the lease. Other stores' leases depend on this store's ticks: a driver must not tick more
-//! than 10 % faster than its clock, and must never make up for missed ticks.
+//! 1. After a heartbeat, a follower grants no vote for `n` ticks.
+//! 2. The first of these ticks may come immediately, so only `n - 1` intervals are certain.
+//! 3. The follower's ticks may be up to 10 % faster than the leader's clock.
+//!
+//! So the lease expires no later than `(n - 1) · base · 9/10` after the heartbeat was sent.
+//!
+//! The leader records the clock time of its recent ticks. As the heartbeat's send time, it uses the time of
+//! the last tick before that heartbeat. So its later ticks cannot extend the lease, even if they are late,
+//! bunched or missing, as in a paused process.
+//!
+//! Other stores' leases depend on this store's ticks. The code that drives the store must not tick more than
+//! 10 % faster than its clock, and must never make up for missed ticks.
 
 use std::collections::VecDeque;
 
@@ -25,9 +32,11 @@ use crate::raftstore::RegionId;
 use crate::raftstore::context::StoreContext;
 use crate::raftstore::meta::store_meta::ReadDelegate;
 
-/// The state of a leader's lease. Only this type publishes and revokes read delegates (the leader's state
-/// with which other threads serve lease reads), except that [`crate::raftstore::meta::store_meta::StoreMeta`]
-/// also drops a delegate when its region changes or is removed.
+/// The state of a leader's lease.
+///
+/// This type publishes and revokes the *read delegate*, a copy of the lease with which other threads serve
+/// reads. The only other code that removes a delegate is [`crate::raftstore::meta::store_meta::StoreMeta`],
+/// when the region changes or is removed.
 #[derive(Debug)]
 pub struct Lease {
     /// The times of the most recent ticks, oldest first. The peer's start time counts as the first tick.
@@ -80,9 +89,11 @@ impl Lease {
         ctx.lock_meta().set_reader(delegate);
     }
 
-    /// Stops other threads from serving reads under the lease if Raft no longer reports a usable lease `age`.
-    /// Must be called before the peer sends messages, because one of them, such as `MsgTimeoutNow`, may end
-    /// the lease.
+    /// Stops other threads from serving reads under the leader's lease, if that lease is no longer valid.
+    /// `age` is the lease's age according to Raft, or `None` if Raft holds no lease.
+    ///
+    /// Must be called before the peer sends messages, because a message such as `MsgTimeoutNow` lets another
+    /// peer become the leader at once.
     pub fn revoke_unless_promised(&mut self, ctx: &StoreContext, region_id: RegionId, age: Option<Ticks>) {
         if self.until(age).is_none() {
             self.revoke(ctx, region_id);
@@ -121,9 +132,10 @@ mod tests {
         lease.until(Some(Ticks(age)))
     }
 
-    /// Checks that the lease expires before any voter may vote again. The leader sends a heartbeat at 1000 ms
-    /// and is then partitioned. A voter that receives it immediately, just before its next tick, may vote at
-    /// 1400 ms if its clock runs at the same rate.
+    /// Checks that the lease expires before a follower may vote for another leader. The election timeout is 5
+    /// ticks of 100 ms. The leader sends a heartbeat at 1000 ms, and is then partitioned. If a follower
+    /// receives the heartbeat at once and ticks right afterwards, its fifth tick comes at 1400 ms, and it may
+    /// vote from then on.
     #[test]
     fn a_lease_ends_before_the_first_voter_is_free() {
         let mut lease = lease(5, at(0));
@@ -165,15 +177,15 @@ mod tests {
         election_ticks: u32,
         /// Milliseconds between the leader's ticks.
         gaps: Vec<u64>,
-        /// Number of the leader's ticks since it sent the heartbeat.
+        /// Number of times that the leader has ticked since it sent the heartbeat on which its lease is
+        /// based.
         age: usize,
         /// The time at which the leader sends the heartbeat, as a position between two of its ticks: 0 is the
         /// earlier tick, and 1000 is the later one.
         sent: u64,
         /// Network delay of the heartbeat, in microseconds.
         under_way: u64,
-        /// Microseconds from the heartbeat's arrival until the voter's next tick. The next field, `longer`,
-        /// holds the time by which each later tick interval exceeds the shortest allowed one.
+        /// Microseconds between the arrival of the leader's heartbeat at a voter and that voter's next tick.
         first: u64,
         longer: Vec<u64>,
     }
@@ -205,8 +217,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { cases: 2000, failure_persistence: None, ..ProptestConfig::default() })]
 
-        /// The lease expires before any voter can vote, for any timing of the leader's ticks and of the
-        /// voter's ticks.
+        /// The leader's lease expires before a follower that acknowledged its heartbeat can vote for another
+        /// leader. This holds for any timing of the leader's ticks and of the follower's ticks.
         #[test]
         fn no_voter_is_free_before_the_lease_ends(story in story()) {
             let mut now = at(1000);

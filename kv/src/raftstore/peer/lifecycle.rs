@@ -1,17 +1,16 @@
 //! A peer's stages from creation to destruction, and its last contact with the leader.
 
-/// The stage between a peer's creation and its destruction.
+/// Tracks how far a peer is on its way from normal operation to destruction.
 ///
-/// ```text
-///            applied its own    last messages       apply FSM        states are being     deletion is
-///            removal            are sent            has stopped      deleted              durable
-///   Alive ──────────────► Leaving ──────────► Ending ──────────► Ended ──────────► Fading ──────────► Destroyed
-///     │ │                                       ▲
-///     │ └───────────────────────────────────────┤
-///     │   notified of its removal, or replaced  │
-///     └─────────► Halted ───────────────────────┘
-///      failed a consistency check
-/// ```
+/// | from | to | when |
+/// |---|---|---|
+/// | `Alive` | `Leaving` | the peer has applied its own removal |
+/// | `Alive` | `Halted` | the peer has failed a consistency check |
+/// | `Leaving` | `Ending` | the peer has sent its last messages |
+/// | `Alive`, `Halted` | `Ending` | the peer is notified that it was removed or replaced |
+/// | `Ending` | `Ended` | the peer's apply FSM has stopped |
+/// | `Ended` | `Fading` | the deletion of the peer's persisted state is added to a write batch |
+/// | `Fading` | `Destroyed` | that deletion is durable |
 #[derive(Clone, Copy, Debug)]
 pub struct Lifecycle(Stage);
 
@@ -35,8 +34,9 @@ enum Stage {
 }
 
 impl Lifecycle {
-    /// Returns the stage of a starting peer: halted if `differs` says that it has failed a consistency check,
-    /// and alive otherwise.
+    /// Returns the initial lifecycle state of a peer. `differs` says that the peer's data has failed a
+    /// consistency check. The peer is then *halted*, and takes no part in Raft. Otherwise it operates
+    /// normally.
     pub fn at_start(differs: bool) -> Lifecycle {
         Lifecycle(if differs { Stage::Halted } else { Stage::Alive })
     }
@@ -70,13 +70,14 @@ impl Lifecycle {
         self.advance(Stage::Ended, Stage::Fading);
     }
 
-    /// Records that the pending write batches are durable. Returns `true` exactly once, if they held the
-    /// deletion of the peer's state and so completed its destruction.
+    /// Records that the pending write batches are durable. Returns `true` if they contained the deletion of
+    /// this peer's persisted state, which completes its destruction. Later calls return `false`.
     pub fn maybe_finish(&mut self) -> bool {
         self.advance(Stage::Fading, Stage::Destroyed)
     }
 
-    /// Returns whether the peer operates normally.
+    /// Returns whether the peer is in service: it is not being removed or destroyed, and has not failed a
+    /// consistency check.
     pub fn is_alive(self) -> bool {
         self.0 == Stage::Alive
     }
@@ -118,8 +119,9 @@ impl Lifecycle {
         matches!(self.0, Stage::Fading | Stage::Destroyed)
     }
 
-    /// Moves to stage `to` if the current stage is `from`, and returns whether it did. Late events are thus
-    /// ignored, for example a removal that is applied after another peer has already reported it.
+    /// Moves the peer's lifecycle to stage `to` if it is at stage `from`, and returns whether it did. An
+    /// event that comes too late thus has no effect. For example, a peer may apply its own removal when its
+    /// destruction has already begun, because another peer told it of that removal.
     fn advance(&mut self, from: Stage, to: Stage) -> bool {
         let is_due = self.0 == from;
         if is_due {
@@ -132,8 +134,9 @@ impl Lifecycle {
 /// A peer's last contact with the rest of its region. Not persisted. Both fields only increase.
 #[derive(Debug, Default)]
 pub struct LeaderContact {
-    /// The base tick at which the peer last was the leader, heard from the leader, or asked the scheduler
-    /// about its membership.
+    /// The time from which the peer measures how long it has been without a leader, in ticks of its clock. It
+    /// is reset while the peer is the leader, when it hears from the leader, and when it asks the scheduler
+    /// whether it is still a member.
     at: u64,
     /// For an uninitialized peer, the highest membership version (`conf_ver`) in the messages that it has
     /// received. The peer was a member at that version, so a notice of its removal must have a higher one.

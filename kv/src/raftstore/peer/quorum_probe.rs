@@ -16,8 +16,8 @@ const CONTEXT_PREFIX: &[u8] = b"quorum probe ";
 /// [`CONTEXT_PREFIX`].
 const TRANSFER_PREFIX: &[u8] = b"quorum probe for transfer ";
 
-/// Returns whether a heartbeat with this context checks that a peer is alive before a membership change or a
-/// leader transfer, either the current one or an earlier one.
+/// Returns whether `context` marks a heartbeat as a *probe*, with which a leader checks that a peer is alive
+/// before a membership change or a leader transfer. Outdated probes are recognized too.
 pub fn is_probe_context(context: &[u8]) -> bool {
     context.starts_with(CONTEXT_PREFIX)
 }
@@ -76,16 +76,16 @@ pub struct QuorumProbe {
     pub(in crate::raftstore) voters: Vec<metapb::Peer>,
     /// The leader's term when the membership change was requested.
     pub(in crate::raftstore) term: u64,
-    /// The leader's commit index when the change arrived. A voter counts towards the live quorum only if it
-    /// has the log up to this index.
+    /// The leader's commit index when the membership change was requested. The change waits for responses
+    /// from a majority of the new voters, and a voter counts only if it has the log up to this index.
     pub(in crate::raftstore) commit: u64,
     /// The context of the heartbeats that check the voters for this membership change. Their responses repeat
     /// it.
     pub(in crate::raftstore) context: Bytes,
     /// The base tick at which the change is rejected if no live quorum has responded by then.
     pub(in crate::raftstore) deadline: u64,
-    /// The base tick at which the leader last sent each peer a heartbeat to check that it is alive, by Raft
-    /// id.
+    /// For each peer's Raft id, the time at which the leader last sent it a heartbeat to check that it is
+    /// alive. The time is in ticks of the leader's clock.
     pub(in crate::raftstore) sent_at: BTreeMap<u64, u64>,
     /// The disk usage that each responding peer has reported, by Raft id.
     pub(in crate::raftstore) responses: BTreeMap<u64, DiskUsage>,
@@ -101,8 +101,8 @@ pub(in crate::raftstore) struct TransferProbe {
     pub targets: Vec<metapb::Peer>,
     /// The leader's term when the transfer was requested.
     pub term: u64,
-    /// The base tick after which the leader stops retrying, if no target of the transfer has shown that it is
-    /// alive and up to date.
+    /// The time after which the leader gives up the leader transfer, if no target has shown that it is alive
+    /// and up to date. The time is in ticks of the leader's clock.
     pub deadline: u64,
     /// The leader's current attempt to find out, with heartbeats, whether one of the `targets` can become the
     /// leader.
@@ -113,18 +113,19 @@ pub(in crate::raftstore) struct TransferProbe {
 /// respond to a heartbeat and catch up with the leader's commit index.
 #[derive(Debug, Default)]
 pub(in crate::raftstore) struct Attempt {
-    /// The leader's commit index when it began this attempt to check the target of a leader transfer. The
-    /// target must have the log up to this index.
+    /// The log index that the target of a leader transfer must reach before the transfer may start. It is the
+    /// leader's commit index at the time when it began to wait for the target.
     pub commit: u64,
-    /// The unique value in the heartbeats of this attempt to check the target of a leader transfer. The
-    /// responses repeat it.
+    /// A unique tag in the heartbeats that test whether the target of a leader transfer is alive. Responses
+    /// echo the tag, so that the leader can tell them from responses to older heartbeats.
     pub context: Bytes,
-    /// The base tick at which this attempt fails if no target of the leader transfer has responded and caught
-    /// up.
+    /// The time by which a target of the leader transfer must have responded to a heartbeat and caught up, in
+    /// ticks of the leader's clock. After that, the leader retries or gives up.
     pub ends_at: u64,
-    /// The base tick at which the leader last sent heartbeats to the voters that have not responded yet.
+    /// The time at which the leader last sent heartbeats to find out which voters are alive before a leader
+    /// transfer, in ticks of its clock. They go to the voters that have not responded to the earlier ones.
     pub sent_at: Option<u64>,
-    /// The voters that have responded to a heartbeat of this attempt, by Raft id, each with the disk usage
-    /// that it reported.
+    /// The voters that have responded to the heartbeats which the leader sent to prepare a leader transfer.
+    /// Maps each voter's Raft id to the disk usage that it reported.
     pub responses: BTreeMap<u64, DiskUsage>,
 }

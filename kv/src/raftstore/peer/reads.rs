@@ -44,7 +44,7 @@ pub struct PendingReads {
 struct Asked {
     /// The sequence number that identifies the request.
     number: u64,
-    /// The base tick at which the request was made.
+    /// The time at which the peer made this `ReadIndex` request, in ticks of its clock.
     at: u64,
     reads: Vec<PendingRead>,
 }
@@ -55,8 +55,9 @@ impl PendingReads {
         self.gathered.push(read);
     }
 
-    /// Returns whether a `ReadIndex` request from the current base tick `now` is in flight. An older request
-    /// may have been lost, so it does not delay new reads.
+    /// Returns whether a `ReadIndex` request that was made during the current tick, `now`, is still in
+    /// flight. New reads wait for such a request to complete, and then share the next one. They do not wait
+    /// for a request from an earlier tick, because it may have been lost.
     pub fn expect_answer(&self, now: u64) -> bool {
         self.asked.back().is_some_and(|last| last.at == now)
     }
@@ -67,14 +68,14 @@ impl PendingReads {
         !self.asked.is_empty()
     }
 
-    /// Returns whether a `ReadIndex` request should be made now: reads are queued, and no request from the
-    /// current base tick is in flight.
+    /// Returns whether the peer should make a `ReadIndex` request now. It should if reads are queued, unless
+    /// it has already made one during the current tick, `now`, that is still in flight.
     pub fn are_to_be_asked(&self, now: u64) -> bool {
         !self.gathered.is_empty() && !self.expect_answer(now)
     }
 
-    /// Turns the queued reads into a batch if a `ReadIndex` request should be made now, and returns the
-    /// number for that request.
+    /// Groups the queued reads into one batch that shares a `ReadIndex` request. Returns the sequence number
+    /// that identifies this request, or `None` if no request should be made now.
     pub fn ask(&mut self, now: u64) -> Option<u64> {
         if !self.are_to_be_asked(now) {
             return None;

@@ -5,18 +5,15 @@ use raft::Ready;
 
 use crate::raftstore::peer_storage::InvokeContext;
 
-/// The state of the current `Ready`. A peer takes the next one only when this one is done.
+/// The progress of the `Ready` that a peer is processing. The peer takes the next one from Raft only when
+/// this one is done.
 ///
-/// ```text
-///            begin                finish: no snapshot in it
-///   Idle ─────────────► Writing ───────────────────────────► Idle
-///    │ ▲                 │   ▲
-///    │ │ take_postponed  │   └ begin, as from Idle
-///    │ │                 │ finish, hold: its snapshot is to be installed
-///    ▼ │                 ▼
-///   Postponed         Installing ──────────────────────────► Idle
-///                                 take_held: it is installed
-/// ```
+/// | state | meaning | next state |
+/// |---|---|---|
+/// | `Idle` | there is no `Ready` | `Writing` (by `begin`), or `Postponed` |
+/// | `Postponed` | it has a snapshot, and waits until the apply FSM is idle | `Idle` (by `take_postponed`), then `Writing` |
+/// | `Writing` | its writes are not durable yet | `Idle` (by `finish`); with a snapshot, then `Installing` (by `hold`) |
+/// | `Installing` | its snapshot is being installed | `Idle` (by `take_held`) |
 #[derive(Debug, Default)]
 pub struct ReadyState(State);
 
@@ -50,7 +47,7 @@ pub struct Writing {
 /// The parts of a `Ready` that are deferred until its snapshot is installed.
 #[derive(Debug, Default)]
 pub struct Held {
-    /// The messages to send after the installation.
+    /// The Raft messages to send once the received snapshot is installed.
     pub messages: Vec<Message>,
     /// The committed entries that follow the snapshot, to be applied after the installation.
     pub committed: Vec<Entry>,

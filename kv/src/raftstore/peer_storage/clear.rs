@@ -12,16 +12,19 @@ use crate::raftstore::meta::{keys, states};
 use crate::raftstore::task::RegionTask;
 use crate::raftstore::{RegionId, Result};
 
-/// Adds deletions for all of a region's metadata and log entries to the round's writes. These are the region
-/// state, the apply state and the snapshot's Raft state in kvdb, and the log, the Raft state and the deleted
-/// index in raftdb. User data is not deleted. The caller may then add new states, for a tombstone or a
-/// snapshot.
+/// Adds deletions for all of a region's metadata and log entries to the round's writes. It deletes:
+///
+/// - In kvdb: the region state, the apply state, and the copy of the Raft state that is saved with a
+///   snapshot.
+/// - In raftdb: the log, the Raft state, and the record of how far the log has been deleted.
+///
+/// User data is not deleted. The caller may then add new states, for a tombstone or a snapshot.
 ///
 /// # Crash
 ///
-/// kvdb is written and synced first, and then says that the peer is destroyed or is installing a snapshot. If
-/// the power fails before the log is deleted, the next startup sees this in kvdb and deletes the log. In the
-/// opposite order, the states in kvdb could refer to a log that no longer exists.
+/// kvdb is written and synced before raftdb. From then on, kvdb shows that the peer is destroyed or is
+/// installing a snapshot. If the power fails before the log is deleted, the next startup sees this in kvdb
+/// and deletes the log. In the opposite order, the states in kvdb could refer to a log that no longer exists.
 ///
 /// # Errors
 /// Fails if the engine cannot be read.
@@ -37,8 +40,10 @@ pub fn clear_meta(engines: &Engines, region_id: RegionId, writes: &mut RoundWrit
 
 /// Adds the same deletions as [`clear_meta`] for a destroyed peer, but keeps the term and the vote.
 ///
-/// The term and the vote are stored per region, not per peer, so they may belong to a newer peer. That
-/// happens if a message created the newer peer, the store restarted, and the older peer was recreated first.
+/// The term and the vote are stored per region, not per peer, so they may belong to a newer peer of the
+/// region. For example, a message creates the newer peer, which votes, and then the store restarts. The
+/// startup loads the older peer, whose region state is still on disk. Destroying that peer must not erase the
+/// newer peer's vote.
 ///
 /// # Errors
 /// Fails if the engine cannot be read.

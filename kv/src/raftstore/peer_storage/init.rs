@@ -186,8 +186,9 @@ fn check_states(region: &Region, raft: &RaftLocalState, apply: &RaftApplyState) 
     Ok(())
 }
 
-/// Scans the log from the truncated index to the last index, and returns the terms and the size that it
-/// finds. Checks that every entry is present and intact, and that terms never decrease.
+/// Scans the log from the truncated index to the last index. Returns the term of the last applied entry, the
+/// term of the last entry, and the total size of the applied entries. Checks that every entry is present and
+/// intact, and that terms never decrease.
 fn init_terms(
     raftdb: &dyn Read,
     region_id: RegionId,

@@ -209,8 +209,9 @@ impl PeerStorage {
         self.cache.compact_to(index);
     }
 
-    /// Takes the latest error that Raft got from reading the log since the previous call. The peer must check
-    /// this, because Raft itself continues and just does not send the entries that it cannot read.
+    /// Returns and clears the latest error that occurred while Raft was reading the log, if there is one.
+    /// Raft itself ignores such an error, and just does not send the unreadable entries. So the peer must
+    /// call this function, and stop the store if there was an error.
     pub fn take_unreadable(&self) -> Option<String> {
         self.unreadable.take()
     }

@@ -68,8 +68,9 @@ impl InvokeContext {
         raft.put_msg(Cf::Raft, keys::raft_state_key(self.region_id), &self.raft_state);
     }
 
-    /// Adds a copy of the Raft state as of the snapshot to the writes for kvdb. The copy excludes entries
-    /// that follow the snapshot.
+    /// Adds a copy of the Raft state to the writes for kvdb when a snapshot is installed. If the store
+    /// crashes before raftdb is written too, it recovers from this copy. The copy's last index and commit
+    /// index are those of the snapshot, because later entries are written only to raftdb.
     pub(super) fn save_snapshot_raft_state_to(&self, kv: &mut WriteBatch) {
         let last_index = self.apply_state.applied_index;
         let mut hard_state = self.raft_state.hard_state.unwrap_or_default();

@@ -8,15 +8,16 @@ use proto::eraftpb::Snapshot;
 use crate::raftstore::msg::GenSnapTask;
 use crate::raftstore::task::Job;
 
-/// The state of a peer's snapshot generation or installation.
+/// Whether a peer is generating a snapshot, installing one, or doing neither (`Relax`).
 ///
-/// ```text
-///            Raft asks for one                    a Ready brings one           it is in place
-///  Relax ─────────────────────► Generating   any ──────────────────► Applying ───────────────► Relax
-///    ▲          taken           │  ▲    │                                │ cancelled
-///    └──────────────────────────┘  └────┘                                └──► ApplyAborted
-///                            failed: another attempt
-/// ```
+/// | from | to | when |
+/// |---|---|---|
+/// | `Relax` | `Generating` | Raft asks for a snapshot to send |
+/// | `Generating` | `Generating` | the generation failed, and is retried |
+/// | `Generating` | `Relax` | Raft has fetched the generated snapshot |
+/// | any state | `Applying` | a `Ready` contains a received snapshot |
+/// | `Applying` | `Relax` | the snapshot's data is installed |
+/// | `Applying` | `ApplyAborted` | the installation was cancelled |
 #[derive(Debug, Default)]
 pub(super) enum SnapState {
     /// No snapshot is being generated or installed.

@@ -88,7 +88,8 @@ impl PeerStorage {
     ///
     /// - The peer's old states and log entries are deleted. The region state becomes *Applying*, with the
     ///   snapshot's region.
-    /// - The deleted index becomes the snapshot's index. (It records how far the log is deleted on disk.)
+    /// - raftdb records the index up to which the log has been deleted from disk. That record is set to the
+    ///   snapshot's index.
     ///
     /// The new Raft state and apply state go into `ctx`, for [`PeerStorage::save_ready_state`] to write.
     /// [`PeerStorage::post_ready`] later schedules the installation of the data.

@@ -30,7 +30,8 @@ pub struct RegionRunner {
 }
 
 impl RegionRunner {
-    /// Creates a runner for a store's engines and snapshot files.
+    /// Creates the task handler of the region worker, the background thread that installs snapshots and
+    /// deletes key ranges.
     pub fn new(
         engines: Engines,
         snaps: SnapManager,

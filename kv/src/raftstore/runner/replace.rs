@@ -25,7 +25,8 @@ const BATCH_BYTES: usize = 64 << 10;
 pub(super) struct Replacement<'a, G: Fn() -> bool> {
     kvdb: &'a dyn Engine,
     region: &'a Region,
-    /// Called before each batch is written. Returning `false` cancels the replacement.
+    /// Returns whether to continue overwriting the region's data with the snapshot. It is called before each
+    /// batch is written, and `false` cancels the installation.
     go_on: G,
     /// Position of the current column family in `Cf::DATA`.
     family: usize,

@@ -126,11 +126,13 @@ fn what_is_too_much_is_refused_at_once_and_leaves_nothing_behind() {
     let_go(&first);
 }
 
-/// One step of the property test: a new command, and the commands that end before the next step.
+/// One step of a randomly generated test of the latches. New commands first request the latches in `wanted`.
+/// Then the commands that `ends` selects finish or are cancelled.
 #[derive(Clone, Debug)]
 struct Step {
     wanted: Vec<Wanted>,
-    /// The commands that end in this step. Each element releases a running command or cancels a waiting one.
+    /// Random choices of the commands to end after the new ones have requested their latches. A chosen
+    /// command releases its latches if it holds them, and is cancelled if it is still waiting for them.
     ends: Vec<(bool, prop::sample::Index)>,
 }
 

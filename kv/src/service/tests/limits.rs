@@ -44,7 +44,8 @@ fn scan(service: &KvService, request: RawScanRequest) -> Result<RawScanResponse>
     taken(&slot)
 }
 
-/// Returns the number of pairs that fit into a response, according to the message of `error`.
+/// Parses the number `N` out of an error that rejects a scan as too large, and advises to "ask for N or
+/// fewer" key-value pairs.
 fn fit(error: &Error) -> u32 {
     let Error::TooLarge(why) = error else { panic!("{error:?}") };
     why.split_once("ask for ").unwrap().1.split(' ').next().unwrap().parse().unwrap()
@@ -54,8 +55,8 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
     /// A scan returns either a complete response or an error, in both directions, with and without values.
-    /// The number of pairs that the error suggests fits, and one more does not, so a client that follows the
-    /// suggestion can read everything.
+    /// The error says how many key-value pairs to ask for instead. That number is the largest that fits into
+    /// a response, so a client that follows the advice can read everything.
     #[test]
     fn a_scan_is_answered_whole_or_says_how_much_fits(
         values in prop::collection::vec(0usize..400, 0..80),

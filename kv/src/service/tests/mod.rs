@@ -74,7 +74,8 @@ impl Slow {
         (Slow { storage, waiting: Arc::default(), term, elsewhere: Arc::default() }, engine)
     }
 
-    /// Serves the oldest queued call. If it is a write, asserts that it carries `guard_term`.
+    /// Completes the oldest snapshot or write request that this mock storage is holding back. For a write,
+    /// asserts that the service made it conditional on the Raft term `guard_term`.
     fn serve(&self, guard_term: u64) {
         let call = self.waiting.lock().unwrap().pop_front().expect("a call waits");
         match call {
