@@ -1,4 +1,5 @@
-//! Classifies a failed attempt by whether it may have taken effect, and by what it says about the region.
+//! Classifies the failure of a client's request to a store: whether the request may still have taken effect,
+//! and what the error reveals about the region's leader or key range.
 
 use proto::errorpb;
 use proto::metapb::{Peer, Region};

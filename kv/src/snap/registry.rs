@@ -195,8 +195,8 @@ impl Registry {
         self.state().receiving.remove(key);
     }
 
-    /// Renames a completely received file to its final name and registers it, unless a file with that name is
-    /// in use.
+    /// Makes a completely received snapshot file available: gives it its final name, and adds it to the list
+    /// of known files. Does neither if a file with that name is currently in use.
     pub(super) fn take_received(&self, key: &SnapKey, bytes: u64) -> Result<()> {
         self.check_wanted(key)?;
         // Rename without the lock, because it waits for the disk. If the old file is pinned in the meantime,

@@ -154,8 +154,8 @@ impl Stamper {
         &self.course
     }
 
-    /// Returns the course parts that the student must write. The argument `open` specifies them either by the
-    /// first unsolved part or by a list of the solved parts.
+    /// Returns the course parts that the student must write. `open` names either the first of these parts, or
+    /// all the parts that are already solved.
     pub fn open_parts(&self, open: &Open) -> Result<Vec<&Part>> {
         match open {
             Open::From(first) => {

@@ -207,7 +207,7 @@ pub fn holes(root: &Path, only: Option<&str>) -> Result<u8> {
     Ok(u8::from(missed > 0))
 }
 
-/// Selects the student trees to check.
+/// The options that choose which student trees a self-test generates and grades.
 pub struct Checkpoints<'a> {
     /// The id of a course part. If set, only one version of the starter code is checked: the one for students
     /// who begin at this part, with all earlier parts solved.

@@ -55,8 +55,9 @@ pub(super) struct Reports {
     /// value here must therefore have been restored from an old copy. The value is 0 for a store of an older
     /// release that sends no generation.
     pub(super) generations: BTreeMap<u64, u64>,
-    /// The ids of the stores from which this scheduler process has received a report. A report tells the
-    /// scheduler which ids and timestamps may already have been allocated.
+    /// The ids of the stores from which this scheduler process has received a report. Each report names the
+    /// highest ids and timestamps that its store has seen, so that the scheduler does not allocate them
+    /// again.
     heard: BTreeSet<u64>,
     /// Whether enough stores have reported the ids and timestamps in use since the scheduler started. Until
     /// then, it allocates and decides nothing.

@@ -30,8 +30,8 @@ const PAIRS_MAX: usize = 40;
 /// The minimum class size, in submissions, at which the similarity check starts to ignore commonplace code.
 /// Code is commonplace if more than `1 / COMMON` of the submissions contain it.
 const MANY: usize = 12;
-/// The similarity check ignores code as commonplace if one in this many submissions contains it, provided
-/// that there are at least [`MANY`] submissions.
+/// The similarity check ignores code as commonplace if more than one in this many submissions contain it,
+/// provided that there are at least [`MANY`] submissions.
 const COMMON: usize = 4;
 /// Maximum number of consecutive non-matching lines that a passage shared by two submissions may contain.
 const GAP: usize = 12;

@@ -211,7 +211,7 @@ impl Shared {
         }
     }
 
-    /// Consumes disk space on `store` if enough is free, and returns whether it was.
+    /// Consumes disk space on `store` if enough is free. Returns `false` if too little is free.
     fn take_room(&mut self, store: usize, life: u64, bytes: impl FnOnce() -> u64) -> bool {
         if !self.hears(store, life) {
             return true;

@@ -51,8 +51,8 @@ pub fn judge(judge: &Judge, case: &Case<'_>) -> Verdict {
     proposal(judge, case)
 }
 
-/// Returns whether this input can oblige a peer to act, so that the call must be checked even if it changed
-/// nothing.
+/// Returns whether Raft may require a peer to react to this input. If so, a peer that ignores the input may
+/// be wrong, so the checker also examines a call that changed nothing.
 fn must_act(input: Input<'_>) -> bool {
     match input {
         Input::Step(message) => {
