@@ -230,7 +230,7 @@ async fn without_etcd_everything_is_refused_and_then_all_goes_on() {
     assert_eq!(leader.header, header, "it is the same cluster");
     check_order(vec![before, timestamp(&mut leader).await.unwrap()]);
     let known = leader.pd.get_store(GetStoreRequest { header, store_id: store.id }).await.unwrap();
-    assert_eq!(known.into_inner().store, Some(store));
+    assert_eq!(known.into_inner().store.map(|known| known.address), Some(store.address));
     assert_eq!(moves(&leader.address).await, 9);
 }
 

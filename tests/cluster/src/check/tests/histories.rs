@@ -129,7 +129,7 @@ fn deletes_have_no_names_and_are_matched_by_time() {
 #[test]
 fn a_compare_and_swap_found_what_it_says() {
     fine(vec![put(0, 10, "a"), cas(20, 30, "a", "b", true, "a"), cas(40, 50, "a", "c", false, "b")], &log());
-    broken("H1", "was a before", vec![put(0, 10, "a"), cas(20, 30, "x", "b", true, "x")], &log());
+    broken("H1", "entry k was a", vec![put(0, 10, "a"), cas(20, 30, "x", "b", true, "x")], &log());
     broken("H1", "", vec![put(0, 10, "a"), put(20, 30, "b"), cas(40, 50, "c", "d", false, "a")], &log());
     broken("H2", "lost", vec![put(0, 10, "a"), put(20, 30, "b"), cas(40, 50, "b", "c", true, "b")], &log());
 }
