@@ -33,7 +33,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let inputs = services.flat_map(|service| &service.method).map(|method| method.input_type());
     let out_dir = Path::new(&std::env::var("OUT_DIR")?).join("checked");
     std::fs::create_dir_all(&out_dir)?;
-    let mut checked = builder().build_client(false).out_dir(out_dir);
+    let mut checked = builder().build_client(false).codec_path("crate::codec::ExactCodec").out_dir(out_dir);
     for input in inputs.filter(|input| input.ends_with("Request")) {
         let path = input.replace('.', "::").replace("CAS", "Cas");
         checked = checked.extern_path(input, format!("crate::fields::Checked<::proto{path}>"));

@@ -19,6 +19,7 @@
 //! The names match kvproto, so that the official TiKV clients find the services. `tinykvpb` and
 //! `schedulerpb`, which the handouts use, are aliases.
 
+mod codec;
 pub mod fields;
 mod released;
 pub mod streams;
