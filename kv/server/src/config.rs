@@ -71,7 +71,7 @@ pub struct ServerConfig {
     /// page sizes, so the default is all of `answers_bytes_max`.
     pub answer_bytes_max: u64,
     /// The memory for the pairs of all responses, until their last byte is sent. Encoding briefly takes up to
-    /// two and a half times as much. Further requests are rejected with `ServerIsBusy`.
+    /// twice as much. Further requests are rejected with `ServerIsBusy`.
     pub answers_bytes_max: u64,
     /// The memory for all writes that have no response yet. Further writes are rejected with `ServerIsBusy`.
     pub writes_bytes_max: u64,

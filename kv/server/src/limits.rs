@@ -26,10 +26,10 @@ impl Config {
         );
         limits.add("snapshot_chunk_bytes", chunk, Per::Piece, "one chunk of a snapshot in flight");
         let answers = "the pairs of all responses that are being sent";
-        // Encoding a response briefly doubles its memory, and the allocator frees that memory with a delay.
+        // Encoding a response briefly doubles its memory.
         limits.add_over(
             "answers_bytes_max",
-            (server.answers_bytes_max, server.answers_bytes_max.saturating_add(server.answers_bytes_max / 2)),
+            (server.answers_bytes_max, server.answers_bytes_max),
             Per::Store,
             answers,
         );

@@ -27,9 +27,9 @@ const WARM_UP_PAIRS: u64 = 16;
 /// The number of concurrent scans.
 const SCANS: usize = 4;
 
-/// The limit on memory growth for all responses together, in MB: two and a half times the default of
-/// `answers_bytes_max`, as the configuration reference states.
-const MEMORY_MB: f64 = 2.5 * (64 << 20) as f64 / 1e6;
+/// The limit on memory growth for all responses together, in MB: twice the default of `answers_bytes_max`, as
+/// the configuration reference states.
+const MEMORY_MB: f64 = (2 * (64 << 20)) as f64 / 1e6;
 
 /// The timeout of one request.
 const TIMEOUT: Duration = Duration::from_secs(60);
