@@ -98,7 +98,11 @@ fn the_cap_selects_the_level() {
 #[test]
 fn an_unknown_level_is_an_error() {
     let output = sandboxed(sandbox::ARGUMENT, "strong").args(["scratch", "true"]).output().unwrap();
-    assert_eq!(text(&output), "grader: --level=strong does not name a sandbox level\n");
+    assert_eq!(
+        text(&output),
+        "grader: --level=strong does not name a sandbox level: use limits, seccomp, or landlock-N with N = 1, \
+         2, 4 or 6\n"
+    );
     assert_eq!(output.status.code(), Some(3));
 }
 
