@@ -41,12 +41,14 @@
 //! | `load.rs` | closed-loop clients, latencies |
 //! | `disk.rs` | the disk's raw fsync rate and flush count |
 //! | `report.rs` | medians, the table, the ratios |
+//! | `plot.rs` | the chart of the throughput |
 
 mod cluster;
 mod disk;
 mod etcd;
 mod load;
 mod ours;
+mod plot;
 mod report;
 
 use std::path::PathBuf;
@@ -97,6 +99,9 @@ struct Flags {
     /// Print the CPU usage of the servers' threads
     #[arg(long)]
     threads: bool,
+    /// File to which a chart of the throughput is written, as SVG
+    #[arg(long, default_value = "target/bench/kv.svg")]
+    chart: PathBuf,
 }
 
 #[tokio::main]
@@ -150,6 +155,8 @@ async fn run(flags: &Flags) -> Result<()> {
         report.print_threads();
     }
     report.print();
+    plot::throughput(&report).save(&flags.chart)?;
+    eprintln!("the chart is in {}", flags.chart.display());
     Ok(())
 }
 

@@ -115,7 +115,7 @@ impl Report {
 }
 
 /// Returns the median. For an even count, that is the mean of the two middle values.
-fn median(mut values: Vec<f64>) -> f64 {
+pub fn median(mut values: Vec<f64>) -> f64 {
     values.sort_unstable_by(f64::total_cmp);
     let middle = values.len() / 2;
     match values.len() {

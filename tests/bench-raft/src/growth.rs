@@ -1,5 +1,7 @@
 //! Measures how the cost per entry grows with the log's length, the cluster's size and a follower's lag.
 
+use chart::{Bar, Chart};
+
 use crate::cluster::{Cluster, Node};
 use crate::measure::{Contender, ENTRY_BYTES, Job, median, processor_seconds, sample, with};
 
@@ -19,17 +21,15 @@ const SIZES: [u64; 3] = [3, 5, 7];
 /// The follower lags that are measured, as numbers of missed entries.
 const LAGS: [u64; 4] = [100, 1_000, 10_000, 100_000];
 
-/// One panel of the chart: the cost per entry against one parameter, with a line for each Raft library that
-/// is compared.
+/// One panel of the chart: the cost per entry against one parameter, for each Raft library that is compared.
 pub struct Panel {
     /// The panel's title.
     pub title: &'static str,
-    /// The name of the parameter along the panel's axis, such as `entries in the log`.
+    /// The name of the varied parameter, such as `entries in the log`.
     pub axis: &'static str,
-    /// The labels on the chart's x axis: one for each value of the varied parameter, such as the log length.
+    /// The values of the varied parameter, formatted as labels.
     pub names: Vec<String>,
-    /// One line of the chart for each Raft library: its nanoseconds per entry at each value of the varied
-    /// parameter, such as the log length.
+    /// Each Raft library's nanoseconds per entry at each value of the varied parameter.
     pub lines: Vec<(Contender, Vec<f64>)>,
 }
 
@@ -42,7 +42,9 @@ pub fn measure() -> Vec<Panel> {
         panel("Cost per entry, by cluster size", "nodes", &SIZES, |who, size| {
             1e9 / sample(who, size, BATCH, 20_000).entries_per_second()
         }),
-        panel("Catch-up cost per missed entry", "entries missed", &LAGS, |who, lag| with(who, Lag { lag })),
+        panel("Catch-up cost per entry, by entries missed", "entries missed", &LAGS, |who, lag| {
+            with(who, Lag { lag })
+        }),
     ]
 }
 
@@ -85,6 +87,22 @@ pub fn print(panels: &[Panel]) {
         }
         println!();
     }
+}
+
+/// Returns a bar chart of `panels`.
+pub fn chart(panels: &[Panel]) -> Chart {
+    let mut bars = Vec::new();
+    for panel in panels {
+        for (who, line) in &panel.lines {
+            bars.extend(panel.names.iter().zip(line).map(|(name, &value)| Bar {
+                panel: panel.title.into(),
+                group: name.clone(),
+                series: who.name().into(),
+                value,
+            }));
+        }
+    }
+    Chart { title: "CPU time in nanoseconds (less is better)".into(), bars }
 }
 
 /// Measures the cost of an entry that is appended to a log of `length` entries.

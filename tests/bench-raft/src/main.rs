@@ -18,8 +18,7 @@
 //! | `ours.rs`, `peer.rs` | the trait's implementations for the two libraries |
 //! | `measure.rs` | samples, rounds, medians |
 //! | `allocator.rs` | counts allocations |
-//! | `growth.rs` | cost by log length, cluster size, follower lag |
-//! | `chart.rs` | the picture |
+//! | `growth.rs` | cost by log length, cluster size, follower lag, and its chart |
 //!
 //! # What is fair
 //!
@@ -37,7 +36,6 @@
 //! - `--profile ours|peer|peer-batched BATCH`: runs only one library with one batch size, for a profiler.
 
 mod allocator;
-mod chart;
 mod cluster;
 mod growth;
 mod measure;
@@ -73,8 +71,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let panels = growth::measure();
         growth::print(&panels);
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/bench/raft.svg");
-        std::fs::create_dir_all(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/bench"))?;
-        std::fs::write(path, chart::draw(&panels))?;
+        growth::chart(&panels).save(path.as_ref())?;
         println!("\npicture: target/bench/raft.svg");
     }
     println!();

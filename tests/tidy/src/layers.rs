@@ -29,6 +29,7 @@ const PACKAGES: &[(&str, &[&str])] = &[
     ("tests/cluster", &["proto", "raft", "kv", "scheduler", "verdict", "harness", "raft-tests"]),
     ("tests/releases", &[]),
     ("tests/tidy", &[]),
+    ("tests/chart", &[]),
     // Tests the servers from outside, as separate processes.
     ("tests/limits", &["proto", "rpc", "runtime", "kv", "client", "launcher", "tools", "progress", "cli"]),
     // Reads source text and runs programs. It shares only the result records with the workers.
@@ -58,6 +59,7 @@ const INTERNAL: &[&str] = &[
     "labs",
     "progress",
     "book",
+    "chart",
     "tidy",
     "sealed-body",
 ];
