@@ -26,13 +26,14 @@
 //! lab grade 2aa
 //!   cargo build raft-worker        does not compile: that is the report (status 2)
 //!   Job::List                      the worker names its tests and their points
-//!   each test, with one process per CPU:
+//!   each test, the unit tests first, with one process per CPU:
 //!     saved failure of an earlier grading, if there is one: Job::Run with its plan
 //!     Job::Run                     a unit test: one process; a simulation: one process for each shard of its seeds
+//!     its line of the scorecard
 //!   each failing run:
 //!     Job::Shrink                  finds a smaller run that violates the same rule, saved in failures/
 //!     Job::Run with trace          a diagram, if requested
-//!   scorecard, explanations of failures, JSON; status 0 exactly when points are full
+//!   explanations of failures, total points, JSON; status 0 exactly when points are full
 //! ```
 //!
 //! A test's result comes only from a record that the worker sends to its supervisor ([`grade::worker`]). A

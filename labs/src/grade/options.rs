@@ -58,6 +58,7 @@ pub struct Options {
     /// Command prefix that starts the compiler. If empty, the compiler runs without a sandbox or limits.
     pub builder: Vec<String>,
     /// Time limit for all tests of one part together. With `None`, only the limits of the single tests apply.
+    /// With a limit, the parts are tested one after another, instead of the unit tests of all parts first.
     pub part_time: Option<Duration>,
     /// Trusted test executables that were built without student code, by suite. They verify passed tests by
     /// replaying the recorded responses of the student's code.

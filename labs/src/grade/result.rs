@@ -1,5 +1,4 @@
-//! The results of one test and of a whole grading run, and the observer that receives them while grading
-//! runs.
+//! The results of one test and of a whole grading run.
 
 use std::path::PathBuf;
 
@@ -7,7 +6,6 @@ use serde::Serialize;
 use verdict::{Cost, Failure, FailureKind, Plan, TestInfo};
 
 use super::build::CompileErrors;
-use crate::manifest::Part;
 use crate::submission::Note;
 
 /// The outcome of a test.
@@ -139,6 +137,11 @@ impl TestResult {
         format!("make {} TEST={name}", self.target())
     }
 
+    /// Returns whether the test failed or crashed. A test that reached an unwritten function did neither.
+    pub fn has_failed(&self) -> bool {
+        matches!(self.status, Status::Failed | Status::Crashed)
+    }
+
     /// Returns whether the failure is a bug in the course's checkers, and not in the student's code.
     pub fn is_ours(&self) -> bool {
         self.failure.as_ref().is_some_and(|failure| failure.kind == FailureKind::Harness)
@@ -212,21 +215,3 @@ impl Graded {
         }
     }
 }
-
-/// An observer that is notified of the progress of a grading run.
-pub trait Watch: Sync {
-    /// Called before a part is tested, with the tests that will run.
-    fn begin(&self, _: &Part, _: &[TestInfo]) {}
-    /// Called while a test runs, with its name, the number of finished seeds and the total number of seeds.
-    fn progress(&self, _: &str, _: u64, _: u64) {}
-    /// Called when a test has finished. The calls come in test order.
-    fn done(&self, _: &TestResult) {}
-    /// Called while the failing runs of a part are minimized, with the number of runs minimized so far and
-    /// their total.
-    fn shrinking(&self, _: usize, _: usize) {}
-}
-
-/// An observer that ignores all progress.
-pub struct Silent;
-
-impl Watch for Silent {}

@@ -6,7 +6,7 @@ mod show;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -31,7 +31,7 @@ pub struct Runner<'a> {
     /// Called as seeds pass, with the test's name, the number of finished seeds and the total number of
     /// seeds.
     pub progress: &'a (dyn Fn(&str, u64, u64) + Sync),
-    permits: Permits,
+    permits: Arc<Permits>,
     began: Instant,
 }
 
@@ -70,9 +70,14 @@ impl<'a> Runner<'a> {
             course,
             options,
             progress,
-            permits: Permits::new(options.jobs),
+            permits: Arc::new(Permits::new(options.jobs)),
             began: Instant::now(),
         }
+    }
+
+    /// Returns a runner for another test executable. Both share one limit on concurrent processes.
+    pub(super) fn with_program(&self, program: Program) -> Runner<'a> {
+        Runner { program, permits: self.permits.clone(), ..*self }
     }
 
     fn cancelled(&self) -> bool {

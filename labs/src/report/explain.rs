@@ -3,18 +3,16 @@
 
 use verdict::{FailureKind, Finding, Strength, TestKind};
 
-use super::scorecard::short;
-use super::text::{BAD, FAINT, Page, STRONG, count, paint, tame, wrap};
+use super::text::{BAD, FAINT, Page, STRONG, count, paint, short, tame, wrap};
 use crate::grade::build::CompileErrors;
-use crate::grade::{Graded, Options, Size, Status, TestResult};
+use crate::grade::{Graded, Options, Size, TestResult};
 
 /// Number of failures that are explained in full. Further failures are only listed by name.
 const IN_FULL: usize = 4;
 
 /// Returns the explanations of all failures in `graded`, or an empty string if there are none.
 pub fn failures(graded: &Graded, options: &Options) -> String {
-    let failed: Vec<&TestResult> =
-        graded.tests.iter().filter(|t| matches!(t.status, Status::Failed | Status::Crashed)).collect();
+    let failed: Vec<&TestResult> = graded.tests.iter().filter(|test| test.has_failed()).collect();
     let mut text = String::new();
     for result in failed.iter().take(IN_FULL) {
         text.push_str(&format!("\n{}", failure(result, options)));

@@ -1,4 +1,7 @@
 //! The scorecard: one line for each test, printed as the tests finish.
+//!
+//! The lines keep the order of the tests, so that grading the same code twice prints the same text to standard
+//! output. Everything that depends on timing goes to standard error.
 
 use std::io::{IsTerminal, Write};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -6,8 +9,10 @@ use std::time::{Duration, Instant};
 
 use verdict::{TestInfo, TestKind};
 
+use super::explain;
+pub use super::text::short;
 use super::text::{BAD, FAINT, GOOD, Page, STRONG, columns, count, paint, say, width, wrap};
-use crate::grade::{Graded, Missing, Status, TestResult, Watch};
+use crate::grade::{Graded, Missing, Options, Status, TestResult, Watch};
 use crate::manifest::Part;
 
 /// The time without output after which a new progress line is printed, if the output is not an interactive
@@ -15,6 +20,8 @@ use crate::manifest::Part;
 const SILENCE: Duration = Duration::from_secs(8);
 /// The interval at which the progress line is redrawn on a terminal.
 const BEAT: Duration = Duration::from_millis(250);
+/// The time for which a failed test's line may wait for earlier tests before the failure is announced.
+const HOLD_MAX: Duration = Duration::from_millis(500);
 /// Minimum number of free columns for printing a test's description on the same line as its name.
 const BESIDE: usize = 36;
 
@@ -33,6 +40,8 @@ struct State {
     said: Instant,
     /// The running tests, each with its number of finished seeds and its total number of seeds.
     running: Vec<(String, u64, u64)>,
+    /// The failed tests whose lines wait for earlier tests, each with the time at which it finished.
+    held: Vec<(String, Instant)>,
 }
 
 impl Scorecard {
@@ -48,6 +57,7 @@ impl Scorecard {
             shown: false,
             said: Instant::now(),
             running: Vec::new(),
+            held: Vec::new(),
         }));
         let weak = Arc::downgrade(&state);
         std::thread::spawn(move || keep_talking(&weak));
@@ -90,6 +100,10 @@ impl State {
     }
 
     fn tell_progress(&mut self) {
+        while self.held.first().is_some_and(|(_, since)| since.elapsed() > HOLD_MAX) {
+            self.clear();
+            eprintln!("  … {} has failed; earlier tests are still running", self.held.remove(0).0);
+        }
         let Some((test, done, of)) = self.running.last() else { return };
         let seeds = if *of > 0 { format!("  {done} of {of}") } else { String::new() };
         let line = format!("  … {}{seeds}", short(test));
@@ -106,7 +120,6 @@ impl State {
 impl Watch for Scorecard {
     fn begin(&self, part: &Part, tests: &[TestInfo]) {
         self.with(|state| {
-            state.running.clear();
             if tests.is_empty() {
                 return;
             }
@@ -125,10 +138,28 @@ impl Watch for Scorecard {
         running.push((test.into(), done, of));
     }
 
+    fn arrived(&self, result: &TestResult) {
+        let mut state = lock(&self.0);
+        state.running.retain(|(name, ..)| *name != result.info.name);
+        if result.has_failed() {
+            state.held.push((result.info.name.clone(), Instant::now()));
+        }
+    }
+
     fn done(&self, result: &TestResult) {
         self.with(|state| {
             state.running.retain(|(name, ..)| *name != result.info.name);
+            state.held.retain(|(name, _)| *name != result.info.name);
             say(line(result, state.name_width, state.width).trim_end());
+        });
+    }
+
+    /// Explains the first failed unit test, so that the student can work on it while the slower tests run.
+    fn unit_tests_done(&self, results: &[TestResult], options: &Options) {
+        let Some(first) = results.iter().find(|result| result.has_failed()) else { return };
+        self.with(|_| {
+            say(format!("\n{}", explain::failure(first, options)));
+            say(paint(FAINT, "This was the first unit test that failed. The slower tests are running now."));
         });
     }
 
@@ -138,11 +169,6 @@ impl Watch for Scorecard {
         state.running.clear();
         state.running.extend((done < of).then(|| ("shrinking failures".into(), done as u64, of as u64)));
     }
-}
-
-/// Returns a test's name without the prefix that names its part.
-pub fn short(test: &str) -> &str {
-    test.split_once("::").map_or(test, |(_, name)| name)
 }
 
 /// Returns the message for a test that called an unimplemented function.

@@ -56,6 +56,11 @@ pub fn paint(style: Style, text: impl std::fmt::Display) -> String {
     format!("{style}{text}{style:#}")
 }
 
+/// Returns a test's name without the prefix that names its part.
+pub fn short(test: &str) -> &str {
+    test.split_once("::").map_or(test, |(_, name)| name)
+}
+
 /// Returns the display width of `text`, which must not contain colour codes.
 pub fn columns(text: &str) -> usize {
     text.chars().count()

@@ -12,9 +12,9 @@ use std::time::Duration;
 use anyhow::Result;
 use verdict::TestKind;
 
-use crate::grade::build::{self, Build, Effort};
+use crate::grade::build::{self, Effort};
 use crate::grade::untouched::Untouched;
-use crate::grade::{Graded, Options, program, run_part};
+use crate::grade::{Graded, Options, build_suites, run_part};
 use crate::home;
 use crate::manifest::{Course, Part};
 use crate::report::scorecard::{Scorecard, total};
@@ -90,22 +90,20 @@ fn run(root: &Path, course: &Course, name: &str, parts: &[&Part], options: &Opti
         let mut options = Options { kinds, ..options.clone() };
         // Cancel only unoptimised builds. Killing an optimising compiler can corrupt its incremental cache.
         let cancelled = || quick && options.cancelled.load(Ordering::Relaxed);
-        let mut programs = Vec::new();
-        for part in parts {
-            match build::build_until(root, &part.suite, effort, &cancelled)? {
-                Build::Done { worker, .. } => programs.push(program(worker)),
-                Build::Broken(errors) => {
-                    let student = course.student_crates().contains(errors.crate_name.as_str());
-                    say(explain::compile_errors(&errors, student, options.width).trim_end());
-                    return Ok(());
-                }
+        let programs = match build_suites(parts, |suite| build::build_until(root, suite, effort, &cancelled))?
+        {
+            Ok(programs) => programs,
+            Err(errors) => {
+                let student = course.student_crates().contains(errors.crate_name.as_str());
+                say(explain::compile_errors(&errors, student, options.width).trim_end());
+                return Ok(());
             }
-        }
+        };
         if options.cancelled.load(Ordering::Relaxed) {
             return Ok(());
         }
         options.untouched = Untouched::find(root, course, parts.iter().copied());
-        for (part, program) in parts.iter().zip(programs) {
+        for (part, program) in programs {
             let mut graded = Graded::new(name);
             graded.add(run_part(part, program, course, &options, &scorecard)?.1);
             if options.cancelled.load(Ordering::Relaxed) {

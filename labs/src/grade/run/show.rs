@@ -1,4 +1,4 @@
-//! Post-processes the failing simulation runs after the tests of a part have finished: saves them for replay,
+//! Post-processes the failing simulation runs after all tests have finished: saves them for replay,
 //! shrinks them to smaller runs that fail in the same way, and draws them as HTML diagrams.
 //!
 //! The effort spent on shrinking is limited by a number of simulated events, and not by wall-clock time.
