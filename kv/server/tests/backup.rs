@@ -145,6 +145,37 @@ async fn the_snapshot_has_committed_transactions_whole_and_no_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_backup_ignores_pessimistic_locks_and_a_restore_removes_expired_ones() {
+    let (mut source, mut target) = (Cluster::start(1, "").await, Cluster::start(1, "").await);
+    let data = pairs("txn", 20, 300);
+    source.commit(&data).await;
+    // This transaction outlasts the backup. One of its keys has no value yet.
+    let mut client = source.client.clone();
+    let mut running = Transaction::begin(&mut client).await.unwrap();
+    running.set_lock_ttl(600_000);
+    for key in [&data[0].0, &"new".into()] {
+        running.get_for_update(key).await.unwrap();
+        running.put(key.clone(), "after the backup");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    assert_eq!(key_counts(&source.ctl("backup", dir.path(), &[]).succeeds().0), (20, 0));
+    running.commit().await.expect("the backup leaves the locks in place");
+
+    let restore = target.ctl("restore", dir.path(), &["--rate-limit", "1"]);
+    until("the start of the restore", async || target.marker().await).await;
+    drop(restore);
+    // A client locks one key that the backup has and one that it lacks, and then dies.
+    let mut abandoned = Transaction::begin(&mut target.client).await.unwrap();
+    abandoned.set_lock_ttl(500);
+    abandoned.get_for_update(b"not in the backup").await.unwrap();
+    abandoned.get_for_update(&data[10].0).await.unwrap();
+    drop(abandoned);
+    target.ctl("restore", dir.path(), &[]).succeeds();
+    assert_eq!(target.raw_pairs("lock", b"", b"").await, []);
+    assert!(target.txn_pairs().await == data);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_killed_backup_resumes_with_its_snapshot() {
     let (mut source, mut target) = (Cluster::start(1, "").await, Cluster::start(1, "").await);
     let (txn, raw) = (pairs("txn", 1000, 300), pairs("raw", 400, 1000));

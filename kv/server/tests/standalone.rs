@@ -14,6 +14,7 @@ use rpc::tikvpb::tikv_client::TikvClient;
 use rpc::tikvpb::tikv_server::TikvServer;
 use server::metrics::Metrics;
 use server::service::Service;
+use support::one_store::DEADLINE;
 use support::{http, standalone};
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::Channel;
@@ -232,5 +233,48 @@ async fn a_directory_or_an_address_in_use_is_refused_with_what_to_do() {
     config.server.addr = running.addr.to_string();
     let refused = format!("{:#}", server::server::start(config).await.err().unwrap());
     assert!(refused.contains("choose another addr"), "{refused}");
+    running.stop().await.unwrap();
+}
+
+/// Asks for a pessimistic lock on `key` for the transaction `start_ts`, and returns the errors.
+async fn lock(mut client: TikvClient<Channel>, start_ts: u64, key: &'static str) -> Vec<KeyError> {
+    let request = PessimisticLockRequest {
+        mutations: vec![KeyToLock { key: key.into(), ..KeyToLock::default() }],
+        primary_lock: key.into(),
+        start_version: start_ts,
+        for_update_ts: start_ts,
+        lock_ttl: 600_000,
+        ..PessimisticLockRequest::default()
+    };
+    client.kv_pessimistic_lock(request).await.unwrap().into_inner().errors
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deadlock_is_detected_without_a_scheduler() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = server::server::start(standalone(dir.path())).await.unwrap();
+    let client = connect(&running).await;
+    assert_eq!(lock(client.clone(), 10, "a").await, []);
+    assert_eq!(lock(client.clone(), 20, "b").await, []);
+    // A transaction retries after each wait that times out. After a deadlock, it releases its own lock.
+    let cross = async |start_ts, own: &'static str, wanted| loop {
+        let error = lock(client.clone(), start_ts, wanted).await.pop()?;
+        if let Some(deadlock) = error.deadlock {
+            let release = PessimisticRollbackRequest {
+                start_version: start_ts,
+                for_update_ts: start_ts,
+                keys: vec![own.into()],
+                ..PessimisticRollbackRequest::default()
+            };
+            assert_eq!(client.clone().kv_pessimistic_rollback(release).await.unwrap().get_ref().errors, []);
+            return Some((deadlock.lock_ts, deadlock.lock_key));
+        }
+        assert!(error.locked.is_some(), "{error:?}");
+    };
+    let both = async { tokio::join!(cross(10, "a", "b"), cross(20, "b", "a")) };
+    let outcomes = tokio::time::timeout(DEADLINE, both).await.expect("the deadlock is not detected");
+    let one_fails = [(Some((20, "b".into())), None), (None, Some((10, "a".into())))];
+    assert!(one_fails.contains(&outcomes), "{outcomes:?}");
+    drop(client);
     running.stop().await.unwrap();
 }

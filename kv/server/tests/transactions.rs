@@ -8,10 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use kv::client::{Error, Transaction};
+use kv::client::{Error, Link, Transaction};
 use kv::codec::encode_key;
+use proto::kvrpcpb::PessimisticRollbackRequest;
 use support::Draws;
 use support::cluster::Cluster;
+use support::one_store::{commit, read};
 use tools::bank::Bank;
 use tools::regions::Regions;
 
@@ -185,5 +187,37 @@ async fn a_deadlock_across_stores_aborts_one_transaction_before_any_lock_expires
         tokio::join!(cross(&mut one, "a", "z"), cross(&mut other, "z", "a")).into();
     outcomes.sort();
     assert!(outcomes[0] == "committed" && outcomes[1].contains("deadlock"), "{outcomes:?}");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_covers_the_keys_that_were_only_locked() {
+    let cluster = Cluster::start(1).await;
+    let (mut client, mut other) = (cluster.client().await, cluster.client().await);
+    let mut txn = Transaction::begin(&mut client).await.unwrap();
+    txn.set_lock_ttl(600_000);
+    txn.get_for_update(b"written").await.unwrap();
+    txn.get_for_update(b"only locked").await.unwrap();
+    txn.put("written", "first");
+    txn.commit().await.unwrap().tidy(&mut other).await;
+    assert_eq!(other.scan("lock", b"", b"", 10).await.unwrap(), [], "the commit releases all locks");
+
+    // This time, the lock on the key that is only read is removed, as if it had expired.
+    let mut txn = Transaction::begin(&mut client).await.unwrap();
+    txn.set_lock_ttl(600_000);
+    txn.get_for_update(b"written").await.unwrap();
+    txn.get_for_update(b"only locked").await.unwrap();
+    txn.put("written", "depends on an outdated read");
+    let release = PessimisticRollbackRequest {
+        start_version: txn.start_ts(),
+        for_update_ts: u64::MAX,
+        keys: vec!["only locked".into()],
+        ..Default::default()
+    };
+    assert_eq!(other.send(&encode_key(b"only locked"), release).await.unwrap().errors, []);
+    commit(&mut other, "only locked", b"changed").await.unwrap();
+    let outcome = txn.commit().await;
+    assert!(matches!(&outcome, Err(Error::Conflict(why)) if why.contains("lost its lock")), "{outcome:?}");
+    assert_eq!(read(&mut other, "written").await.unwrap(), b"first");
     cluster.stop().await;
 }

@@ -162,3 +162,48 @@ fn deadlock(lock: LockInfo) -> PessimisticLockResponse {
         ..Default::default()
     }
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use futures_util::FutureExt;
+    use proto::kvrpcpb::KeyToLock;
+
+    use super::*;
+
+    const HOLDER: u64 = 5;
+
+    /// The test never yields to the runtime, so no timer fires, however slow the machine is.
+    #[tokio::test]
+    async fn a_request_waits_only_if_it_fits_into_the_memory_for_waiting_requests() {
+        let (waits, is_locked) = (LockWaits::new(None), AtomicBool::new(true));
+        let attempt = || async {
+            let locked = Some(LockInfo { lock_version: HOLDER, ..Default::default() });
+            let error = is_locked.load(Ordering::Relaxed).then(|| KeyError { locked, ..Default::default() });
+            Ok(Response::new(PessimisticLockResponse { errors: Vec::from_iter(error), ..Default::default() }))
+        };
+        // Two such requests fit, and a third does not.
+        let key = KeyToLock { key: vec![7; WAITING_BYTES_MAX as usize / 3].into(), ..Default::default() };
+        let request = PessimisticLockRequest { mutations: vec![key], start_version: 9, ..Default::default() };
+        let begin_wait = || {
+            let mut waiting = Box::pin(waits.run(&request, attempt));
+            assert!((&mut waiting).now_or_never().is_none(), "the request must wait");
+            waiting
+        };
+        let (first, second) = (begin_wait(), begin_wait());
+        let third = waits.run(&request, attempt).now_or_never().expect("the request must not wait");
+        assert!(third.unwrap().get_ref().errors[0].locked.is_some(), "its client learns of the lock");
+
+        // Both a cancelled request and a finished one return their memory.
+        drop(first);
+        let fourth = begin_wait();
+        is_locked.store(false, Ordering::Relaxed);
+        waits.wake(HOLDER);
+        for waiting in [second, fourth] {
+            assert_eq!(waiting.now_or_never().expect("the request is woken").unwrap().get_ref().errors, []);
+        }
+        assert_eq!((waits.memory.used(), waits.holders.lock().unwrap().len()), (0, 0));
+    }
+}
