@@ -70,8 +70,8 @@ pub struct ServerConfig {
     /// A larger response is rejected with an error that says how many pairs fit. TiKV's clients have fixed
     /// page sizes, so the default is all of `answers_bytes_max`.
     pub answer_bytes_max: u64,
-    /// The memory for the pairs of all responses, until their last byte is sent. Encoding briefly takes up to
-    /// twice as much. Further requests are rejected with `ServerIsBusy`.
+    /// The memory for the pairs of all responses, until their last byte is sent. With encoding and the
+    /// allocator's overhead, they take up to twice as much. Further requests are rejected with `ServerIsBusy`.
     pub answers_bytes_max: u64,
     /// The memory for all writes that have no response yet. Further writes are rejected with `ServerIsBusy`.
     pub writes_bytes_max: u64,

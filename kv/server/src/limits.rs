@@ -26,7 +26,7 @@ impl Config {
         );
         limits.add("snapshot_chunk_bytes", chunk, Per::Piece, "one chunk of a snapshot in flight");
         let answers = "the pairs of all responses that are being sent";
-        // Encoding a response briefly doubles its memory.
+        // The excess covers the chunks that are being sent, and memory that the allocator has not yet reused.
         limits.add_over(
             "answers_bytes_max",
             (server.answers_bytes_max, server.answers_bytes_max),

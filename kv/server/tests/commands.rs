@@ -108,6 +108,23 @@ async fn each_request_is_answered_as_if_it_had_come_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn large_responses_arrive_whole_between_small_ones() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut stream = Stream::open(dir.path()).await;
+    let pair = |n: u8| KvPair { key: vec![n].into(), value: vec![n; 40_000].into(), error: None };
+    let pairs: Vec<KvPair> = (1..=40).map(pair).collect();
+    let fill = RawBatchPutRequest { pairs: pairs.clone(), ..RawBatchPutRequest::default() };
+    stream.send(vec![(0, Some(Cmd::RawBatchPut(Box::new(fill))))]).await;
+    stream.answers(1).await;
+    let scan = Some(Cmd::RawScan(Box::new(RawScanRequest { limit: 40, ..RawScanRequest::default() })));
+    stream.send(vec![(1, get("none")), (2, scan.clone()), (3, get("none")), (4, scan)]).await;
+    let missing = Ok(Answer::RawGet(RawGetResponse { not_found: true, ..RawGetResponse::default() }));
+    let all = Ok(Answer::RawScan(RawScanResponse { kvs: pairs, ..RawScanResponse::default() }));
+    assert!(stream.answers(4).await.into_values().eq([missing.clone(), all.clone(), missing, all]));
+    stream.running.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_message_that_makes_no_sense_ends_the_stream() {
     let dir = tempfile::tempdir().unwrap();
     let mut stream = Stream::open(dir.path()).await;

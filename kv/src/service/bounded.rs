@@ -15,6 +15,18 @@ use super::budget::Charge;
 use crate::engine::{self, Cf, Iter};
 use crate::storage::{Error, Reader, Result};
 
+/// The size in bytes below which a key or value is copied for a response. It is several times the size of the
+/// engine's blocks.
+const COPY_BELOW_BYTES: usize = 16 << 10;
+
+/// Returns `bytes` in a form that keeps little other memory allocated.
+///
+/// The engine returns keys and values as slices of its blocks. A short one would keep its whole block in
+/// memory, with any large value that follows it, and the budget does not count that.
+pub(super) fn detach(bytes: Bytes) -> Bytes {
+    if bytes.len() < COPY_BELOW_BYTES { Bytes::copy_from_slice(&bytes) } else { bytes }
+}
+
 /// Limits on the size of one response. The first pair is allowed regardless of its length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AnswerLimits {
@@ -166,7 +178,7 @@ impl Reader for BoundedReader {
         if let Some(value) = &value {
             self.meter.count(key, value)?;
         }
-        Ok(value)
+        Ok(value.map(detach))
     }
 
     fn scan_cf(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<Iter<'_>> {
@@ -190,7 +202,11 @@ type Pair = engine::Result<(Bytes, Bytes)>;
 impl Counted<'_> {
     fn counted(&self, pair: Option<Pair>) -> Option<Pair> {
         match pair? {
-            Ok((key, value)) => self.meter.count(&key, &value).is_ok().then_some(Ok((key, value))),
+            Ok((key, value)) => {
+                self.meter.count(&key, &value).ok()?;
+                let value = if self.meter.kept == Kept::Pairs { detach(value) } else { value };
+                Some(Ok((Bytes::copy_from_slice(&key), value)))
+            }
             error => Some(error),
         }
     }

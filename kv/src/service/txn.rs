@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use proto::kvrpcpb::*;
 
+use super::bounded::detach;
 use super::check::{check_txn_key, check_txn_scan_key};
 use super::delete_range::all_versions;
 use super::message::{Request, Response, TxnResponse, settle, settle_txn};
@@ -346,7 +347,7 @@ fn collect(
         pairs.push(match pair {
             Ok((key, value)) => {
                 meter.count(&key, &value)?;
-                let value = if kept == Kept::Keys { Bytes::new() } else { value };
+                let value = if kept == Kept::Keys { Bytes::new() } else { detach(value) };
                 KvPair { key, value, error: None }
             }
             Err(txn::Error::Key(error)) => {

@@ -5,10 +5,15 @@ use std::time::Duration;
 use anyhow::Result;
 use bytes::Bytes;
 use proto::kvrpcpb::*;
+use proto::tikvpb::batch_commands_request::{self, request::Cmd};
+use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
+use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 use proto::{errorpb, metapb};
 use rpc::tikvpb::tikv_client::TikvClient;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Status};
+use tonic::{Request, Status, Streaming};
 
 /// Longest wait for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -116,6 +121,13 @@ impl Direct {
         Ok(answer.kvs)
     }
 
+    /// Opens a `BatchCommands` stream, on which the official Go client sends its requests.
+    pub async fn stream(&mut self) -> Result<CommandStream, Failure> {
+        let (requests, receiver) = mpsc::channel(1);
+        let responses = self.tikv.batch_commands(ReceiverStream::new(receiver)).await?.into_inner();
+        Ok(CommandStream { requests, responses, context: self.context })
+    }
+
     /// Removes all keys of `start..end`.
     pub async fn delete_range(&mut self, start: Bytes, end: Bytes, timeout: Duration) -> Result<(), Failure> {
         let request = RawDeleteRangeRequest {
@@ -126,6 +138,36 @@ impl Direct {
         };
         let answer = self.tikv.raw_delete_range(within(request, timeout)).await?.into_inner();
         verdict(answer.region_error, answer.error)
+    }
+}
+
+/// A `BatchCommands` stream to one store, which carries one request at a time.
+pub struct CommandStream {
+    requests: mpsc::Sender<BatchCommandsRequest>,
+    responses: Streaming<BatchCommandsResponse>,
+    context: Context,
+}
+
+impl CommandStream {
+    /// Returns the pairs of the scan `request`.
+    pub async fn scan(&mut self, request: RawScanRequest, timeout: Duration) -> Result<Vec<KvPair>, Failure> {
+        let cmd = Some(Cmd::RawScan(Box::new(RawScanRequest { context: Some(self.context), ..request })));
+        let batch = BatchCommandsRequest {
+            requests: vec![batch_commands_request::Request { cmd }],
+            request_ids: vec![1],
+        };
+        let closed = || Status::unavailable("the store has closed the stream");
+        self.requests.send(batch).await.map_err(|_| closed())?;
+        let received = tokio::time::timeout(timeout, self.responses.message()).await;
+        let batch = received.map_err(|_| Status::deadline_exceeded("the scan has timed out"))??;
+        let response = batch.and_then(|mut batch| batch.responses.pop()).ok_or_else(closed)?;
+        match (response.refusal, response.cmd) {
+            (Some(refusal), _) => Err(Status::new(refusal.code.into(), refusal.message).into()),
+            (None, Some(Answer::RawScan(answer))) => {
+                verdict(answer.region_error, String::new()).map(|()| answer.kvs)
+            }
+            (None, _) => Err(Status::internal("the response to a scan is of another kind").into()),
+        }
     }
 }
 

@@ -7,11 +7,12 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
-use futures_util::StreamExt;
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::stream::{BoxStream, FuturesUnordered};
+use futures_util::stream::{self, BoxStream, FuturesUnordered};
+use futures_util::{StreamExt, TryStreamExt};
 use kv::service::Charge;
 use proto::errorpb;
 use proto::tikvpb::batch_commands_request::Request as Command;
@@ -22,7 +23,9 @@ use tokio_stream::Stream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::Service;
+use super::chunks::encode_batch;
 use super::gate::{Counting, Open};
+use super::response_memory::hold;
 
 /// The total size in bytes at which a batch of responses is full and is sent. Each response counts with the
 /// amount of memory that is reserved for it.
@@ -89,6 +92,17 @@ impl Commands {
     pub(super) fn unchecked(service: Service, request: Request<Streaming<BatchCommandsRequest>>) -> Commands {
         let accept = |message| Checked { message, rejections: Vec::new() };
         Commands::new(service, request.map(|messages| messages.map(move |message| message.map(accept))))
+    }
+
+    /// Returns the encoded responses. Their memory stays reserved until the last of their chunks is sent.
+    pub(super) fn into_chunks(mut self) -> impl Stream<Item = Result<Bytes, Status>> + Send {
+        let batches = stream::poll_fn(move |context| {
+            let batch = ready!(self.poll_next_unpin(context));
+            let charges: Arc<[_]> = self.leaving.iter_mut().filter_map(|(charge, _)| charge.take()).collect();
+            let held = move |chunk| Ok::<_, Status>(hold(chunk, charges.clone()));
+            Poll::Ready(batch.map(|batch| encode_batch(batch?).map(|chunks| stream::iter(chunks.map(held)))))
+        });
+        batches.try_flatten()
     }
 
     /// Starts the requests that have arrived, until the limit on requests in flight is reached.
@@ -197,8 +211,8 @@ pub(super) fn rejection<A: kv::service::Response>(status: Status, wrap: fn(A) ->
 impl Stream for Commands {
     type Item = Result<BatchCommandsResponse, Status>;
 
-    /// Returns the next batch of responses. tonic calls this after it has taken the previous batch, so the
-    /// memory that was reserved for that batch is released here, and its requests stop counting as in flight.
+    /// Returns the next batch of responses. The previous batch has been encoded by then, so its guards are
+    /// dropped here.
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
         this.leaving.clear();

@@ -9,6 +9,7 @@
 //! | `request_memory.rs` | limits the memory of requests that are being received |
 //! | `response_memory.rs` | counts the memory of a response until its last byte is sent |
 //! | `frames.rs` | intercepts body frames for those two files |
+//! | `chunks.rs` | encodes large responses in chunks |
 //! | `commands.rs` | the `BatchCommands` stream |
 //! | `lock_waits.rs` | waiting for pessimistic locks, and deadlock detection |
 //! | `ranges.rs` | range deletions that take several steps |
@@ -29,6 +30,7 @@
 mod admission;
 mod answer;
 mod bounds;
+mod chunks;
 mod commands;
 mod frames;
 mod gate;

@@ -2,7 +2,7 @@
 //!
 //! If a client reads slowly, its encoded response stays in the connection's send queue. The response's charge
 //! against the memory budget is therefore attached to its bytes, and is released when the last of them is
-//! dropped.
+//! dropped. This layer also sends the bodies that [`super::chunks`] encodes.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -13,6 +13,7 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::server::NamedService;
 
+use super::chunks::{AcceptsChunks, ChunkedBody};
 use super::frames::each_frame;
 
 /// Middleware that keeps a response counted against the store's memory budget until its body has been sent.
@@ -36,25 +37,34 @@ where
         self.0.poll_ready(context)
     }
 
-    fn call(&mut self, request: http::Request<B>) -> Self::Future {
+    fn call(&mut self, mut request: http::Request<B>) -> Self::Future {
+        request.extensions_mut().insert(AcceptsChunks);
         let answered = self.0.call(request);
         Box::pin(async move {
             let mut response = answered.await?;
+            if let Some(chunked) = response.extensions_mut().remove::<ChunkedBody>() {
+                *response.body_mut() = chunked.take();
+            }
             let charge = response.extensions_mut().remove::<Arc<Charge>>();
             let Some(charge) = charge else { return Ok(response) };
-            let held = move |bytes| Bytes::from_owner(HeldBytes { bytes, _charge: charge.clone() });
+            let held = move |bytes| hold(bytes, charge.clone());
             Ok(response.map(|body| each_frame(body, move |frame| Ok(frame.map_data(&held)))))
         })
     }
 }
 
-/// A chunk of a response body. While it exists, the response stays counted against the store's memory budget.
-struct HeldBytes {
-    bytes: Bytes,
-    _charge: Arc<Charge>,
+/// Returns `bytes`, which now keep `charges` reserved until they are dropped.
+pub(super) fn hold(bytes: Bytes, charges: impl Send + 'static) -> Bytes {
+    Bytes::from_owner(HeldBytes { bytes, _charges: charges })
 }
 
-impl AsRef<[u8]> for HeldBytes {
+/// A chunk of a response body. While it exists, the response stays counted against the store's memory budget.
+struct HeldBytes<C> {
+    bytes: Bytes,
+    _charges: C,
+}
+
+impl<C> AsRef<[u8]> for HeldBytes<C> {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }

@@ -4,12 +4,16 @@
 //! unsupported fields ([`rpc::fields`]). It passes all other requests to the inner one, `Tikv`, which
 //! executes them.
 
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
 use kv::service::{KvService, Response as _};
 use proto::kvrpcpb::*;
 use proto::raft_serverpb::{Done, RaftMessage, SnapshotChunk};
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
-use proto::tikvpb::{BatchCommandsRequest, CoprocessorRejection, KeyRejection, TextRejection};
+use proto::tikvpb::{
+    BatchCommandsRequest, BatchCommandsResponse, CoprocessorRejection, KeyRejection, TextRejection,
+};
 use rpc::checked::tikv_server as checked;
 use rpc::fields::Checked;
 use rpc::tikvpb::tikv_server::Tikv;
@@ -17,10 +21,12 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::Service;
 use super::answer::{answer, status};
+use super::chunks::{AcceptsChunks, ChunkedBody};
 use super::commands::{Commands, Outcome, outcome, rejection};
 use super::streams::RaftStreams;
 
 type Reply<T> = Result<Response<T>, Status>;
+type Batches = BoxStream<'static, Result<BatchCommandsResponse, Status>>;
 
 impl Service {
     /// Takes pessimistic locks, and waits while other transactions hold them.
@@ -29,6 +35,18 @@ impl Service {
         let attempt =
             || answer(self, way, "KvPessimisticLock", request.clone(), KvService::kv_pessimistic_lock);
         self.lock_waits.run(&request, attempt).await
+    }
+
+    /// Serves a `BatchCommands` stream.
+    fn batches(&self, request: Request<Streaming<Checked<BatchCommandsRequest>>>) -> Response<Batches> {
+        let chunks = AcceptsChunks::of(&request);
+        let commands = Commands::new(self.clone(), request);
+        if chunks.is_none() {
+            return Response::new(commands.boxed());
+        }
+        let mut response = Response::new(stream::empty().boxed());
+        response.extensions_mut().insert(ChunkedBody::new(commands.into_chunks()));
+        response
     }
 
     async fn split(&self, request: SplitRegionRequest) -> Reply<SplitRegionResponse> {
@@ -133,10 +151,15 @@ macro_rules! requests {
         #[tonic::async_trait]
         impl checked::Tikv for Service {
             $(async fn $method(&self, request: Request<Checked<$request>>) -> Reply<$answer> {
+                let chunks = AcceptsChunks::of(&request);
                 let Checked { message, mut rejections } = request.into_inner();
-                match rejections.pop() {
+                let response = match rejections.pop() {
                     Some((_, why)) => $answer::of_invalid(why).map(Response::new).map_err(|error| status(&error)),
                     None => Tikv::$method(self, Request::new(message)).await,
+                };
+                match chunks {
+                    Some(chunks) => chunks.split(response?),
+                    None => response,
                 }
             })*
 
@@ -148,10 +171,10 @@ macro_rules! requests {
                 }
             }
 
-            type BatchCommandsStream = Commands;
+            type BatchCommandsStream = Batches;
 
-            async fn batch_commands(&self, request: Request<Streaming<Checked<BatchCommandsRequest>>>) -> Reply<Commands> {
-                Ok(Response::new(Commands::new(self.clone(), request)))
+            async fn batch_commands(&self, request: Request<Streaming<Checked<BatchCommandsRequest>>>) -> Reply<Batches> {
+                Ok(self.batches(request))
             }
 
             async fn raft(&self, request: Request<Streaming<RaftMessage>>) -> Reply<Done> {

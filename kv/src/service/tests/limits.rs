@@ -120,6 +120,24 @@ fn a_batch_of_keys_is_answered_whole_or_refused() {
 }
 
 #[test]
+fn a_response_does_not_keep_the_block_that_a_short_pair_was_read_from() {
+    let block = Bytes::from(vec![b'k'; 100_000]);
+    let (engine, mut batch) = (MemEngine::new(), WriteBatch::new());
+    batch.put(Cf::Default, block.slice(..4), block.slice(4..10));
+    engine.write(batch).unwrap();
+    let service = KvService::with_limits(Arc::new(StandaloneStorage::new(Arc::new(engine))), LIMITS);
+    let (callback, slot) = answer();
+    service.raw_batch_get(RawBatchGetRequest { keys: vec!["kkkk".into()], ..Default::default() }, callback);
+    let mut pairs = taken(&slot).unwrap().pairs;
+    for key_only in [false, true] {
+        pairs
+            .extend(scan(&service, RawScanRequest { limit: 1, key_only, ..Default::default() }).unwrap().kvs);
+    }
+    drop(service);
+    assert!(block.is_unique() && pairs.len() == 3, "{pairs:?}");
+}
+
+#[test]
 fn all_answers_together_are_bounded_until_their_last_byte_is_gone() {
     let service = holding(&[900], ServiceLimits { answers_bytes_max: 5000, ..LIMITS });
     let request = RawScanRequest { limit: 1, ..RawScanRequest::default() };

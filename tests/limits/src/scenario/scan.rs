@@ -4,16 +4,19 @@
 //! scans at once. A store may truncate a response if the client can continue after it, and may reject the
 //! request otherwise. It must not hold the whole result in memory. A client that continues must receive all
 //! pairs.
+//!
+//! The official clients have fixed page sizes. The scenario also reads ordinary data with those, from one
+//! client and from several at once, by separate calls and on `BatchCommands` streams.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use bytes::Bytes;
+use futures_util::future::try_join_all;
 use launcher::usage::Growth;
 use proto::kvrpcpb::{KvPair, RawScanRequest};
 
 use crate::bench::{Bench, Cluster, most_grown};
-use crate::direct::Failure;
+use crate::direct::{CommandStream, Failure};
 use crate::figures::megabytes;
 use crate::load;
 use crate::table::Rows;
@@ -23,9 +26,14 @@ const KEYS: u64 = 10_000;
 const VALUE_BYTES: usize = 100_000;
 const PREFIX: &str = "large/";
 /// The number of pairs per response during the warm-up read.
-const WARM_UP_PAIRS: u64 = 16;
+const WARM_UP_PAIRS: u32 = 16;
 /// The number of concurrent scans.
 const SCANS: usize = 4;
+/// The data that is read with the page sizes of the official clients. It is not scaled.
+const FIXED_PAGES: [Data; 2] = [
+    Data { prefix: "medium/", count: 300, value_bytes: 40 << 10, page: Some(256) },
+    Data { prefix: "small/", count: 2 * 10_240, value_bytes: 4 << 10, page: Some(10_240) },
+];
 
 /// The limit on memory growth for all responses together, in MB: twice the default of `answers_bytes_max`, as
 /// the configuration reference states.
@@ -35,47 +43,89 @@ const MEMORY_MB: f64 = (2 * (64 << 20)) as f64 / 1e6;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for reading all pairs.
 const GIVE_UP: Duration = Duration::from_secs(180);
-/// The pause before looking for a new leader.
+/// The pause before a retry.
 const PAUSE: Duration = Duration::from_millis(200);
+
+/// The keys under one prefix, and the way in which clients page through them.
+#[derive(Clone, Copy)]
+struct Data {
+    prefix: &'static str,
+    count: u64,
+    value_bytes: usize,
+    /// A fixed number of pairs per request. Without one, a client asks for as many as the store allows.
+    page: Option<u32>,
+}
+
+impl Data {
+    /// Builds the scan for the first page.
+    fn scan(self) -> RawScanRequest {
+        let limit = self.page.unwrap_or(self.count as u32);
+        RawScanRequest {
+            start_key: self.prefix.into(),
+            end_key: load::end(self.prefix),
+            limit,
+            ..Default::default()
+        }
+    }
+}
+
+/// The way in which a client sends its requests.
+#[derive(Clone, Copy, PartialEq)]
+enum Transport {
+    /// Each request is a gRPC call, as with the official Rust and Python clients.
+    Calls,
+    /// All requests share a `BatchCommands` stream, as with the official Go client.
+    Stream,
+}
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let mut cluster = bench.cluster()?;
     let keys = bench.count(KEYS);
-    load::fill(&cluster, PREFIX, keys, VALUE_BYTES).await?;
+    let large = Data { prefix: PREFIX, count: keys, value_bytes: VALUE_BYTES, page: None };
+    for data in FIXED_PAGES.into_iter().chain([large]) {
+        load::fill(&cluster, data.prefix, data.count, data.value_bytes).await?;
+    }
     cluster.level().await?;
     // Fill the engine's cache first, so that its growth is not attributed to a response.
     cluster.progress.step("reading all data once, in small responses");
-    read_all(&cluster, WARM_UP_PAIRS).await?;
+    read_all(&cluster, Data { page: Some(WARM_UP_PAIRS), ..large }, Transport::Calls).await?;
 
     // A trial could reuse memory that an earlier one left in the allocator, so all trials share this
     // baseline.
     let growth = cluster.growth()?;
     let mut direct = cluster.direct_to_leader().await?;
     cluster.progress.step("a scan");
-    let answer = in_words(&direct.scan(forward(keys), TIMEOUT).await);
-    grown(&format!("memory growth for a scan ({answer})"), MEMORY_MB, &growth, rows)?;
+    let answer = in_words(&direct.scan(large.scan(), TIMEOUT).await);
+    grown(&format!("a scan ({answer})"), MEMORY_MB, &growth, rows)?;
 
     let mut direct = cluster.direct_to_leader().await?;
     cluster.progress.step("a reverse scan");
-    let answer = in_words(&direct.scan(backward(keys), TIMEOUT).await);
-    grown(&format!("memory growth for a reverse scan ({answer})"), MEMORY_MB, &growth, rows)?;
+    let answer = in_words(&direct.scan(backward(large), TIMEOUT).await);
+    grown(&format!("a reverse scan ({answer})"), MEMORY_MB, &growth, rows)?;
 
     let mut direct = cluster.direct_to_leader().await?;
     cluster.progress.step("a batch get of all keys");
     let named = (0..keys).map(|number| load::key(PREFIX, number)).collect();
     let answer = in_words(&direct.batch_get(named, TIMEOUT).await);
-    grown(&format!("memory growth for a batch get ({answer})"), MEMORY_MB, &growth, rows)?;
+    grown(&format!("a batch get ({answer})"), MEMORY_MB, &growth, rows)?;
 
     cluster.progress.step(format!("{SCANS} scans at once"));
-    let answered = at_once(&cluster, keys).await?;
-    let what = format!("memory growth for {SCANS} concurrent scans ({answered} succeeded)");
+    let answered = at_once(&cluster, large).await?;
+    let what = format!("{SCANS} concurrent scans ({answered} succeeded)");
     grown(&what, MEMORY_MB, &growth, rows)?;
 
-    cluster.progress.step("a client that scans page by page");
-    let (found, answers) = read_all(&cluster, keys).await?;
-    let measured = format!("{found} of {keys} pairs, in {answers} responses");
-    rows.check("a paging client reads all data", measured, found == keys);
-    grown("memory during paging", MEMORY_MB, &growth, rows)?;
+    let mut direct = cluster.direct_to_leader().await?;
+    cluster.progress.step("a scan without values");
+    let found = direct.scan(RawScanRequest { key_only: true, ..large.scan() }, TIMEOUT).await?.len();
+    grown(&format!("a scan without values ({found} keys received)"), MEMORY_MB, &growth, rows)?;
+
+    for transport in [Transport::Calls, Transport::Stream] {
+        page(&cluster, large, (1, transport), &growth, rows).await?;
+        for data in FIXED_PAGES {
+            page(&cluster, data, (1, transport), &growth, rows).await?;
+            page(&cluster, data, (SCANS, transport), &growth, rows).await?;
+        }
+    }
     rows.nothing("no store has stopped", &cluster.ended()?);
     Ok(())
 }
@@ -83,18 +133,13 @@ pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
 /// Checks that no store's peak memory has grown by more than `limit` MB, adds the result to `rows`, and
 /// resets the peaks.
 fn grown(what: &str, limit: f64, growth: &[Growth], rows: &mut Rows) -> Result<()> {
-    rows.at_most(&format!("{what}: growth"), limit, most_grown(growth)?, "MB");
+    rows.at_most(&format!("{what}: memory growth"), limit, most_grown(growth)?, "MB");
     growth.iter().try_for_each(Growth::again)
 }
 
-fn forward(limit: u64) -> RawScanRequest {
-    let (start_key, end_key) = (Bytes::from_static(PREFIX.as_bytes()), load::end(PREFIX));
-    RawScanRequest { start_key, end_key, limit: limit as u32, ..Default::default() }
-}
-
 /// Builds a reverse scan, whose start key is the upper bound.
-fn backward(limit: u64) -> RawScanRequest {
-    let forward = forward(limit);
+fn backward(data: Data) -> RawScanRequest {
+    let forward = data.scan();
     RawScanRequest {
         start_key: forward.end_key.clone(),
         end_key: forward.start_key.clone(),
@@ -116,38 +161,82 @@ fn in_words(answer: &Result<Vec<KvPair>, Failure>) -> String {
 }
 
 /// Runs several scans concurrently, and returns how many succeeded.
-async fn at_once(cluster: &Cluster, keys: u64) -> Result<usize> {
+async fn at_once(cluster: &Cluster, data: Data) -> Result<usize> {
     let direct = cluster.direct_to_leader().await?;
     let mut scans = tokio::task::JoinSet::new();
     for _ in 0..SCANS {
         let mut direct = direct.clone();
         // Keep only the number of pairs, or this process would hold four gigabytes of responses.
-        scans.spawn(async move { direct.scan(forward(keys), TIMEOUT).await.map(|pairs| pairs.len()) });
+        scans.spawn(async move { direct.scan(data.scan(), TIMEOUT).await.map(|pairs| pairs.len()) });
     }
     Ok(scans.join_all().await.into_iter().filter(Result::is_ok).count())
 }
 
-/// Reads all pairs, at most `limit` per request. Continues after the last key of each response, and halves
-/// the limit after a rejection. Returns the numbers of pairs and of responses.
-async fn read_all(cluster: &Cluster, limit: u64) -> Result<(u64, u64)> {
+/// Lets `clients` clients read all of `data` at the same time. Checks that each receives every pair, and that
+/// the stores' memory stays within its limit.
+async fn page(
+    cluster: &Cluster,
+    data: Data,
+    (clients, transport): (usize, Transport),
+    growth: &[Growth],
+    rows: &mut Rows,
+) -> Result<()> {
+    let Data { count, value_bytes, .. } = data;
+    let who = if clients == 1 { "1 client".to_owned() } else { format!("{clients} clients") };
+    let how = match transport {
+        Transport::Calls => "by separate calls",
+        Transport::Stream => "on a stream",
+    };
+    let what = format!("{count} values of {value_bytes} bytes, {who} {how}");
+    cluster.progress.step(format!("paging through {what}"));
+    let read = try_join_all((0..clients).map(|_| read_all(cluster, data, transport))).await?;
+    let found = read.iter().map(|read| read.pairs).min().unwrap_or(0);
+    let responses: u64 = read.iter().map(|read| read.responses).sum();
+    let measured = format!("{found} pairs, {responses} responses");
+    rows.check(&format!("{what}: all are read"), measured, read.iter().all(|read| read.pairs == count));
+    grown(&what, MEMORY_MB, growth, rows)
+}
+
+/// The result of one client that has paged through its data.
+#[derive(Default)]
+struct Read {
+    pairs: u64,
+    responses: u64,
+    /// The client's stream. It stays open until all clients are done, so memory that it retains is measured.
+    stream: Option<CommandStream>,
+}
+
+/// Reads all pairs of `data`. Continues after the last key of each response, retries while the store is busy,
+/// and halves the page size after a rejection if `data` allows that.
+async fn read_all(cluster: &Cluster, data: Data, transport: Transport) -> Result<Read> {
     let mut direct = cluster.direct_to_leader().await?;
-    let mut request = forward(limit);
-    let (began, mut found, mut answers) = (Instant::now(), 0, 0);
+    let mut request = data.scan();
+    let (began, mut read) = (Instant::now(), Read::default());
     loop {
-        match direct.scan(request.clone(), TIMEOUT).await {
+        if transport == Transport::Stream && read.stream.is_none() {
+            read.stream = Some(direct.stream().await?);
+        }
+        let answer = match &mut read.stream {
+            Some(stream) => stream.scan(request.clone(), TIMEOUT).await,
+            None => direct.scan(request.clone(), TIMEOUT).await,
+        };
+        match answer {
             Ok(pairs) => {
-                let Some(last) = pairs.last() else { return Ok((found, answers)) };
-                (found, answers) = (found + pairs.len() as u64, answers + 1);
+                let Some(last) = pairs.last() else { return Ok(read) };
+                (read.pairs, read.responses) = (read.pairs + pairs.len() as u64, read.responses + 1);
                 request.start_key = load::after(&last.key);
             }
-            // The leader has changed, so request the rest from the new one.
             Err(why @ Failure::Region(_)) => {
                 ensure!(began.elapsed() < GIVE_UP, "cannot read all data within {GIVE_UP:?}: {why}");
                 tokio::time::sleep(PAUSE).await;
-                direct = cluster.direct_to_leader().await?;
+                if !why.is_full_or_busy() {
+                    // The leader has changed, so request the rest from the new one.
+                    (direct, read.stream) = (cluster.direct_to_leader().await?, None);
+                }
             }
             Err(why) => {
-                ensure!(request.limit > 1, "a scan of a single pair was rejected: {why}");
+                let limit = request.limit;
+                ensure!(data.page.is_none() && limit > 1, "a scan of {limit} pairs was rejected: {why}");
                 request.limit /= 2;
             }
         }

@@ -1,0 +1,245 @@
+//! Encodes large responses in chunks, as fast as the client reads them.
+//!
+//! tonic encodes a whole message into one buffer. That doubles the memory of a response, and a stream keeps
+//! its largest buffer until it is closed. The store therefore encodes large responses itself, and all
+//! responses on a `BatchCommands` stream.
+//!
+//! A response is large because of one repeated field, such as the pairs of a scan. A protobuf decoder merges
+//! concatenated messages, and appends their repeated fields. So the response is encoded without that field,
+//! followed by one message for each element. Each element is freed as soon as it is encoded.
+
+use std::iter;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{Stream, StreamExt};
+use http_body::Frame;
+use http_body_util::StreamBody;
+use prost::Message;
+use proto::kvrpcpb::*;
+use proto::tikvpb::BatchCommandsResponse;
+use proto::tikvpb::batch_commands_response::{Response as Batched, response::Cmd};
+use tonic::body::Body;
+use tonic::codegen::http::HeaderMap;
+use tonic::{Request, Response, Status};
+
+/// The size in bytes at which a chunk is full. Its last element is never split, so a chunk can be larger.
+const CHUNK_BYTES: usize = 64 << 10;
+/// The size in bytes up to which a response is encoded in one buffer.
+const WHOLE_BYTES_MAX: usize = 256 << 10;
+/// The size of the header of a gRPC message: a compression flag, and the length in four bytes.
+const HEADER_BYTES: usize = 5;
+
+/// The consecutive chunks of one gRPC message.
+type Chunks = Box<dyn Iterator<Item = Bytes> + Send>;
+
+/// A request extension with which [`super::ResponseMemoryLayer`] announces that it sends a [`ChunkedBody`].
+/// A service that runs without that layer leaves all encoding to tonic.
+#[derive(Clone, Copy)]
+pub(super) struct AcceptsChunks;
+
+impl AcceptsChunks {
+    /// Returns the extension of `request`, if it has one.
+    pub(super) fn of<R>(request: &Request<R>) -> Option<AcceptsChunks> {
+        request.extensions().get().copied()
+    }
+
+    /// Moves the message of `response` into a [`ChunkedBody`], if it is large.
+    pub(super) fn split<A: Listing>(self, mut response: Response<A>) -> Result<Response<A>, Status> {
+        let length = response.get_ref().encoded_len();
+        if length > WHOLE_BYTES_MAX {
+            let chunks = encode(header(length)?, std::mem::take(response.get_mut()));
+            response.extensions_mut().insert(ChunkedBody::new(stream::iter(chunks.map(Ok))));
+        }
+        Ok(response)
+    }
+}
+
+/// A response extension with the body that is sent instead of the one that tonic encodes. It is shared only
+/// because extensions must be cloneable.
+#[derive(Clone)]
+pub(super) struct ChunkedBody(Arc<Mutex<Body>>);
+
+impl ChunkedBody {
+    /// Creates a body that consists of `chunks`, and ends with their first error or the status `Ok`.
+    pub(super) fn new(chunks: impl Stream<Item = Result<Bytes, Status>> + Send + 'static) -> ChunkedBody {
+        let next = |chunks: Option<BoxStream<'static, _>>| async move {
+            let mut chunks = chunks?;
+            Some(match chunks.next().await.unwrap_or_else(|| Err(Status::ok(""))) {
+                Ok(chunk) => (Ok(Frame::data(chunk)), Some(chunks)),
+                Err(status) => (trailers(&status), None),
+            })
+        };
+        let frames = stream::unfold(Some(chunks.boxed()), next).fuse();
+        ChunkedBody(Arc::new(Mutex::new(Body::new(StreamBody::new(frames)))))
+    }
+
+    pub(super) fn take(self) -> Body {
+        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+fn trailers(status: &Status) -> Result<Frame<Bytes>, Status> {
+    let mut trailers = HeaderMap::new();
+    status.add_header(&mut trailers)?;
+    Ok(Frame::trailers(trailers))
+}
+
+/// A response that may have a long repeated field.
+pub(super) trait Listing: Message + Default + 'static {
+    /// Empties that field, and returns for each of its elements a response that has nothing else.
+    fn take_elements(&mut self) -> Box<dyn Iterator<Item = Self> + Send> {
+        Box::new(iter::empty())
+    }
+}
+
+/// Implements [`Listing`]. A `long` row names a response, its repeated field, and its variant of [`Cmd`].
+macro_rules! listings {
+    (long: $($long:ident.$field:ident in $cmd:ident,)*; short: $($short:ident,)*) => {
+        $(impl Listing for $short {})*
+
+        $(impl Listing for $long {
+            fn take_elements(&mut self) -> Box<dyn Iterator<Item = Self> + Send> {
+                let elements = std::mem::take(&mut self.$field).into_iter();
+                Box::new(elements.map(|element| $long { $field: vec![element], ..$long::default() }))
+            }
+        })*
+
+        /// Encodes `head`, followed by `response` as the contents of one response of a batch.
+        fn encode_batched(mut head: Vec<u8>, response: Batched) -> Chunks {
+            match response {
+                $(Batched { cmd: Some(Cmd::$cmd(inner)), refusal: None } => {
+                    let empty = Batched { cmd: Some(Cmd::$cmd($long::default())), refusal: None };
+                    begin_field(&mut head, &empty, inner.encoded_len());
+                    encode(head, inner)
+                })*
+                response => whole(head, &response),
+            }
+        }
+    };
+}
+
+listings! {
+    long:
+        RawScanResponse.kvs in RawScan,
+        RawBatchGetResponse.pairs in RawBatchGet,
+        RawBatchScanResponse.kvs in RawBatchScan,
+        ScanResponse.pairs in Scan,
+        BatchGetResponse.pairs in BatchGet,
+        ScanLockResponse.locks in ScanLock,
+        PessimisticLockResponse.values in PessimisticLock,
+        PrewriteResponse.errors in Prewrite,
+    ;
+    short:
+        RawGetResponse, RawPutResponse, RawDeleteResponse, RawBatchPutResponse, RawBatchDeleteResponse,
+        RawDeleteRangeResponse, RawCasResponse, GetResponse, CommitResponse, BatchRollbackResponse,
+        PessimisticRollbackResponse, CheckTxnStatusResponse, ResolveLockResponse, TxnHeartBeatResponse,
+        CleanupResponse, DeleteRangeResponse, UnsafeDestroyRangeResponse,
+}
+
+/// Encodes `batch` as one gRPC message. A large response fills its batch, so only the last one is split.
+pub(super) fn encode_batch(mut batch: BatchCommandsResponse) -> Result<Chunks, Status> {
+    let length = batch.encoded_len();
+    let mut head = header(length)?;
+    let Some(last) = batch.responses.pop_if(|_| length > WHOLE_BYTES_MAX) else {
+        return Ok(whole(head, &batch));
+    };
+    append(&mut head, &batch);
+    let empty = BatchCommandsResponse { responses: vec![Batched::default()], request_ids: Vec::new() };
+    begin_field(&mut head, &empty, last.encoded_len());
+    Ok(encode_batched(head, last))
+}
+
+/// Encodes `head`, followed by `response`.
+fn encode(mut head: Vec<u8>, mut response: impl Listing) -> Chunks {
+    let mut elements = response.take_elements();
+    let next = move || {
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+        while chunk.len() < CHUNK_BYTES
+            && let Some(element) = elements.next()
+        {
+            append(&mut chunk, &element);
+        }
+        (!chunk.is_empty()).then(|| chunk.into())
+    };
+    append(&mut head, &response);
+    Box::new(iter::once(head.into()).chain(iter::from_fn(next)))
+}
+
+/// Encodes `head`, followed by `message`, as a single chunk.
+fn whole(mut head: Vec<u8>, message: &impl Message) -> Chunks {
+    append(&mut head, message);
+    Box::new(iter::once(head.into()))
+}
+
+/// Returns the header of an uncompressed gRPC message of `length` bytes.
+fn header(length: usize) -> Result<Vec<u8>, Status> {
+    let too_large = |_| {
+        Status::out_of_range(format!("a response of {length} bytes exceeds gRPC's 4 GiB: ask for fewer keys"))
+    };
+    let mut header = Vec::with_capacity(HEADER_BYTES + length.min(WHOLE_BYTES_MAX));
+    header.push(0);
+    header.extend(u32::try_from(length).map_err(too_large)?.to_be_bytes());
+    Ok(header)
+}
+
+fn append(buffer: &mut Vec<u8>, message: &impl Message) {
+    buffer.reserve(message.encoded_len());
+    message.encode_raw(buffer);
+}
+
+/// Appends the start of a field that holds a message of `length` bytes. `empty` names the field: it has an
+/// empty message there and nothing else, so its encoding is the field's key and the length 0.
+fn begin_field(buffer: &mut Vec<u8>, empty: &impl Message, length: usize) {
+    append(buffer, empty);
+    buffer.pop();
+    prost::encode_length_delimiter(length, buffer).expect("a vector grows as needed");
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn pairs(count: usize) -> Vec<KvPair> {
+        let pair = |n: usize| KvPair { key: n.to_string().into(), value: vec![7; n].into(), error: None };
+        (0..count).map(pair).collect()
+    }
+
+    /// Encodes a batch that ends with `last`, checks that it decodes to the same, and returns its chunks.
+    fn round_trip(last: Cmd) -> Vec<Bytes> {
+        let first = Cmd::RawScan(RawScanResponse { kvs: pairs(3), ..Default::default() });
+        let responses = [first, last].map(|cmd| Batched { cmd: Some(cmd), refusal: None }).into();
+        let batch = BatchCommandsResponse { responses, request_ids: vec![7, 300] };
+        let chunks: Vec<Bytes> = encode_batch(batch.clone()).unwrap().collect();
+        let bytes = chunks.concat();
+        let (head, message) = bytes.split_at(HEADER_BYTES);
+        assert_eq!(head, [&[0][..], &(message.len() as u32).to_be_bytes()].concat());
+        assert!(BatchCommandsResponse::decode(message).unwrap() == batch);
+        chunks
+    }
+
+    #[test]
+    fn a_large_response_is_encoded_in_small_chunks_and_decodes_unchanged() {
+        let error = Some(KeyError { abort: "another field".to_owned(), ..Default::default() });
+        // Empty values must keep their positions, which match those of `not_founds`.
+        let values: Vec<Bytes> = pairs(1000).into_iter().map(|pair| pair.value).collect();
+        let not_founds = values.iter().map(Bytes::is_empty).collect();
+        for last in [
+            Cmd::RawScan(RawScanResponse { kvs: pairs(1000), ..Default::default() }),
+            Cmd::Scan(ScanResponse { pairs: pairs(1000), error, ..Default::default() }),
+            Cmd::PessimisticLock(PessimisticLockResponse { values, not_founds, ..Default::default() }),
+        ] {
+            assert!(round_trip(last).iter().all(|chunk| chunk.len() < 2 * CHUNK_BYTES));
+        }
+    }
+
+    #[test]
+    fn a_small_response_and_a_single_value_are_one_chunk() {
+        let small = RawScanResponse { kvs: pairs(10), ..Default::default() };
+        assert_eq!(round_trip(Cmd::RawScan(small)).len(), 1);
+        let value = RawGetResponse { value: vec![7; 1 << 20].into(), ..Default::default() };
+        assert_eq!(round_trip(Cmd::RawGet(value)).len(), 1);
+    }
+}
