@@ -25,6 +25,12 @@ pub trait Link: Send {
     /// Backs off before the next attempt, for longer as `attempts` grows. Returns `false` if the caller
     /// should give up.
     fn rest(&mut self, attempts: u32) -> impl Future<Output = bool> + Send;
+
+    /// Returns whether the client resolves the locks of one transaction together, instead of one by one. Only
+    /// the graded simulations turn this off, because their runs must not change between releases.
+    fn resolves_locks_together(&self) -> bool {
+        true
+    }
 }
 
 /// The error for a request that failed or got no response.

@@ -1,9 +1,14 @@
 //! Commits or rolls back the locks that other transactions have left behind: those that block a request, and
 //! those that are old enough to block garbage collection.
+//!
+//! All locks of one transaction that a response reports share one status check, and one request per region.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use proto::kvrpcpb::*;
 
+use super::batch::{REQUEST_KEYS_MAX, group};
 use super::call::Call;
 use super::error::{Error, Result, describe};
 use super::link::{Link, Lost};
@@ -12,7 +17,7 @@ use crate::codec::{encode_key, first_key_from};
 use crate::txn::time::physical_ms;
 
 /// Maximum number of locks that one `ScanLock` request asks for.
-const LOCKS_AT_ONCE: u32 = 256;
+const LOCKS_AT_ONCE: u32 = REQUEST_KEYS_MAX as u32;
 
 /// Sends a request with [`send_once`], which also tries to resolve the locks of other transactions that block
 /// it. Retries until no lock blocks the request.
@@ -46,25 +51,44 @@ pub(super) async fn send_once<C: Call>(
         Err(Lost { is_refused: true, why, .. }) => return Err(Error::Refused(why)),
         Err(Lost { why, .. }) => return Ok(Err(why)),
     };
-    let mut blocked_by = None;
-    for error in take_errors(&mut answer) {
-        let why = describe(&error);
-        let Some(lock) = error.locked else {
-            return Err(if error.abort.is_empty() { Error::Conflict(why) } else { Error::Refused(why) });
-        };
-        // A failure here does no harm, because the next attempt finds the lock again.
-        let _ = resolve(link, &lock, start_ts).await;
-        blocked_by = Some(why);
+    let errors = take_errors(&mut answer);
+    let locks = errors.iter().map_while(|error| error.locked.clone()).collect();
+    for locks in by_transaction(link, locks) {
+        // A failure here does no harm, because the next attempt finds the locks again.
+        let _ = resolve(link, &locks, start_ts).await;
     }
-    Ok(blocked_by.map_or(Ok(answer), Err))
+    if let Some(error) = errors.iter().find(|error| error.locked.is_none()) {
+        let why = describe(error);
+        return Err(if error.abort.is_empty() { Error::Conflict(why) } else { Error::Refused(why) });
+    }
+    Ok(errors.last().map(describe).map_or(Ok(answer), Err))
 }
 
-/// Checks the status of the transaction that holds `lock`, and commits or rolls back the lock if that
-/// transaction has finished. Returns whether it has finished. `caller_ts` is the start timestamp of the
-/// transaction that the lock blocks.
-async fn resolve(link: &mut impl Link, lock: &LockInfo, caller_ts: u64) -> std::result::Result<bool, Lost> {
+/// Groups the locks that one status check decides, and sorts each group by key. The locks of a group have the
+/// same transaction and primary key, and either all or none of them are pessimistic.
+fn by_transaction(link: &impl Link, mut locks: Vec<LockInfo>) -> Vec<Vec<LockInfo>> {
+    if !link.resolves_locks_together() {
+        return locks.into_iter().map(|lock| vec![lock]).collect();
+    }
+    locks.sort_by(|a, b| a.key.cmp(&b.key));
+    let mut groups: BTreeMap<_, Vec<LockInfo>> = BTreeMap::new();
+    for lock in locks {
+        let is_pessimistic = lock.lock_type() == Op::PessimisticLock;
+        groups.entry((lock.lock_version, lock.primary_lock.clone(), is_pessimistic)).or_default().push(lock);
+    }
+    groups.into_values().collect()
+}
+
+/// Checks the status of the transaction that holds `locks`, a group from [`by_transaction`]. Commits or rolls
+/// back the locks if that transaction has finished, and returns whether it has. `caller_ts` is the start
+/// timestamp of the transaction that the locks block.
+async fn resolve(
+    link: &mut impl Link,
+    locks: &[LockInfo],
+    caller_ts: u64,
+) -> std::result::Result<bool, Lost> {
+    let Some(lock) = locks.iter().max_by_key(|lock| lock.lock_ttl) else { return Ok(true) };
     let current_ts = link.timestamp().await?;
-    let is_pessimistic = lock.lock_type() == Op::PessimisticLock;
     let request = CheckTxnStatusRequest {
         primary_key: lock.primary_lock.clone(),
         lock_ts: lock.lock_version,
@@ -73,30 +97,45 @@ async fn resolve(link: &mut impl Link, lock: &LockInfo, caller_ts: u64) -> std::
         // The lock's owner may not have prewritten its primary key yet.
         rollback_if_not_exist: physical_ms(current_ts)
             >= physical_ms(lock.lock_version).saturating_add(lock.lock_ttl),
-        resolving_pessimistic_lock: is_pessimistic,
+        resolving_pessimistic_lock: lock.lock_type() == Op::PessimisticLock,
         ..CheckTxnStatusRequest::default()
     };
     let status = link.send(&encode_key(&lock.primary_lock), request).await?;
     if status.lock_ttl > 0 || status.error.is_some() {
         return Ok(false);
     }
-    if is_pessimistic {
-        // The lock holds no change, so it is removed whatever the outcome is.
-        let request = PessimisticRollbackRequest {
-            start_version: lock.lock_version,
-            for_update_ts: u64::MAX,
-            keys: vec![lock.key.clone()],
-            ..PessimisticRollbackRequest::default()
-        };
-        return link.send(&encode_key(&lock.key), request).await.map(|response| response.errors.is_empty());
+    let keys: Vec<Bytes> = locks.iter().map(|lock| lock.key.clone()).collect();
+    let (mut left, mut at_once) = (&keys[..], keys.len());
+    while let Some(first) = left.first() {
+        let end = if left.len() > 1 { link.region_end(&encode_key(first)).await? } else { Bytes::new() };
+        let count = group(left, &end, |_| 0).min(at_once);
+        match unlock(link, lock, &left[..count], status.commit_version).await {
+            Ok(true) => left = &left[count..],
+            // The store has a lower limit on the size of a write.
+            Err(Lost { is_refused: true, .. }) if count > 1 => at_once = count / 2,
+            failed => return failed,
+        }
     }
-    let request = ResolveLockRequest {
-        start_version: lock.lock_version,
-        commit_version: status.commit_version,
-        keys: vec![lock.key.clone()],
-        ..ResolveLockRequest::default()
-    };
-    link.send(&encode_key(&lock.key), request).await.map(|response| response.error.is_none())
+    Ok(true)
+}
+
+/// Sends one request that commits the locks on `keys` at `commit_version`, or rolls them back if that is 0.
+/// `lock` is one of the locks, and `keys` must be in one region. Returns whether the request succeeded.
+async fn unlock(
+    link: &mut impl Link,
+    lock: &LockInfo,
+    keys: &[Bytes],
+    commit_version: u64,
+) -> std::result::Result<bool, Lost> {
+    let (first, start_version, keys) = (encode_key(&keys[0]), lock.lock_version, keys.to_vec());
+    if lock.lock_type() == Op::PessimisticLock {
+        // Such a lock holds no change, so it is removed whatever the outcome is.
+        let request =
+            PessimisticRollbackRequest { start_version, for_update_ts: u64::MAX, keys, ..Default::default() };
+        return link.send(&first, request).await.map(|response| response.errors.is_empty());
+    }
+    let request = ResolveLockRequest { start_version, commit_version, keys, ..Default::default() };
+    link.send(&first, request).await.map(|response| response.error.is_none())
 }
 
 /// Resolves the locks of all transactions that started at or before `safe_point`, in all regions. Returns the
@@ -108,10 +147,8 @@ pub async fn resolve_locks(link: &mut impl Link, mut safe_point: u64) -> Result<
     let (caller_ts, mut from) = (timestamp(link).await?, Bytes::new());
     loop {
         let (locks, next) = scan_locks(link, &from, safe_point).await?;
-        for lock in locks {
-            if !resolve_lock(link, &lock, caller_ts).await? {
-                safe_point = safe_point.min(lock.lock_version.saturating_sub(1));
-            }
+        for live in resolve_all(link, locks, caller_ts).await? {
+            safe_point = safe_point.min(live.lock_version.saturating_sub(1));
         }
         let Some(next) = next else { return Ok(safe_point) };
         from = next;
@@ -124,13 +161,33 @@ pub async fn resolve_locks(link: &mut impl Link, mut safe_point: u64) -> Result<
 /// # Errors
 /// [`Error::Timeout`] if the cluster does not respond.
 pub async fn resolve_lock(link: &mut impl Link, lock: &LockInfo, caller_ts: u64) -> Result<bool> {
-    let mut attempts = 0;
-    loop {
-        match resolve(link, lock, caller_ts).await {
-            Ok(has_ended) => return Ok(has_ended),
-            Err(Lost { why, .. }) => rest(link, &mut attempts, why).await?,
+    Ok(resolve_all(link, vec![lock.clone()], caller_ts).await?.is_empty())
+}
+
+/// Resolves `locks` like [`resolve_lock`], with one request per transaction and region unless that would be too
+/// large. Returns the locks of live transactions, which are left in place.
+///
+/// # Errors
+/// [`Error::Timeout`] if the cluster does not respond.
+pub async fn resolve_all(
+    link: &mut impl Link,
+    locks: Vec<LockInfo>,
+    caller_ts: u64,
+) -> Result<Vec<LockInfo>> {
+    let mut live = Vec::new();
+    for locks in by_transaction(link, locks) {
+        let mut attempts = 0;
+        let has_ended = loop {
+            match resolve(link, &locks, caller_ts).await {
+                Ok(has_ended) => break has_ended,
+                Err(Lost { why, .. }) => rest(link, &mut attempts, why).await?,
+            }
+        };
+        if !has_ended {
+            live.extend(locks);
         }
     }
+    Ok(live)
 }
 
 /// Returns one page of the locks at or after the key `from` whose transactions started at or before

@@ -26,7 +26,7 @@ pub use call::Call;
 pub use error::{Error, Result};
 pub use failure::Failure;
 pub use link::{Link, Lost};
-pub use locks::{resolve_lock, resolve_locks, scan_locks};
+pub use locks::{resolve_all, resolve_lock, resolve_locks, scan_locks};
 pub use region_cache::{CachePolicy, RegionCache, Route};
 pub use retry::{Retry, backoff};
 pub use transaction::{Committed, Transaction};

@@ -1,6 +1,6 @@
 //! `tinykv-ctl locks`: lists and resolves the locks of transactions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use client::Client;
-use kv::client::{Call, Link, resolve_lock, scan_locks};
+use kv::client::{Call, Link, resolve_all, scan_locks};
 use kv::codec::encode_key;
 use kv::txn::time::physical_ms;
 use proto::kvrpcpb::{BatchRollbackRequest, CheckTxnStatusRequest, LockInfo, Op, PessimisticRollbackRequest};
@@ -163,32 +163,42 @@ async fn resolve<W: Write>(
     let (mut resolved, mut live) = (0u64, 0u64);
     let caller_ts = client.pd().timestamp().await?;
     while let Some(locks) = scan.next_page(client).await? {
-        for lock in locks {
-            let mut has_ended = resolve_lock(client, &lock, caller_ts).await?;
-            if !has_ended && force && lock.lock_type() == Op::PessimisticLock {
-                // Such a lock may name an outdated primary key. Without the lock, the owner's prewrite fails.
-                let request = PessimisticRollbackRequest {
-                    start_version: lock.lock_version,
-                    for_update_ts: u64::MAX,
-                    keys: vec![lock.key.clone()],
-                    context: None,
-                };
-                has_ended = send(client, &lock.key, request).await?.errors.is_empty();
-            } else if !has_ended && force {
-                // The primary key decides the outcome. If the owner commits it first, the store rejects this
-                // rollback, and the lock is committed below.
-                let keys = vec![lock.primary_lock.clone()];
-                let request =
-                    BatchRollbackRequest { start_version: lock.lock_version, keys, ..Default::default() };
-                send(client, &lock.primary_lock, request).await?;
-                has_ended = resolve_lock(client, &lock, caller_ts).await?;
-            }
-            *(if has_ended { &mut resolved } else { &mut live }) += 1;
+        let found = locks.len() as u64;
+        let mut left = resolve_all(client, locks, caller_ts).await?;
+        if force {
+            left = roll_back(client, left, caller_ts).await?;
         }
+        resolved += found - left.len() as u64;
+        live += left.len() as u64;
     }
     let line = format!("locks resolved: {resolved}; locks of live transactions, left in place: {live}");
     printer.print(line, json!({ "resolved": resolved, "live": live }))?;
     Ok(if live == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Rolls back the live transactions that hold `locks`, and returns the locks that remain.
+async fn roll_back(client: &mut Client, locks: Vec<LockInfo>, caller_ts: u64) -> Result<Vec<LockInfo>> {
+    let (mut left, mut primaries) = (Vec::new(), BTreeSet::new());
+    for lock in locks {
+        let start_version = lock.lock_version;
+        if lock.lock_type() == Op::PessimisticLock {
+            // Such a lock may name an outdated primary key. Without the lock, the owner's prewrite fails.
+            let keys = vec![lock.key.clone()];
+            let request =
+                PessimisticRollbackRequest { start_version, for_update_ts: u64::MAX, keys, context: None };
+            if send(client, &lock.key, request).await?.errors.is_empty() {
+                continue;
+            }
+        } else if primaries.insert((start_version, lock.primary_lock.clone())) {
+            // The primary key decides the outcome. If the owner commits it first, the store rejects this
+            // rollback, and the locks are committed below.
+            let keys = vec![lock.primary_lock.clone()];
+            let request = BatchRollbackRequest { start_version, keys, ..Default::default() };
+            send(client, &lock.primary_lock, request).await?;
+        }
+        left.push(lock);
+    }
+    Ok(resolve_all(client, left, caller_ts).await?)
 }
 
 /// Sends an idempotent request to the region of the transactional key `key`, and retries it until the

@@ -66,6 +66,8 @@ pub struct LinkSlot {
     pub skew_percent: i8,
     /// The number of responses that the client has received.
     pub answers: u64,
+    /// Whether the client follows the shipped policy, which `routing.rs` describes.
+    is_shipped: bool,
 }
 
 /// A transaction client's simulated connection to the cluster: a handle to the mailbox that it shares with
@@ -74,6 +76,11 @@ pub struct LinkSlot {
 pub struct SimLink(Arc<Mutex<LinkSlot>>);
 
 impl SimLink {
+    /// Creates the link of a client that follows the shipped policy if `is_shipped`, and else the graded one.
+    pub fn new(is_shipped: bool) -> SimLink {
+        SimLink(Arc::new(Mutex::new(LinkSlot { is_shipped, ..LinkSlot::default() })))
+    }
+
     /// Locks the mailbox that the client shares with the simulation.
     pub fn lock(&self) -> MutexGuard<'_, LinkSlot> {
         self.0.lock().expect("no code under test runs under this lock")
@@ -141,5 +148,9 @@ impl Link for SimLink {
     async fn rest(&mut self, attempts: u32) -> bool {
         self.ask(LinkRequest::Rest(attempts)).await;
         attempts < ATTEMPTS_MAX
+    }
+
+    fn resolves_locks_together(&self) -> bool {
+        self.lock().is_shipped
     }
 }

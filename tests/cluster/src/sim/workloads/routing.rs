@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | [`CachePolicy`] | `AskScheduler` | `ProbePeers` |
 //! | the delay before a retry | is [`kv::client::backoff`] | is random |
+//! | several locks of one transaction | are resolved together | are resolved one by one |
 //! | after a busy store, a timeout, or an unknown outcome (except of a raw read), the region | is evicted from the cache | stays cached |
 //! | the regions listed in an epoch error | are cached | are cached by half of the clients |
 //! | a request whose log entry is too large | is not retried | is retried |

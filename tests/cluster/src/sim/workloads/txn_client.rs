@@ -165,12 +165,12 @@ impl World<'_> {
         }
         txn_client.todo.pop_front();
         if act.collects {
-            txn_client.link_slot = SimLink::default();
+            txn_client.link_slot = SimLink::new(txn_client.routing.is_shipped);
             txn_client.program = Some((Box::pin(garbage::run(txn_client.link_slot.clone(), act)), act));
             return self.go_on(at);
         }
         let notes = Notes::default();
-        txn_client.link_slot = SimLink::default();
+        txn_client.link_slot = SimLink::new(txn_client.routing.is_shipped);
         txn_client.program =
             Some((Box::pin(money::run(txn_client.link_slot.clone(), act, notes.clone())), act));
         self.txn_clients.notes.push(notes);
