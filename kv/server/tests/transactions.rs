@@ -50,6 +50,22 @@ async fn a_transaction_is_seen_whole_or_not_at_all() {
     cluster.stop().await;
 }
 
+/// Tests a batch get that has few enough keys to start on a worker thread, but too many bytes to finish there.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_get_of_a_few_large_values_returns_them_all() {
+    let cluster = Cluster::start(1).await;
+    let (mut client, value) = (cluster.client().await, vec![7; 200 << 10]);
+    for key in ["a", "b", "c"] {
+        support::one_store::commit(&mut client, key, &value).await.unwrap();
+    }
+    let (mut store, context) = cluster.direct(b"a").await;
+    let (keys, version) = (vec!["a".into(), "b".into(), "c".into()], client.pd().timestamp().await.unwrap());
+    let request = proto::kvrpcpb::BatchGetRequest { context, keys, version };
+    let pairs = store.kv_batch_get(request).await.unwrap().into_inner().pairs;
+    assert_eq!(pairs.iter().filter(|pair| pair.value == value).count(), 3);
+    cluster.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn money_is_neither_made_nor_lost() {
     let mut cluster = Cluster::start(3).await;

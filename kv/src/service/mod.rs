@@ -105,6 +105,14 @@ impl KvService {
         KvService { storage, ..self.clone() }
     }
 
+    /// Returns a service like this one, except that it rejects a response with more than `bytes_max` bytes of
+    /// keys and values. It cannot raise the limit.
+    pub fn with_answer_bytes_max(&self, bytes_max: u64) -> KvService {
+        let mut service = self.clone();
+        service.limits.answer.bytes_max = bytes_max.min(self.limits.answer.bytes_max);
+        service
+    }
+
     /// Returns the storage that this service reads and writes.
     pub fn storage(&self) -> Arc<dyn Storage> {
         self.storage.clone()

@@ -11,7 +11,7 @@ use tonic::{Code, Response, Status};
 
 use super::Service;
 use super::admission::Admit;
-use super::read_pools::Way;
+use super::read_pools::{Keys, Way};
 use crate::metrics::TxnCounters;
 
 /// Serves one request: runs the admission checks, calls `start`, waits for the callback, and records the
@@ -53,6 +53,8 @@ pub(super) async fn answer<R: Admit, A: Answer>(
     };
     let answer = match tokio::time::timeout(timeout, answered).await {
         Ok(Ok(Ok(answer))) => Ok(answer),
+        // The metrics record only the repeated request.
+        Ok(Ok(Err(error @ Error::TooLarge(_)))) if way.is_trial => return Err(status(&error)),
         Ok(Ok(Err(error))) => Err(status(&error)),
         Ok(Err(_)) => {
             Err(Status::unavailable("the store is stopping: a write may or may not have taken effect"))
@@ -81,6 +83,22 @@ pub(super) async fn answer<R: Admit, A: Answer>(
         response.extensions_mut().insert(charge);
     }
     Ok(response)
+}
+
+/// Serves a batch get like [`answer`]: on this thread if it is small, and otherwise on a blocking thread.
+pub(super) async fn answer_batch_get<R: Admit + Keys + Clone, A: Answer>(
+    service: &Service,
+    name: &str,
+    request: R,
+    start: fn(&KvService, R, Callback<A>),
+) -> Result<Response<A>, Status> {
+    if let Some(way) = service.ways.trial(&request) {
+        match answer(service, way, name, request.clone(), start).await {
+            Err(status) if status.code() == Code::OutOfRange => {}
+            response => return response,
+        }
+    }
+    answer(service, service.ways.scan(&request), name, request, start).await
 }
 
 /// Converts an error for which the response has no field into a gRPC status.

@@ -74,7 +74,7 @@ use crate::stopping::Stopping;
 /// clone.
 #[derive(Clone)]
 pub struct Service {
-    ways: ReadPools,
+    ways: Arc<ReadPools>,
     streams: Option<Arc<RaftStreams>>,
     control: Option<Arc<Control>>,
     metrics: Arc<Metrics>,
@@ -107,6 +107,7 @@ impl Service {
         commands: CommandStreams,
     ) -> Service {
         let lock_waits = Arc::new(LockWaits::new(control.as_ref().map(|control| control.pd())));
+        let ways = Arc::new(ways);
         Service { ways, streams, control, metrics, timeout, commands, admission: None, lock_waits }
     }
 

@@ -13,12 +13,18 @@ use super::views::View;
 /// The maximum number of keys that a request may look up directly on a Tokio worker thread, which is about a
 /// millisecond of work. A request with more keys runs on a blocking thread.
 const FEW_KEYS: usize = 128;
+/// The maximum number of keys in a batch get that runs on a Tokio worker thread. It is below `FEW_KEYS`, because
+/// the reads of one `BatchCommands` message may run back to back.
+const SMALL_BATCH_KEYS: usize = 32;
+/// The maximum size in bytes of the response to a batch get that runs on a Tokio worker thread.
+const SMALL_RESPONSE_BYTES: u64 = 256 << 10;
 
-/// The four execution paths of requests, each of which fixes the threads that a request runs on and how many
-/// may run at once. They serve lookups of few keys, lookups of many keys, scans, and range deletions.
+/// The execution paths of requests, each of which fixes the threads that a request runs on and how many may run
+/// at once. They serve lookups of few keys, small batch gets, lookups of many keys, scans, and range deletions.
 #[derive(Clone)]
 pub struct ReadPools {
     few: Way,
+    trial: Way,
     many: Way,
     scans: Way,
     pieces: Way,
@@ -32,21 +38,28 @@ pub(super) struct Way {
     pub(super) kv: KvService,
     /// Serves the requests of transactions.
     pub(super) txn: KvService,
+    /// Whether a request whose response is too large for this path is repeated on another.
+    pub(super) is_trial: bool,
     places: Option<Arc<Semaphore>>,
 }
 
 impl ReadPools {
-    /// Creates the four execution paths on `storage`: for lookups of few keys, lookups of many keys, scans,
-    /// and range deletions. Each path is derived from the `KvService` passed as `requests`, and shares its
-    /// latches and limits.
+    /// Creates the execution paths on `storage`. Each path is derived from the `KvService` passed as
+    /// `requests`, and shares its latches and limits.
     pub fn new(requests: &KvService, storage: Arc<dyn Storage>) -> ReadPools {
         let places = Some(Arc::new(Semaphore::new(LONG_READS_MAX)));
-        let way = |kv: &KvService, places| Way { kv: kv.clone(), txn: View::Transactional.of(kv), places };
+        let way = |kv: &KvService, places| Way {
+            kv: kv.clone(),
+            txn: View::Transactional.of(kv),
+            is_trial: false,
+            places,
+        };
         let long = requests.by_way_of(Arc::new(LongReads::new(storage.clone())));
         let answered_at_once = Arc::new(OffThread::new(storage));
         let many = requests.by_way_of(Arc::new(LongReads::new(answered_at_once).without_rest()));
         ReadPools {
             few: way(requests, None),
+            trial: Way { is_trial: true, ..way(&requests.with_answer_bytes_max(SMALL_RESPONSE_BYTES), None) },
             many: way(&many, None),
             scans: way(&long, places),
             pieces: way(&long, None),
@@ -64,6 +77,13 @@ impl ReadPools {
     /// threads.
     pub(super) fn by_keys<R: Keys>(&self, request: &R) -> &Way {
         if request.count() <= FEW_KEYS { &self.few } else { &self.many }
+    }
+
+    /// Returns the path on which to try a batch get first, if it has few keys. Switching to a blocking thread
+    /// would cost more than its lookups. Its values may turn out to be large, so this path gives up at
+    /// `SMALL_RESPONSE_BYTES`, and the request must then be repeated on the path for scans.
+    pub(super) fn trial<R: Keys>(&self, request: &R) -> Option<&Way> {
+        (request.count() <= SMALL_BATCH_KEYS).then_some(&self.trial)
     }
 
     /// Returns the services for reads whose response may be large, such as scans. Only a limited number of
@@ -97,6 +117,18 @@ impl Way {
 pub(super) trait Keys {
     /// Returns the number of keys, or `usize::MAX` if it is not known in advance.
     fn count(&self) -> usize;
+}
+
+impl Keys for BatchGetRequest {
+    fn count(&self) -> usize {
+        self.keys.len()
+    }
+}
+
+impl Keys for RawBatchGetRequest {
+    fn count(&self) -> usize {
+        self.keys.len()
+    }
 }
 
 impl Keys for PrewriteRequest {

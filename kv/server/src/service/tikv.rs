@@ -20,7 +20,7 @@ use rpc::tikvpb::tikv_server::Tikv;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Service;
-use super::answer::{answer, status};
+use super::answer::{answer, answer_batch_get, status};
 use super::chunks::{AcceptsChunks, ChunkedBody};
 use super::commands::{Commands, Outcome, outcome, rejection};
 use super::streams::RaftStreams;
@@ -77,8 +77,12 @@ fn abort(why: String) -> KeyRejection {
 }
 
 /// Serves one request. `as NAME by WAY` calls the method of [`KvService`] that has the name of the RPC method,
-/// on the threads that `WAY` chooses. `with METHOD` calls a method of [`Service`].
+/// on the threads that `WAY` chooses. With `by size`, the size of the response chooses them. `with METHOD` calls
+/// a method of [`Service`].
 macro_rules! serve {
+    ($service:ident, $request:ident, $method:ident, as $name:literal by size) => {
+        answer_batch_get($service, $name, $request, KvService::$method)
+    };
     ($service:ident, $request:ident, $method:ident, as $name:literal by $way:ident) => {
         answer($service, $service.ways.$way(&$request), $name, $request, KvService::$method)
     };
@@ -193,14 +197,14 @@ requests! {
     raw_put(RawPutRequest) -> RawPutResponse [as "RawPut" by few] RawPut;
     raw_delete(RawDeleteRequest) -> RawDeleteResponse [as "RawDelete" by few] RawDelete;
     raw_scan(RawScanRequest) -> RawScanResponse [as "RawScan" by scan] RawScan;
-    raw_batch_get(RawBatchGetRequest) -> RawBatchGetResponse [as "RawBatchGet" by scan] RawBatchGet;
+    raw_batch_get(RawBatchGetRequest) -> RawBatchGetResponse [as "RawBatchGet" by size] RawBatchGet;
     raw_batch_put(RawBatchPutRequest) -> RawBatchPutResponse [as "RawBatchPut" by few] RawBatchPut;
     raw_batch_delete(RawBatchDeleteRequest) -> RawBatchDeleteResponse [as "RawBatchDelete" by few] RawBatchDelete;
     raw_batch_scan(RawBatchScanRequest) -> RawBatchScanResponse [as "RawBatchScan" by scan] RawBatchScan;
     raw_delete_range(RawDeleteRangeRequest) -> RawDeleteRangeResponse [with delete_raw_range] RawDeleteRange;
     raw_compare_and_swap(RawCasRequest) -> RawCasResponse [as "RawCompareAndSwap" by few];
     kv_get(GetRequest) -> GetResponse [as "KvGet" by few] Get;
-    kv_batch_get(BatchGetRequest) -> BatchGetResponse [as "KvBatchGet" by scan] BatchGet;
+    kv_batch_get(BatchGetRequest) -> BatchGetResponse [as "KvBatchGet" by size] BatchGet;
     kv_scan(ScanRequest) -> ScanResponse [as "KvScan" by scan] Scan;
     kv_prewrite(PrewriteRequest) -> PrewriteResponse [as "KvPrewrite" by by_keys] Prewrite;
     kv_commit(CommitRequest) -> CommitResponse [as "KvCommit" by by_keys] Commit;
