@@ -15,7 +15,12 @@ const GROUP_BYTES: usize = 8;
 
 /// Returns the memcomparable encoding of `key`.
 pub fn encode_key(key: &[u8]) -> Vec<u8> {
-    let mut encoded = Vec::with_capacity((key.len() / GROUP_BYTES + 1) * (GROUP_BYTES + 1));
+    encode_with_spare(key, 0)
+}
+
+/// Encodes `key` into a buffer that can take `spare` more bytes without a reallocation.
+fn encode_with_spare(key: &[u8], spare: usize) -> Vec<u8> {
+    let mut encoded = Vec::with_capacity((key.len() / GROUP_BYTES + 1) * (GROUP_BYTES + 1) + spare);
     // If the key's length is a multiple of 8, the last group is all padding.
     for start in (0..=key.len()).step_by(GROUP_BYTES) {
         let group = &key[start..key.len().min(start + GROUP_BYTES)];
@@ -47,12 +52,12 @@ pub fn decode_key(encoded: &[u8]) -> Option<Vec<u8>> {
     if encoded_len(encoded) != Some(encoded.len()) {
         return None;
     }
-    let (groups, []) = encoded.as_chunks::<{ GROUP_BYTES + 1 }>() else { return None };
-    let text = |group: &[u8; GROUP_BYTES + 1]| {
+    let mut key = Vec::with_capacity(encoded.len());
+    for group in encoded.as_chunks::<{ GROUP_BYTES + 1 }>().0 {
         let padding = usize::from(u8::MAX - group[GROUP_BYTES]);
-        group[..GROUP_BYTES - padding].to_vec()
-    };
-    Some(groups.iter().flat_map(text).collect())
+        key.extend_from_slice(&group[..GROUP_BYTES - padding]);
+    }
+    Some(key)
 }
 
 /// Returns the smallest key whose encoding is at least `bytes`. For an encoded key, that is the key itself.
@@ -75,7 +80,7 @@ pub fn first_key_from(mut bytes: &[u8]) -> Vec<u8> {
 
 /// Encodes `key` and appends the timestamp `ts`, so that newer versions of a key sort first.
 pub fn encode_version(key: &[u8], ts: u64) -> Vec<u8> {
-    let mut encoded = encode_key(key);
+    let mut encoded = encode_with_spare(key, size_of::<u64>());
     encoded.extend_from_slice(&(!ts).to_be_bytes());
     encoded
 }

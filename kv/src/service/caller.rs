@@ -117,6 +117,10 @@ impl Reader for Attended {
     }
 
     fn scan_cf(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<Iter<'_>> {
+        // One request may open many short iterators, none of which reaches its own check.
+        if self.caller.is_gone() {
+            return Err(nobody_waits());
+        }
         let pairs = self.reader.scan_cf(cf, start, end)?;
         Ok(Box::new(WhileAwaited { pairs, caller: &self.caller, taken: 0 }))
     }

@@ -23,7 +23,8 @@ use crate::codec::encode_key;
 use crate::engine::Cf;
 use crate::storage::{Callback, Error, Modify, Reader, Result};
 use crate::txn;
-use crate::txn::mvcc::{Direction, Lock, MvccReader, MvccTxn, Scanner};
+use crate::txn::last_change::{ValueReader, add_pointers};
+use crate::txn::mvcc::{Direction, Lock, MvccReader, MvccTxn};
 use crate::txn::{commands, pessimistic};
 
 /// Maximum number of locks that one batch of a region-wide request examines. Other requests queue
@@ -78,8 +79,8 @@ impl KvService {
             } else {
                 ((start, end), Direction::Forward)
             };
-            let scanner = Scanner::new(reader, range, direction, request.version)?;
-            let pairs = collect(scanner.take(request.limit as usize), meter, kept)?;
+            let found = commands::scan(reader, range, direction, request.version, request.limit as usize);
+            let pairs = collect(found, meter, kept)?;
             Ok(ScanResponse { pairs, ..ScanResponse::default() })
         });
     }
@@ -237,7 +238,7 @@ impl KvService {
         let (meter, safe_point) = (self.meter(kept), self.safe_point.clone());
         self.look(&request.context(), answer, move |reader| {
             safe_point.check_read(ts)?;
-            settle_txn(find(MvccReader::new(&*reader), &meter, &request))
+            settle_txn(find(MvccReader::new(&ValueReader(reader)), &meter, &request))
         });
     }
 
@@ -296,7 +297,9 @@ fn run<Q: TxnWrite, A: TxnResponse>(
 ) -> txn::Result<(A, Vec<Modify>)> {
     let mut txn = MvccTxn::new(reader, request.start_ts());
     let answer = command(&mut txn, request)?;
-    Ok((answer, txn.into_modifies()))
+    let mut modifies = txn.into_modifies();
+    add_pointers(reader, &mut modifies)?;
+    Ok((answer, modifies))
 }
 
 /// Runs [`commands::prewrite`] for an optimistic transaction, and aborts if the transaction already holds a
@@ -389,7 +392,8 @@ fn each_lock(
             }
             let mut txn = MvccTxn::new(reader, lock.ts);
             storage_error(change(&mut txn, key, &lock))?;
-            let changes = txn.into_modifies();
+            let mut changes = txn.into_modifies();
+            add_pointers(reader, &mut changes)?;
             bytes += changes.iter().map(Modify::bytes).sum::<u64>();
             modifies.extend(changes);
         }

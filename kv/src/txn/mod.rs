@@ -32,6 +32,7 @@
 //! | `mvcc/` | access to locks, write records and values: [`mvcc::MvccReader`], [`mvcc::MvccTxn`], [`mvcc::Scanner`] |
 //! | `commands/` | one file per request: a pure function from a snapshot to a response and a list of writes |
 //! | `pessimistic.rs` | the commands of pessimistic transactions, which lock keys before the prewrite |
+//! | `last_change.rs` | pointers that let a read skip many lock and rollback records |
 //! | `error.rs` | the errors of the commands |
 //!
 //! [`crate::service`] acquires a command's latches and snapshot, and proposes its writes to the Raft log.
@@ -40,6 +41,7 @@
 
 pub mod commands;
 mod error;
+pub mod last_change;
 pub mod mvcc;
 pub mod pessimistic;
 pub mod time;

@@ -23,7 +23,7 @@ use proto::kvrpcpb::*;
 
 use super::mvcc::{Kind, Lock, MvccTxn, SHORT_VALUE_BYTES_MAX};
 use super::time::physical_ms;
-use super::{Error, Result, commands};
+use super::{Error, Result, commands, last_change};
 use crate::storage;
 
 /// Takes pessimistic locks on all keys of `request`, or on none of them. If other transactions hold locks on
@@ -101,7 +101,7 @@ fn next_lock(
         ttl_ms = ttl_ms.max(own.ttl_ms);
     } else if let Some((ts, write)) = txn.reader.most_recent_write(key)? {
         // A delayed request must not lock the key again after a rollback.
-        if ts >= start_ts && txn.reader.current_write(key, start_ts)?.is_some() {
+        if write.start_ts == start_ts || (ts > start_ts && is_rolled_back(txn, key)?) {
             return Err(too_late());
         }
         if ts > for_update_ts {
@@ -111,8 +111,18 @@ fn next_lock(
     Ok(Some(Lock::pessimistic(request.primary_lock.clone(), start_ts, ttl_ms, for_update_ts)))
 }
 
+/// Returns whether `key` has this transaction's rollback record. Unlike `current_write`, it does not step over
+/// the versions that were committed while the transaction waited for the key.
+///
+/// A commit record of the transaction needs no such search. It is newer than the `for_update_ts` of every
+/// delayed request, which therefore fails with a write conflict.
+fn is_rolled_back(txn: &MvccTxn<'_>, key: &[u8]) -> Result<bool> {
+    let record = txn.reader.writes(key, txn.start_ts)?.next().transpose()?;
+    Ok(record.is_some_and(|(_, write)| write.start_ts == txn.start_ts))
+}
+
 fn newest_value(txn: &MvccTxn<'_>, key: &[u8]) -> Result<Option<Bytes>> {
-    Ok(txn.reader.get_value(key, u64::MAX)?)
+    Ok(txn.reader.get_value(key, last_change::newest(txn.reader, key)?)?)
 }
 
 /// Prewrites all mutations of a pessimistic transaction, or none of them. The keys that the transaction has not

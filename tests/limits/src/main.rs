@@ -10,6 +10,7 @@
 //! | `catch-up` | a follower of a 2 GB region is down for 30 s under steady writes: first killed, then paused |
 //! | `delete-range` | one request deletes two million keys; a second deletion has its leader killed |
 //! | `scan` | one request asks for a gigabyte, in every way that the protocol allows; clients read in pages |
+//! | `history` | reads run after short and long histories of versions, locks and deleted keys |
 //! | `big-writes` | 48 clients repeatedly write 7 MB each |
 //! | `sigterm` | the leader gets SIGTERM under 16 writers, eight times |
 //! | `full-disk` | the disks of both followers fill up |

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::codec::{decode_key, encode_version, split_version};
+use crate::codec::{encoded_len, split_version};
 use crate::engine::Cf;
 use crate::storage::{Modify, Result};
 use crate::txn::mvcc::{Kind, MvccReader, Write, not_of_a_transaction};
@@ -22,8 +22,8 @@ pub struct GarbageMax {
 }
 
 /// Finds the versions that no transaction with a start timestamp of `safe_point` or later can read. The scan
-/// begins at `start`, an encoded key of the `write` column family. Returns the deletions, and the key at
-/// which to resume if the scan stopped at a limit in `max`.
+/// begins at `start`, which is an encoded key or a position that an earlier call has returned. Returns the
+/// deletions, and the position at which to resume if the scan stopped at a limit in `max`.
 ///
 /// For each key, all versions newer than the safe point are kept. So is the newest put or delete at or before
 /// the safe point, if it is a put:
@@ -45,7 +45,7 @@ pub fn collect_garbage(
     safe_point: u64,
     max: GarbageMax,
 ) -> Result<(Vec<Modify>, Option<Bytes>)> {
-    let mut garbage = Garbage::default();
+    let (mut garbage, start) = Garbage::resume(reader, start)?;
     for (looks, record) in reader.raw().scan_cf(Cf::Write, start, b"")?.enumerate() {
         let (version, record) = record?;
         let (encoded, commit_ts) = split_version(&version).ok_or_else(|| not_of_a_transaction(&version))?;
@@ -54,14 +54,11 @@ pub fn collect_garbage(
         }
         let is_enough = garbage.removals.len() >= max.removals || garbage.bytes >= max.bytes;
         if looks >= max.looks || is_enough {
-            let key = decode_key(encoded).ok_or_else(|| not_of_a_transaction(&version))?;
-            // If the scan stops among a key's old versions, it resumes at the safe point, so that the next
-            // call finds again which version to keep.
-            let next = if commit_ts > safe_point { version } else { encode_version(&key, safe_point).into() };
-            return Ok((garbage.removals, Some(next)));
+            let position = garbage.position(&version);
+            return Ok((garbage.removals, Some(position)));
         }
         if commit_ts <= safe_point {
-            garbage.take(version, Write::decode(record)?);
+            garbage.take(version, commit_ts, Write::decode(record)?);
         }
     }
     garbage.begin(Bytes::new());
@@ -76,14 +73,40 @@ struct Garbage {
     bytes: u64,
     /// The encoded key whose versions are being examined.
     key: Bytes,
-    /// Whether the scan has passed the put or delete that determines the key's value at the safe point.
-    is_decided: bool,
+    /// The commit timestamp of the put or delete that determines the key's value at the safe point, once the
+    /// scan has passed it.
+    decided_at: Option<u64>,
     /// The key's delete record, if the key is deleted at the safe point. Removing this record would expose
     /// older versions, so it is removed only after all of them.
     deletion: Option<Bytes>,
 }
 
 impl Garbage {
+    /// Returns the position from which a later scan continues with the write record `next`.
+    ///
+    /// The position is the record's key, followed by the encoded `decided_at` if there is one. Without it, the
+    /// later scan would have to start at the safe point again, and the engine would step over the tombstones
+    /// of all versions that were removed so far.
+    fn position(&self, next: &[u8]) -> Bytes {
+        let decided_at = self.decided_at.map(|commit_ts| (!commit_ts).to_be_bytes());
+        [next, decided_at.as_ref().map_or(&[], |bytes| &bytes[..])].concat().into()
+    }
+
+    /// Restores the state of a scan from a [`Garbage::position`]. Also returns the key at which it continues.
+    fn resume<'a>(reader: MvccReader<'_>, position: &'a [u8]) -> Result<(Garbage, &'a [u8])> {
+        let mut garbage = Garbage::default();
+        let Some(length) = encoded_len(position) else { return Ok((garbage, position)) };
+        let (key, timestamps) = position.split_at(length);
+        let ([next, decided_at], []) = timestamps.as_chunks::<8>() else { return Ok((garbage, position)) };
+        garbage.begin(Bytes::copy_from_slice(key));
+        let version = [key, decided_at].concat();
+        // The record is missing if another scan has removed it. That scan removes the older versions too.
+        if let Some(record) = reader.raw().get_cf(Cf::Write, &version)? {
+            garbage.take(version.into(), !u64::from_be_bytes(*decided_at), Write::decode(record)?);
+        }
+        Ok((garbage, &position[..length + next.len()]))
+    }
+
     fn remove(&mut self, cf: Cf, key: Bytes) {
         let removal = Modify::Delete { cf, key };
         self.bytes += removal.bytes();
@@ -96,14 +119,16 @@ impl Garbage {
         if let Some(key) = self.deletion.take() {
             self.remove(Cf::Write, key);
         }
-        (self.key, self.is_decided) = (key, false);
+        (self.key, self.decided_at) = (key, None);
     }
 
     /// Keeps or removes the next older version of the current key. The version is at or before the safe
     /// point.
-    fn take(&mut self, version: Bytes, write: Write) {
-        let decides = !self.is_decided && matches!(write.kind, Kind::Put | Kind::Delete);
-        self.is_decided |= decides;
+    fn take(&mut self, version: Bytes, commit_ts: u64, write: Write) {
+        let decides = self.decided_at.is_none() && matches!(write.kind, Kind::Put | Kind::Delete);
+        if decides {
+            self.decided_at = Some(commit_ts);
+        }
         if decides && write.kind == Kind::Put {
             return;
         }
@@ -128,6 +153,7 @@ mod tests {
 
     use super::super::get;
     use super::*;
+    use crate::codec::{decode_key, encode_version};
     use crate::engine::{MemEngine, Read as _};
     use crate::storage::StandaloneStorage;
     use crate::txn::mvcc::MvccTxn;

@@ -3,7 +3,7 @@
 //!
 //! | file | used by |
 //! |---|---|
-//! | `get.rs` | a client that reads a key |
+//! | `get.rs`, `scan.rs` | a client that reads a key or a range of keys |
 //! | `prewrite.rs`, `commit.rs` | a client that commits: the first and second phase of two-phase commit |
 //! | `rollback.rs` | a client that aborts its transaction |
 //! | `check_txn_status.rs` | a client that is blocked by a lock, to learn the outcome of the lock's transaction |
@@ -24,6 +24,7 @@ mod heartbeat;
 mod prewrite;
 mod resolve_lock;
 mod rollback;
+mod scan;
 
 pub use check_txn_status::check_txn_status;
 pub use cleanup::cleanup;
@@ -34,3 +35,4 @@ pub use heartbeat::txn_heart_beat;
 pub use prewrite::{prewrite, prewrite_key};
 pub use resolve_lock::{resolve_lock, scan_lock};
 pub use rollback::{batch_rollback, rollback_key};
+pub use scan::scan;

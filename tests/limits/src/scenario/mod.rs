@@ -7,6 +7,7 @@ mod catch_up;
 mod delete_range;
 mod disk_space;
 mod full_disk;
+mod history;
 mod idle_connections;
 mod monitoring;
 mod regions;
@@ -29,6 +30,8 @@ pub enum Scenario {
     DeleteRange,
     /// One request reads a gigabyte.
     Scan,
+    /// Reads run after short and long histories of versions, locks and deleted keys.
+    History,
     /// Many large values are written.
     BigWrites,
     /// The leader gets SIGTERM.
@@ -65,6 +68,7 @@ impl Scenario {
             Scenario::CatchUp => "catch-up",
             Scenario::DeleteRange => "delete-range",
             Scenario::Scan => "scan",
+            Scenario::History => "history",
             Scenario::BigWrites => "big-writes",
             Scenario::Sigterm => "sigterm",
             Scenario::FullDisk => "full-disk",
@@ -84,6 +88,7 @@ impl Scenario {
             Scenario::CatchUp => catch_up::run(bench, rows).await,
             Scenario::DeleteRange => delete_range::run(bench, rows).await,
             Scenario::Scan => scan::run(bench, rows).await,
+            Scenario::History => history::run(bench, rows).await,
             Scenario::BigWrites => big_writes::run(bench, rows).await,
             Scenario::Sigterm => sigterm::run(bench, rows).await,
             Scenario::FullDisk => full_disk::run(bench, rows).await,

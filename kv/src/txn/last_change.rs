@@ -1,0 +1,150 @@
+//! Pointers that let a read skip a long run of lock and rollback records.
+//!
+//! These records do not change a key's value, so a read has to look past them for the *last change*, the newest
+//! put or delete. A key that is often locked and rarely written collects thousands of them. After every
+//! `RUN_MAX` such records, the next one therefore stores the commit timestamp of the last change, and a read
+//! seeks there:
+//!
+//! ```text
+//!   lock@990  lock@980  lock@970  lock@960 … rollback@20  put@7
+//!                          └───────────────────────────────▲
+//! ```
+//!
+//! A pointer must stay true: no put or delete may later be committed between it and its target.
+//!
+//! - A lock record gets its pointer from the lock, which keeps other writers out from the prewrite on.
+//! - A rollback record gets a pointer only if no other transaction has locked the key. A transaction that
+//!   locks the key afterwards takes its commit timestamp later, so it commits above the record.
+//!
+//! The pointer is stored as the record's short value, which has no other use in these records. The commands of
+//! part 4 need no special case for it, and neither do stores of earlier releases.
+
+use bytes::Bytes;
+
+use super::mvcc::{Kind, Lock, MvccReader, Write, not_of_a_transaction};
+use crate::codec::{encode_key, split_version};
+use crate::engine::{Cf, Iter};
+use crate::storage::{Modify, Reader, Result};
+
+/// The number of consecutive lock and rollback records without a pointer after which the next one gets one.
+const RUN_MAX: usize = 64;
+/// The first byte of a short value that holds a pointer. The commit timestamp follows it.
+const POINTER: u8 = b'c';
+
+/// Adds a pointer to those locks and rollback records in `modifies` that would make a run too long. `reader` is
+/// the snapshot from which the changes were computed, and the caller holds the latches of their keys.
+///
+/// # Errors
+/// The errors of the reader.
+pub fn add_pointers(reader: MvccReader<'_>, modifies: &mut [Modify]) -> Result<()> {
+    let reader = reader.raw();
+    for modify in modifies {
+        let Modify::Put { cf, key, value } = modify else { continue };
+        if *cf == Cf::Lock {
+            let lock = Lock::decode(value.clone())?;
+            if lock.kind == Kind::Lock
+                && lock.short_value.is_none()
+                && let Some(pointer) = new_pointer(reader, key, u64::MAX)?
+            {
+                *value = Lock { short_value: Some(pointer), ..lock }.encode();
+            }
+        } else if *cf == Cf::Write {
+            let write = Write::decode(value.clone())?;
+            let (key, ts) = split_version(key).ok_or_else(|| not_of_a_transaction(key))?;
+            if write.kind == Kind::Rollback
+                && let Some(pointer) = new_pointer(reader, key, ts)?
+                && reader
+                    .get_cf(Cf::Lock, key)?
+                    .map(Lock::decode)
+                    .transpose()?
+                    .is_none_or(|lock| lock.ts == ts)
+            {
+                *value = Write { short_value: Some(pointer), ..write }.encode();
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the commit timestamp of the newest put or delete of the user key `key`, or 0 if there is none.
+///
+/// # Errors
+/// The errors of the reader.
+pub fn newest(reader: MvccReader<'_>, key: &[u8]) -> Result<u64> {
+    last_change_ts(reader.raw(), &encode_key(key), u64::MAX)
+}
+
+/// A reader for requests that need only values. An iterator over the write records of one key starts at the
+/// last change, and omits the lock and rollback records above it.
+pub struct ValueReader(pub Box<dyn Reader>);
+
+impl Reader for ValueReader {
+    fn get_cf(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>> {
+        self.0.get_cf(cf, key)
+    }
+
+    fn scan_cf(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<Iter<'_>> {
+        match split_version(start) {
+            Some((key, _)) if cf == Cf::Write && end.starts_with(key) => {
+                from_last_change(&*self.0, start, end)
+            }
+            _ => self.0.scan_cf(cf, start, end),
+        }
+    }
+
+    fn term(&self) -> u64 {
+        self.0.term()
+    }
+}
+
+/// Returns the write records in `start..end`, which are versions of one key, from the first put or delete on.
+fn from_last_change<'a>(reader: &'a dyn Reader, start: &[u8], end: &[u8]) -> Result<Iter<'a>> {
+    let mut records = reader.scan_cf(Cf::Write, start, end)?;
+    while let Some((version, record)) = records.next().transpose()? {
+        let write = Write::decode(record.clone())?;
+        if is_change(&write) {
+            return Ok(Box::new(std::iter::once(Ok((version, record))).chain(records)));
+        }
+        let (key, ts) = split_version(&version).ok_or_else(|| not_of_a_transaction(&version))?;
+        // A client that invents its commit timestamp can put a record below the target of its pointer.
+        if let Some(target) = target_of(&write).filter(|target| *target < ts) {
+            records = reader.scan_cf(Cf::Write, &version_of(key, target), end)?;
+        }
+    }
+    Ok(Box::new(std::iter::empty()))
+}
+
+/// Returns the pointer for a new record of the encoded `key` at `ts`, or `None` if the run below it is short.
+fn new_pointer(reader: &dyn Reader, key: &[u8], ts: u64) -> Result<Option<Bytes>> {
+    let mut records = reader.scan_cf(Cf::Write, &version_of(key, ts), &version_of(key, 0))?;
+    for _ in 0..RUN_MAX {
+        let write = records.next().transpose()?.map(|(_, record)| Write::decode(record)).transpose()?;
+        if write.is_none_or(|write| is_change(&write) || target_of(&write).is_some()) {
+            return Ok(None);
+        }
+    }
+    let target = last_change_ts(reader, key, ts)?;
+    Ok(Some([&[POINTER][..], &target.to_be_bytes()].concat().into()))
+}
+
+/// Returns the commit timestamp of the last change of the encoded `key` at or before `ts`, or 0 if there is
+/// none.
+fn last_change_ts(reader: &dyn Reader, key: &[u8], ts: u64) -> Result<u64> {
+    let change = from_last_change(reader, &version_of(key, ts), &version_of(key, 0))?.next().transpose()?;
+    let Some((version, _)) = change else { return Ok(0) };
+    Ok(split_version(&version).ok_or_else(|| not_of_a_transaction(&version))?.1)
+}
+
+fn is_change(write: &Write) -> bool {
+    matches!(write.kind, Kind::Put | Kind::Delete)
+}
+
+/// Returns the timestamp to which the lock or rollback record `write` points, if it has a pointer.
+fn target_of(write: &Write) -> Option<u64> {
+    Some(u64::from_be_bytes(write.short_value.as_ref()?.strip_prefix(&[POINTER])?.try_into().ok()?))
+}
+
+/// Appends the timestamp `ts` to the encoded `key`.
+fn version_of(key: &[u8], ts: u64) -> Vec<u8> {
+    [key, &(!ts).to_be_bytes()].concat()
+}

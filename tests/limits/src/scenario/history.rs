@@ -1,0 +1,222 @@
+//! Checks that the latency of a read depends on its result, and not on the history around it.
+//!
+//! Each kind of history is written twice, in two key ranges: once short, and once ten times as long. Each range
+//! has three keys in the middle, which all reads return. The reads alternate between the two ranges, so a slow
+//! period of the machine affects both, and their median latencies are compared.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow, ensure};
+use bytes::Bytes;
+use client::{Client, Options};
+use kv::client::{Call, Link};
+use kv::codec::encode_key;
+use proto::kvrpcpb::*;
+use tokio::task::JoinSet;
+
+use crate::bench::Bench;
+use crate::figures::{milliseconds, quantile};
+use crate::load;
+use crate::table::Rows;
+
+/// The number of write records of each key in a short history of the result's own keys.
+const RECORDS: u64 = 1_000;
+/// The number of keys on each side of the result in a short history of other keys.
+const KEYS: u64 = 2_000;
+/// The factor by which the long history exceeds the short one.
+const GROWTH: u64 = 10;
+/// The limit on the latency after the long history, divided by that after the short one.
+const SLOWDOWN_MAX: f64 = 2.0;
+
+/// The number of keys in a result.
+const RESULT_KEYS: u64 = 3;
+/// The number of times that each read is measured.
+const ROUNDS: usize = 101;
+/// The number of keys in one transaction.
+const TXN_KEYS: usize = 2_000;
+/// The TTL of all locks, which must outlast the scenario.
+const LOCK_TTL_MS: u64 = 3_600_000;
+
+/// A kind of history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum History {
+    OlderVersions,
+    NewerVersions,
+    LockRecords,
+    RollbackRecords,
+    Locks,
+    /// Keys that were written once. Each has left a tombstone in the column family `lock`.
+    CommittedKeys,
+    DeletedKeys,
+}
+
+const HISTORIES: [(History, &str); 7] = [
+    (History::OlderVersions, "older versions"),
+    (History::NewerVersions, "newer versions"),
+    (History::LockRecords, "lock records"),
+    (History::RollbackRecords, "rollback records"),
+    (History::Locks, "locks of other keys"),
+    (History::CommittedKeys, "committed other keys"),
+    (History::DeletedKeys, "deleted other keys"),
+];
+
+/// A read that is measured.
+#[derive(Clone, Copy)]
+enum Read {
+    Get,
+    Scan { limit: u32, reverse: bool },
+}
+
+const READS: [(Read, &str); 4] = [
+    (Read::Get, "get"),
+    (Read::Scan { limit: 1, reverse: false }, "scan of one key"),
+    (Read::Scan { limit: RESULT_KEYS as u32, reverse: false }, "scan"),
+    (Read::Scan { limit: RESULT_KEYS as u32, reverse: true }, "reverse scan"),
+];
+
+/// A key range with a history. The result's keys start with `m`, and the keys around them with `a` and `z`.
+struct Range {
+    prefix: String,
+    /// The timestamp at which the range is read.
+    ts: u64,
+}
+
+pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
+    let mut cluster = bench.cluster()?;
+    let mut client = cluster.client(Options::default()).await?;
+    cluster.progress.step("writing the histories");
+    let mut writers = JoinSet::new();
+    for (history, _) in HISTORIES {
+        for factor in [1, GROWTH] {
+            let sizes = (bench.count(RECORDS) * factor, bench.count(KEYS) * factor);
+            writers.spawn(write(client.clone(), format!("{history:?}/{factor:02}/"), history, sizes));
+        }
+    }
+    let mut ranges = writers.join_all().await.into_iter().collect::<Result<Vec<Range>>>()?;
+    ranges.sort_by(|a, b| a.prefix.cmp(&b.prefix));
+    cluster.level().await?;
+
+    for (history, name) in HISTORIES {
+        cluster.progress.step(format!("reading after {name}"));
+        let prefix = format!("{history:?}/");
+        let pair: Vec<&Range> = ranges.iter().filter(|range| range.prefix.starts_with(&prefix)).collect();
+        let mut worst = (0.0, String::new());
+        for (read, read_name) in READS {
+            let (mut short, mut long) = (Vec::new(), Vec::new());
+            for _ in 0..ROUNDS {
+                short.push(latency(&mut client, pair[0], read).await?);
+                long.push(latency(&mut client, pair[1], read).await?);
+            }
+            let [short, long] = [short, long].map(|times| milliseconds(quantile(times, 0.5)));
+            if long / short > worst.0 {
+                worst = (long / short, format!("{read_name}: {short:.2} ms, then {long:.2} ms"));
+            }
+        }
+        let must = format!("slowdown of any read with {GROWTH} times the {name}: at most {SLOWDOWN_MAX}");
+        rows.check(must, format!("{:.2} ({})", worst.0, worst.1), worst.0 <= SLOWDOWN_MAX);
+    }
+    rows.nothing("no store has stopped", &cluster.ended()?);
+    Ok(())
+}
+
+/// Writes the result's keys under `prefix`, and then `history`, with `records` records of each of these keys or
+/// with `keys` other keys on each side.
+async fn write(
+    mut client: Client,
+    prefix: String,
+    history: History,
+    (records, keys): (u64, u64),
+) -> Result<Range> {
+    let named = |letter: char, count: u64| -> Vec<Bytes> {
+        (0..count).map(|number| load::key(&format!("{prefix}{letter}"), number)).collect()
+    };
+    let (result, around) = (named('m', RESULT_KEYS), [named('a', keys), named('z', keys)].concat());
+    transact(&mut client, Op::Put, &result).await?;
+    let before = client.pd().timestamp().await?;
+    let (ops, keys) = match history {
+        History::OlderVersions | History::NewerVersions => (vec![Op::Put; records as usize], result),
+        History::LockRecords => (vec![Op::Lock; records as usize], result),
+        History::RollbackRecords => (vec![Op::Rollback; records as usize], result),
+        History::Locks | History::CommittedKeys => (vec![Op::Put], around),
+        History::DeletedKeys => (vec![Op::Put, Op::Del], around),
+    };
+    for op in ops {
+        for keys in keys.chunks(TXN_KEYS) {
+            if history == History::Locks {
+                prewrite(&mut client, op, keys).await?;
+            } else {
+                transact(&mut client, op, keys).await?;
+            }
+        }
+    }
+    let ts = if history == History::NewerVersions { before } else { client.pd().timestamp().await? };
+    Ok(Range { prefix, ts })
+}
+
+/// Starts a transaction that prewrites `op` on `keys`, and returns its start timestamp.
+async fn prewrite(client: &mut Client, op: Op, keys: &[Bytes]) -> Result<u64> {
+    let start_version = client.pd().timestamp().await?;
+    let request = PrewriteRequest {
+        mutations: keys
+            .iter()
+            .map(|key| Mutation { op: op.into(), key: key.clone(), value: "v".into() })
+            .collect(),
+        primary_lock: keys[0].clone(),
+        start_version,
+        lock_ttl: LOCK_TTL_MS,
+        ..Default::default()
+    };
+    let errors = send(client, request).await?.errors;
+    ensure!(errors.is_empty(), "a prewrite failed: {:?}", errors.first());
+    Ok(start_version)
+}
+
+/// Leaves a write record of the kind `op` on `keys`. It always uses two phases, so it leaves tombstones of
+/// locks too.
+async fn transact(client: &mut Client, op: Op, keys: &[Bytes]) -> Result<()> {
+    let start_version = prewrite(client, if op == Op::Rollback { Op::Put } else { op }, keys).await?;
+    let keys = keys.to_vec();
+    let error = if op == Op::Rollback {
+        send(client, BatchRollbackRequest { start_version, keys, context: None }).await?.error
+    } else {
+        let commit_version = client.pd().timestamp().await?;
+        send(client, CommitRequest { start_version, keys, commit_version, ..Default::default() }).await?.error
+    };
+    ensure!(error.is_none(), "a transaction failed: {error:?}");
+    Ok(())
+}
+
+/// Runs `read` on the result's keys in `range`, checks the response, and returns how long it took. A scan has no
+/// end key, so only its limit keeps it from the keys around the result.
+async fn latency(client: &mut Client, range: &Range, read: Read) -> Result<Duration> {
+    let (result, version, began) = (format!("{}m", range.prefix), range.ts, Instant::now());
+    match read {
+        Read::Get => {
+            let response =
+                send(client, GetRequest { key: load::key(&result, 0), version, ..Default::default() })
+                    .await?;
+            ensure!(response.value == "v", "a get in {result} returned {response:?}");
+        }
+        Read::Scan { limit, reverse } => {
+            let start_key = load::key(&result, if reverse { RESULT_KEYS } else { 0 });
+            let request = ScanRequest { start_key, limit, reverse, version, ..Default::default() };
+            let pairs = send(client, request).await?.pairs;
+            let found =
+                pairs.iter().filter(|pair| pair.key.starts_with(result.as_bytes()) && pair.value == "v");
+            ensure!(found.count() == limit as usize, "a scan of {result} returned {pairs:?}");
+        }
+    }
+    Ok(began.elapsed())
+}
+
+/// Sends an idempotent request to the first region, which holds all keys, and retries it until the timeout.
+async fn send<C: Call>(client: &mut Client, request: C) -> Result<C::Answer> {
+    let mut attempts = 0;
+    loop {
+        match Link::send(client, &encode_key(b""), request.clone()).await {
+            Ok(response) => return Ok(response),
+            Err(lost) if lost.is_refused || !client.rest(attempts).await => return Err(anyhow!(lost.why)),
+            Err(_) => attempts += 1,
+        }
+    }
+}
