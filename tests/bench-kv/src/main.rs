@@ -1,7 +1,9 @@
 //! Benchmarks TinyKV against etcd, with three processes each on the same machine and disk.
 //!
 //! `make bench-kv` prints a table, and then one line for each of six cases. `ratio put-64 1.8` means that
-//! with 64 clients, TinyKV has 1.8 times the put throughput of etcd.
+//! with 64 clients, TinyKV has 1.8 times the put throughput of etcd. Operations that read are measured twice:
+//! under a lease, which is the default (`ours`), and with ReadIndex, as etcd reads (`ours-index`). The lines
+//! `ratio-index` compare the latter with etcd.
 //!
 //! # What is measured
 //!
@@ -55,7 +57,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Parser;
 
 use cluster::Cluster;
@@ -68,6 +70,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The default numbers of concurrent clients.
 const CLIENTS: [usize; 3] = [1, 64, 256];
+
+/// The stores' configuration file for the system `ours-index`.
+const READ_INDEX: &str = "[raftstore]\nread_mode = \"index\"\n";
 
 /// Benchmarks TinyKV against etcd.
 #[derive(Parser)]
@@ -116,13 +121,15 @@ async fn main() -> ExitCode {
 }
 
 async fn run(flags: &Flags) -> Result<()> {
-    let systems: Vec<_> = [System::Ours, System::Etcd]
+    let systems: Vec<_> = [System::Ours, System::OursIndex, System::Etcd]
         .into_iter()
         .filter(|system| flags.only.is_none_or(|only| only == *system))
+        .filter(|system| flags.operations.iter().any(|operation| system.runs(*operation)))
         .collect();
+    ensure!(!systems.is_empty(), "ours-index measures no raw puts: add an operation that reads");
     for system in &systems {
         match system {
-            System::Ours => ours::check(&flags.bin)?,
+            System::Ours | System::OursIndex => ours::check(&flags.bin)?,
             System::Etcd => launcher::Etcd::check(&flags.etcd).context(
                 "cannot find etcd for the \
                  comparison: give its path with --etcd",
@@ -140,8 +147,9 @@ async fn run(flags: &Flags) -> Result<()> {
                 directory.with_context(|| format!("cannot create a directory in {}", data.display()))?;
             report.disk.push(disk::raw_syncs_per_second(directory.path())?);
             match system {
-                System::Ours => {
-                    let cluster = ours::Ours::start(&flags.bin, directory.path()).await?;
+                System::Ours | System::OursIndex => {
+                    let config = if *system == System::Ours { "" } else { READ_INDEX };
+                    let cluster = ours::Ours::start(&flags.bin, directory.path(), config).await?;
                     measure(*system, &cluster, flags, &mut report).await?;
                 }
                 System::Etcd => {
@@ -165,11 +173,11 @@ async fn measure(system: System, cluster: &impl Cluster, flags: &Flags, report: 
     if flags.operations.iter().any(|operation| operation.is_of_the_bank()) {
         load::open_accounts(cluster).await?;
     }
-    for operation in &flags.operations {
+    for operation in flags.operations.iter().filter(|operation| system.runs(**operation)) {
         for clients in &flags.clients {
             let case = Case { operation: *operation, clients: *clients };
             let sample = load::run(cluster, case, Duration::from_secs_f64(flags.seconds)).await?;
-            eprintln!("{:5} {:12} {:8.0} ops/s", system.name(), case.to_string(), sample.ops_per_second());
+            eprintln!("{:10} {:12} {:8.0} ops/s", system.name(), case.to_string(), sample.ops_per_second());
             report.samples.entry((case, system)).or_default().push(sample);
         }
     }

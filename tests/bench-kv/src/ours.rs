@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use client::{Client, Options};
 use kv::client::{Error, Transaction};
@@ -34,11 +34,15 @@ pub fn check(programs: &Path) -> Result<()> {
 }
 
 impl Ours {
-    /// Starts scheduler and stores with their default settings, and waits until the region has a leader.
-    pub async fn start(programs: &Path, directory: &Path) -> Result<Ours> {
+    /// Starts the scheduler and the stores, and waits until the region has a leader. `config` is the text of
+    /// the stores' configuration file.
+    pub async fn start(programs: &Path, directory: &Path, config: &str) -> Result<Ours> {
         let scheduler = Scheduler::Program(programs.join(SCHEDULER));
         let programs = Programs { store: programs.join(STORE), scheduler };
-        let cluster = LocalCluster::start(programs, directory, STORES, &["--loglevel", "warn"])?;
+        let file = directory.join("store.toml");
+        std::fs::write(&file, config).with_context(|| format!("cannot write {}", file.display()))?;
+        let flags = ["--loglevel", "warn", "--config", &file.display().to_string()];
+        let cluster = LocalCluster::start(programs, directory, STORES, &flags)?;
         until_ready("the TinyKV cluster", async || client(&cluster.scheduler).await).await?;
         Ok(Ours { cluster, directory: directory.to_owned() })
     }

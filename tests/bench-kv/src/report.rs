@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-use crate::load::{Case, Sample};
+use crate::load::{Case, Operation, Sample};
 
 /// Threads that use less CPU time per operation than this, in microseconds, are not printed.
 const LEAST_MICROS: f64 = 0.1;
@@ -15,8 +15,10 @@ const LEAST_MICROS: f64 = 0.1;
 /// The systems that are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum System {
-    /// A TinyKV cluster of three stores.
+    /// A TinyKV cluster of three stores with default settings, which reads under a lease.
     Ours,
+    /// The same cluster with `read_mode = "index"`. It skips raw puts, which read nothing.
+    OursIndex,
     /// Three members of etcd.
     Etcd,
 }
@@ -26,8 +28,14 @@ impl System {
     pub fn name(self) -> &'static str {
         match self {
             System::Ours => "ours",
+            System::OursIndex => "ours-index",
             System::Etcd => "etcd",
         }
+    }
+
+    /// Returns whether `operation` is measured on this system.
+    pub fn runs(self, operation: Operation) -> bool {
+        self != System::OursIndex || operation != Operation::Put
     }
 }
 
@@ -52,7 +60,7 @@ impl Report {
         );
         println!();
         println!(
-            "{:12} {:6} {:>9} {:>9} {:>9} {:>9} {:>9} {:>9} {:>9}",
+            "{:12} {:10} {:>9} {:>9} {:>9} {:>9} {:>9} {:>9} {:>9}",
             "case", "system", "ops/s", "p50 ms", "p99 ms", "cpu us/op", "bytes/op", "syncs/op", "aborts %"
         );
         for ((case, system), samples) in &self.samples {
@@ -62,7 +70,7 @@ impl Report {
                 .map(|sample| Some(sample.per_op(sample.flushes? as f64)))
                 .collect::<Option<Vec<_>>>();
             println!(
-                "{:12} {:6} {:9.0} {:9.2} {:9.2} {:9.1} {:9.0} {:>9} {:9.2}",
+                "{:12} {:10} {:9.0} {:9.2} {:9.2} {:9.1} {:9.0} {:>9} {:9.2}",
                 case.to_string(),
                 system.name(),
                 column(&Sample::ops_per_second),
@@ -75,15 +83,17 @@ impl Report {
             );
         }
         println!();
-        for (case, ratio) in self.ratios() {
-            println!("ratio {case} {ratio:.2}");
+        for (system, label) in [(System::Ours, "ratio"), (System::OursIndex, "ratio-index")] {
+            for (case, ratio) in self.ratios(system) {
+                println!("{label} {case} {ratio:.2}");
+            }
         }
     }
 
     /// Prints the CPU time per operation of each server thread in the last repetition of the benchmark. Each
     /// server has a column, the busiest first.
     pub fn print_threads(&self) {
-        println!("{:12} {:6} {:16} {:>9}", "case", "system", "thread", "cpu us/op");
+        println!("{:12} {:10} {:16} {:>9}", "case", "system", "thread", "cpu us/op");
         for ((case, system), samples) in &self.samples {
             let Some(sample) = samples.last() else { continue };
             let mut servers: Vec<_> = sample.thread_times.iter().collect();
@@ -96,21 +106,21 @@ impl Report {
                     servers.iter().map(|threads| sample.per_op(time(threads).as_secs_f64() * 1e6)).collect();
                 if times.iter().any(|micros| *micros >= LEAST_MICROS) {
                     let columns: String = times.iter().map(|micros| format!(" {micros:9.1}")).collect();
-                    println!("{:12} {:6} {name:16}{columns}", case.to_string(), system.name());
+                    println!("{:12} {:10} {name:16}{columns}", case.to_string(), system.name());
                 }
             }
         }
         println!();
     }
 
-    /// Returns the ratio of TinyKV's throughput to etcd's, for each case that both ran.
-    fn ratios(&self) -> Vec<(Case, f64)> {
+    /// Returns the ratio of the throughput of `ours` to etcd's, for each case that both ran.
+    fn ratios(&self, ours: System) -> Vec<(Case, f64)> {
         let rate = |case, system| {
             let samples = self.samples.get(&(case, system))?;
             Some(median(samples.iter().map(Sample::ops_per_second).collect()))
         };
-        let cases = self.samples.keys().filter(|(_, system)| *system == System::Ours).map(|(case, _)| *case);
-        cases.filter_map(|case| Some((case, rate(case, System::Ours)? / rate(case, System::Etcd)?))).collect()
+        let cases = self.samples.keys().filter(|(_, system)| *system == ours).map(|(case, _)| *case);
+        cases.filter_map(|case| Some((case, rate(case, ours)? / rate(case, System::Etcd)?))).collect()
     }
 }
 
