@@ -36,7 +36,7 @@ help-staff:
 	@echo '  make bench-kv             compares our store with etcd; FLAGS=--help'
 	@echo '  make bench-txn            compares our transactions with those of etcd'
 	@echo '  make bench-scheduler      the throughput and memory use of a scheduler'
-	@echo '  make bench-regions        the cost of one region and of ten thousand'
+	@echo '  make bench-regions        the cost of one region and of ten thousand; QUICK=1 stops at a thousand'
 	@echo '  make limits               tests memory limits, full disks and outages;'
 	@echo '                            ONLY=scan,sigterm SCALE=0.1 DATA=dir REGIONS=30'
 	@echo '  make kill9                kills stores a hundred times under load;'
@@ -223,9 +223,9 @@ bench-scheduler:
 	$(RUN_CARGO) build --release -p tinyscheduler-server --example bench
 	cargo run --release -q -p tinyscheduler-server --example bench
 
-# Measures the cost of one region and of thousands.
+# Measures the cost of one region and of thousands. QUICK=1 stops at a thousand.
 bench-regions:
-	@$(MAKE) limits ONLY=regions
+	@$(MAKE) limits ONLY=regions$(if $(QUICK),,,idle-regions)
 
 # Runs the published clients on a local cluster. Outside CI, those that cannot be installed are skipped.
 COMPAT := tests/compat/target

@@ -17,7 +17,8 @@
 //! | `sick-store` | one store is killed, stopped, frozen or full while thirty regions are written |
 //! | `idle-connections` | more idle clients connect than the process has file descriptors |
 //! | `absent-client` | clients vanish in mid-request without closing their connections |
-//! | `regions` | one region is split into ten thousand; measured under load and idle |
+//! | `regions` | one region is split into a thousand; measured under load and idle |
+//! | `idle-regions` | a thousand idle regions during consistency checks; then ten thousand, and a restart |
 //! | `monitoring` | Prometheus watches a healthy cluster of 30 regions; then two stores are killed |
 //! | `backup` | only with `ONLY=backup`: `tinykv-ctl` backs up 1 GB and restores it into a new cluster |
 //!

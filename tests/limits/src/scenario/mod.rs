@@ -47,8 +47,10 @@ pub enum Scenario {
     IdleConnections,
     /// Clients vanish without closing their connections.
     AbsentClient,
-    /// One region is split into thousands.
+    /// One region is split into a thousand, which are measured under load and idle.
     Regions,
+    /// Up to ten thousand regions are idle.
+    IdleRegions,
     /// Prometheus watches a cluster whose stores die.
     Monitoring,
     /// A gigabyte is backed up and restored. Runs only if it is named.
@@ -77,6 +79,7 @@ impl Scenario {
             Scenario::IdleConnections => "idle-connections",
             Scenario::AbsentClient => "absent-client",
             Scenario::Regions => "regions",
+            Scenario::IdleRegions => "idle-regions",
             Scenario::Monitoring => "monitoring",
             Scenario::Backup => "backup",
         }
@@ -97,6 +100,7 @@ impl Scenario {
             Scenario::IdleConnections => idle_connections::run(bench, rows).await,
             Scenario::AbsentClient => absent_client::run(bench, rows).await,
             Scenario::Regions => regions::run(bench, rows).await,
+            Scenario::IdleRegions => regions::run_idle(bench, rows).await,
             Scenario::Monitoring => monitoring::run(bench, rows).await,
             Scenario::Backup => backup::run(bench, rows).await,
         }

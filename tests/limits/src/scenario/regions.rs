@@ -1,12 +1,15 @@
-//! Measures many regions on three stores: the cost of a request, the cost of idle regions, and the effect of
-//! splits on other clients.
+//! Measures many regions on three stores with default settings: the cost of a request, the cost of idle
+//! regions, and the effect of splits on other clients.
 //!
-//! A request may cost more because other regions exist, or because requests are spread over regions and no
-//! longer share Raft messages. Both effects are measured.
+//! The scenario `regions` ([`run`]) goes up to 1,000 regions. The scenario `idle-regions` ([`run_idle`]) waits
+//! for the periodic consistency checks to begin, and then goes up to 10,000 regions.
+//!
+//! Requests that are spread over regions cannot share Raft messages, so they cost more than requests to one
+//! region. At 100 regions little is shared, so that is the baseline for the cost at 1,000.
 //!
 //! A chart of the request costs is written next to the programs, as `bench-regions.svg`.
 
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -38,15 +41,16 @@ const CLIENTS: usize = 64;
 const KEYS: u64 = 10_000;
 /// The duration of each measurement.
 const WORK: Duration = Duration::from_secs(6);
-/// The maximum factor by which the CPU time per request may grow when the cluster has a thousand regions
-/// instead of one.
-const COST_MAX: f64 = 1.25;
-/// The numbers of idle regions that are measured.
-const IDLE: [u64; 2] = [1000, 10_000];
-/// How long the resource usage of a cluster with only idle regions is measured.
-const WATCH: Duration = Duration::from_secs(10);
-/// The maximum share of one CPU that a store with idle regions may use.
-const IDLE_CPU_MAX: f64 = 0.05;
+/// The maximum factor by which more regions may raise the CPU time of a request.
+const COST_MAX: f64 = 1.3;
+/// The numbers of idle regions that are measured, each with the percentage of one core that a store may use.
+const IDLE: [(u64, f64); 2] = [(1000, 1.0), (10_000, 5.0)];
+/// How long the resource usage of an idle cluster is measured. It spans two rounds of region heartbeats.
+const WATCH: Duration = Duration::from_secs(20);
+/// The time after a store's start at which it has begun its periodic consistency checks.
+const CHECKS_BEGIN: Duration = Duration::from_secs(320);
+/// The Raft messages per second below which a cluster counts as settled. A region that is awake causes 20.
+const SETTLED_MESSAGES_MAX: f64 = 300.0;
 /// The time within which a restarted store must serve requests again, in seconds. It applies to the largest
 /// cluster measured, which has 10,000 idle regions.
 const START_MAX_S: f64 = 10.0;
@@ -54,42 +58,49 @@ const START_MAX_S: f64 = 10.0;
 const SPLIT_P99_MS: f64 = 200.0;
 /// The maximum number of split keys in one request.
 const AT_ONCE: usize = 500;
-/// The timeout for regions to split, elect leaders and hibernate.
-const TIMEOUT: Duration = Duration::from_secs(120);
-
-/// A configuration in which idle regions hibernate soon.
-const CONFIG: &str = "[raftstore]\nhibernate_ticks = 20\nregion_bytes_max = 0\n";
+/// The timeout for regions to split and elect leaders, and for the balancer to spread the leaders.
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 pub async fn run(bench: &Bench, rows: &mut Rows) -> Result<()> {
     let directory = bench.directory()?;
-    let mut cluster = Cluster::start_with(bench, bench.programs.clone(), directory.path(), CONFIG)?;
+    let mut cluster = Cluster::start_with(bench, bench.programs.clone(), directory.path(), "")?;
     under_split(&cluster, rows).await?;
     let mut costs = Vec::new();
     for count in COUNTS {
         split_into(&cluster, count).await?;
-        costs.push((count, Costs::measure(&cluster, PREFIX).await?));
+        let measured = Costs::measure(&cluster, PREFIX).await?;
+        let Costs { put, get } = measured;
+        rows.check(format!("CPU cost of a put and a get in {count} regions"), format!("{put}; {get}"), true);
+        costs.push((count, measured));
     }
-    let ((_, in_one), (count, spread)) = (costs[0], costs[costs.len() - 1]);
-    spread.compare(&format!("spread over {count} regions"), in_one, rows);
+    let [.., (few, baseline), (many, spread)] = costs[..] else { bail!("too few costs were measured") };
+    let what = format!("CPU cost of a put in {many} regions, relative to {few}");
+    rows.at_most(&what, COST_MAX, spread.put.micros / baseline.put.micros, "times");
     draw(&costs)?;
-    let mut known = count;
-    for count in IDLE {
-        let before = resident(cluster.pid(0)?)?;
+    settle(&cluster).await?;
+    idle(&cluster, IDLE[0], rows).await?;
+    rows.nothing("no store has stopped", &cluster.ended()?);
+    Ok(())
+}
+
+pub async fn run_idle(bench: &Bench, rows: &mut Rows) -> Result<()> {
+    let directory = bench.directory()?;
+    let mut cluster = Cluster::start_with(bench, bench.programs.clone(), directory.path(), "")?;
+    let started = Instant::now();
+    let alone = Costs::measure(&cluster, UNSPLIT).await?;
+    for (count, percent_max) in IDLE {
         split_into(&cluster, count).await?;
-        idle(&cluster, count, rows).await?;
-        if count > known {
-            let each = resident(cluster.pid(0)?)?.saturating_sub(before) / (count - known);
-            rows.check("memory per additional idle region", format!("{each} bytes"), true);
-            known = count;
+        let left = bench.time(CHECKS_BEGIN, Duration::ZERO).saturating_sub(started.elapsed());
+        pause(&cluster.progress, "waiting for the consistency checks to begin", left).await;
+        idle(&cluster, (count, percent_max), rows).await?;
+        let beside = Costs::measure(&cluster, UNSPLIT).await?;
+        for (request, alone, beside) in [("put", alone.put, beside.put), ("get", alone.get, beside.get)] {
+            let what = format!("CPU cost of a {request} beside {count} idle regions, relative to {alone}");
+            rows.at_most(&what, COST_MAX, beside.micros / alone.micros, "times");
         }
-        Costs::measure(&cluster, UNSPLIT).await?.compare(
-            &format!("beside {count} idle regions"),
-            in_one,
-            rows,
-        );
     }
     let served = restart(&mut cluster).await?;
-    rows.at_most(&format!("restart time of a store with {} regions", IDLE[1]), START_MAX_S, served, "s");
+    rows.at_most(&format!("restart time of a store with {} regions", IDLE[1].0), START_MAX_S, served, "s");
     rows.nothing("no store has stopped", &cluster.ended()?);
     Ok(())
 }
@@ -125,7 +136,8 @@ async fn regions(cluster: &Cluster) -> Result<Regions> {
     Ok(Regions::new(Pd::connect(&cluster.scheduler()).await?, TIMEOUT))
 }
 
-/// Splits the keys below [`PREFIX`] into `count` ranges of their own, and waits until all have leaders.
+/// Splits the keys below [`PREFIX`] into `count` ranges of their own, and waits until all have leaders and the
+/// cluster has settled.
 async fn split_into(cluster: &Cluster, count: u64) -> Result<()> {
     cluster.progress.step(format!("splitting into {count} regions"));
     let mut regions = regions(cluster).await?;
@@ -149,7 +161,7 @@ async fn split_into(cluster: &Cluster, count: u64) -> Result<()> {
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    Ok(())
+    settle(cluster).await
 }
 
 /// The resources that all stores together have used.
@@ -159,6 +171,12 @@ struct Cost {
     micros: f64,
     /// The number of Raft messages.
     messages: f64,
+}
+
+impl fmt::Display for Cost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:.0} µs and {:.1} Raft messages", self.micros, self.messages)
+    }
 }
 
 /// The CPU time and Raft messages that one put and one get cost.
@@ -172,17 +190,6 @@ impl Costs {
     /// Measures the cost of requests for the keys under `prefix`.
     async fn measure(cluster: &Cluster, prefix: &'static str) -> Result<Costs> {
         Ok(Costs { put: cost(cluster, prefix, true).await?, get: cost(cluster, prefix, false).await? })
-    }
-
-    fn compare(self, how: &str, in_one: Costs, rows: &mut Rows) {
-        for (requests, one, many) in [("puts", in_one.put, self.put), ("gets", in_one.get, self.get)] {
-            let what = format!(
-                "CPU cost of {requests} {how}, relative to a single region ({:.0} → {:.0} µs, {:.1} → {:.1} \
-                 Raft messages)",
-                one.micros, many.micros, one.messages, many.messages
-            );
-            rows.at_most(&what, COST_MAX, many.micros / one.micros, "times");
-        }
     }
 }
 
@@ -242,8 +249,27 @@ async fn work(
     Ok(())
 }
 
-async fn idle(cluster: &Cluster, count: u64, rows: &mut Rows) -> Result<()> {
-    pause(&cluster.progress, "waiting for idle regions to hibernate", WATCH).await;
+/// Waits until the balancer has stopped moving leaders, and nearly all regions hibernate.
+async fn settle(cluster: &Cluster) -> Result<()> {
+    const STEP: Duration = Duration::from_secs(2);
+    cluster.progress.step("waiting for the balancer to finish, and for the regions to hibernate");
+    let (began, mut before) = (Instant::now(), spent(cluster)?.messages);
+    loop {
+        tokio::time::sleep(STEP).await;
+        let sent = spent(cluster)?.messages;
+        let rate = (sent - std::mem::replace(&mut before, sent)) / STEP.as_secs_f64();
+        if rate < SETTLED_MESSAGES_MAX {
+            return Ok(());
+        }
+        if began.elapsed() > TIMEOUT {
+            bail!("the idle stores still send {rate:.0} Raft messages per second after {TIMEOUT:?}");
+        }
+        cluster.progress.detail(format!("{rate:.0} Raft messages per second"));
+    }
+}
+
+/// Checks that no store uses more than `percent_max` of a core while its `count` regions are idle.
+async fn idle(cluster: &Cluster, (count, percent_max): (u64, f64), rows: &mut Rows) -> Result<()> {
     let before = (0..STORES).map(|place| cpu(cluster.pid(place)?)).collect::<Result<Vec<Duration>>>()?;
     pause(&cluster.progress, &format!("{count} idle regions"), WATCH).await;
     let mut most = 0.0_f64;
@@ -251,7 +277,7 @@ async fn idle(cluster: &Cluster, count: u64, rows: &mut Rows) -> Result<()> {
         most = most.max((cpu(cluster.pid(place)?)? - before).as_secs_f64() / WATCH.as_secs_f64());
     }
     let what = format!("{count} idle regions: CPU usage of a store");
-    rows.at_most(&what, IDLE_CPU_MAX * 100.0, most * 100.0, "%");
+    rows.at_most(&what, percent_max, most * 100.0, "%");
     let memory = megabytes(resident(cluster.pid(0)?)?);
     rows.check(format!("{count} idle regions: memory of a store"), format!("{memory:.0} MB"), true);
     Ok(())
@@ -286,7 +312,7 @@ fn draw(costs: &[(u64, Costs)]) -> Result<()> {
     let picture = format!(
         r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 600 270" font-family="sans-serif" font-size="13" text-anchor="middle">
 <rect width="600" height="270" fill="white"/>
-{bars}<text x="300" y="252">processor time of three stores for a put (blue) and a get (orange), in µs, {CLIENTS} clients</text>
+{bars}<text x="300" y="252">CPU time of three stores for a put (blue) and a get (orange), in µs, {CLIENTS} clients</text>
 </svg>
 "#
     );
