@@ -14,9 +14,9 @@ pub enum ReadMode {
     /// Every read is an entry of the Raft log: the plainest way, and the one that the course starts from.
     Log,
     /// The leader asks a quorum whether it still leads (§6.4 of Ongaro's thesis), then reads locally.
-    #[default]
     Index,
     /// The leader reads locally while its lease lasts, and asks a quorum otherwise.
+    #[default]
     Lease,
 }
 
@@ -83,8 +83,8 @@ pub struct RaftStoreConfig {
     /// that the target of a leader transfer can take over, before it rejects the request. With 0, it needs no
     /// such proof.
     pub change_peer_probe_ticks: u32,
-    /// The idle ticks after which a region hibernates and stops sending heartbeats. 0 disables hibernation.
-    /// If the leader's store dies, the first request to a hibernating region waits for an election.
+    /// The idle ticks after which a region hibernates, and stops its ticks and Raft heartbeats. With 0, no
+    /// region that has a replica on this store hibernates.
     pub hibernate_ticks: u32,
     /// The ticks without a leader after which a peer asks the scheduler whether it is still a member.
     /// Hibernating regions check their leader at the same interval.
@@ -116,7 +116,7 @@ pub struct RaftStoreConfig {
     pub region_heartbeat_ticks: u32,
     /// The protocol for linearizable reads. With `"log"`, every read is a Raft entry. With `"index"`, the
     /// leader confirms its leadership with a quorum and then reads locally. With `"lease"`, it skips that
-    /// confirmation while its lease is valid.
+    /// confirmation while its lease is valid, which assumes that clock rates differ by at most 10 %.
     pub read_mode: ReadMode,
     /// The maximum number of messages that one FSM handles in a round of its poller.
     pub messages_per_round: usize,
@@ -172,7 +172,7 @@ impl Default for RaftStoreConfig {
             consistency_check_ticks: 3000,
             consistency_check_bytes_per_second: 1 << 20,
             change_peer_probe_ticks: 20,
-            hibernate_ticks: 0,
+            hibernate_ticks: 20,
             leader_missing_ticks: 3000,
             peer_down_ticks: 300,
             snap_gc_ticks: 600,
@@ -184,7 +184,7 @@ impl Default for RaftStoreConfig {
             compaction_garbage_percent: 50,
             store_heartbeat_ticks: 20,
             region_heartbeat_ticks: 100,
-            read_mode: ReadMode::Index,
+            read_mode: ReadMode::Lease,
             messages_per_round: 256,
             batch_size_max: 256,
             mailbox_capacity: 4096,
@@ -304,11 +304,27 @@ impl RaftStoreConfig {
     }
 
     /// Returns the length of the leader lease in microseconds, counted from when a heartbeat is sent. It is
-    /// the election timeout minus one tick, because a voter's next tick can come at any moment, and minus a
-    /// tenth, to allow for clock drift.
+    /// [`RaftStoreConfig::vote_delay_ms`] minus a tenth, to allow for clock drift.
     pub fn lease_micros(&self) -> u64 {
-        let ticks = u64::from(self.raft_election_timeout_ticks.saturating_sub(1));
-        ticks.saturating_mul(self.raft_base_tick_ms).saturating_mul(900)
+        self.vote_delay_ms().saturating_mul(900)
+    }
+
+    /// Returns the time for which this store's peers grant no vote after a message from a leader, in
+    /// milliseconds. It is the election timeout minus one tick, because the next tick can come at any moment.
+    /// The leases of leaders on other stores depend on it.
+    pub fn vote_delay_ms(&self) -> u64 {
+        u64::from(self.raft_election_timeout_ticks.saturating_sub(1)).saturating_mul(self.raft_base_tick_ms)
+    }
+
+    /// Returns whether the election timeout is long enough for a lease to last from one heartbeat to the next.
+    pub fn allows_lease(&self) -> bool {
+        u64::from(self.raft_election_timeout_ticks) >= self.election_ticks_for_lease()
+    }
+
+    /// Returns the shortest election timeout that allows lease reads, in ticks.
+    fn election_ticks_for_lease(&self) -> u64 {
+        // Allow one tick more than the heartbeats need, for their responses and for late ticks.
+        ((u64::from(self.raft_heartbeat_ticks) + 1) * 10).div_ceil(9) + 1
     }
 
     /// Returns an error message if the election timeout is too short or too long.
@@ -331,9 +347,8 @@ impl RaftStoreConfig {
                 heartbeat.saturating_mul(5).max(2)
             ));
         }
-        // Allow one tick more than the heartbeats need, for their responses and for late ticks.
-        let enough = u64::from(heartbeat).saturating_add(1).saturating_mul(10).div_ceil(9) + 1;
-        (self.read_mode == ReadMode::Lease && u64::from(election) < enough).then(|| {
+        let enough = self.election_ticks_for_lease();
+        (self.read_mode == ReadMode::Lease && !self.allows_lease()).then(|| {
             format!(
                 "raft_election_timeout_ticks is {election}: set it to at least {enough}, or set read_mode to \
                  \"index\". With the current value, a leader's lease lasts {} ticks, and expires before the \

@@ -4,7 +4,7 @@ use kv::clock::{Clock, Micros};
 
 /// A monotonic clock in microseconds, which is unaffected by changes of the system date.
 ///
-/// Where the system allows it, the clock keeps running while the machine is suspended. Other peers may elect
+/// On Linux and macOS, the clock keeps running while the machine is suspended. Other peers may elect
 /// a new leader during that time, so a leader lease must have expired when the machine resumes. If the
 /// machine is paused without its knowledge, for example by a hypervisor, a leader may serve stale reads for
 /// the rest of its lease.
@@ -37,7 +37,7 @@ fn now_micros() -> u64 {
 
     #[cfg(target_os = "linux")]
     let now = clock_gettime(ClockId::Boottime);
-    // On other systems, this clock counts suspended time too, or no available clock does.
+    // On macOS, `CLOCK_MONOTONIC` counts suspended time, unlike `CLOCK_UPTIME_RAW`, which `Instant` uses.
     #[cfg(not(target_os = "linux"))]
     let now = clock_gettime(ClockId::Monotonic);
     now.tv_sec.unsigned_abs() * 1_000_000 + now.tv_nsec.unsigned_abs() / 1_000

@@ -303,6 +303,8 @@ impl ServerConfig {
 mod tests {
     use std::path::Path;
 
+    use kv::config::ReadMode;
+
     use super::*;
 
     fn complete() -> Config {
@@ -334,12 +336,24 @@ mod tests {
 
     #[test]
     fn files_set_what_they_name_and_leave_the_rest() {
-        let text = "[server]\npath = \"x\"\n[raftstore]\nread_mode = \"lease\"\nraft_heartbeat_ticks = 3\n";
+        let text = "[server]\npath = \"x\"\n[raftstore]\nread_mode = \"index\"\nraft_heartbeat_ticks = 3\n";
         let config = Config::parse(text).unwrap();
         assert_eq!(config.server.path, Path::new("x"));
         assert_eq!(config.raftstore.raft_heartbeat_ticks, 3);
-        assert_eq!(config.raftstore.read_mode, kv::config::ReadMode::Lease);
+        assert_eq!(config.raftstore.read_mode, ReadMode::Index);
         assert_eq!(config.server.addr, ServerConfig::default().addr);
+    }
+
+    #[test]
+    fn lease_reads_are_the_default_unless_the_election_timeout_is_too_short() {
+        let read_mode = |keys: &str| {
+            let raftstore = Config::parse(&format!("[raftstore]\n{keys}")).unwrap().raftstore;
+            raftstore.validate().map(|()| raftstore.read_mode).ok()
+        };
+        assert_eq!(read_mode(""), Some(ReadMode::Lease));
+        assert_eq!(read_mode("raft_election_timeout_ticks = 5"), Some(ReadMode::Lease));
+        assert_eq!(read_mode("raft_election_timeout_ticks = 4"), Some(ReadMode::Index));
+        assert_eq!(read_mode("raft_election_timeout_ticks = 4\nread_mode = 'lease'"), None);
     }
 
     #[test]

@@ -21,11 +21,9 @@ use std::time::Duration;
 use client::pd::Pd;
 use client::{Client, Options};
 use kv::client::resolve_locks;
-use kv::raftstore::context::PeerStatus;
 use kv::service::KvService;
 use kv::txn::time;
 use proto::recoverypb::KeyFormat;
-use raft::Role;
 use tokio::sync::{oneshot, watch};
 
 use crate::service::View;
@@ -112,7 +110,7 @@ impl Collector {
     /// Returns whether this store leads the first region, which makes it the store that advances the safe
     /// point.
     fn leads_the_first_region(&self) -> bool {
-        led(self.board.peers()).any(|peer| peer.region.start_key.is_empty())
+        self.board.leaders().iter().any(|peer| peer.region.start_key.is_empty())
     }
 
     /// Returns whether garbage collection may run, which requires the scheduler to confirm that the cluster
@@ -164,8 +162,8 @@ impl Collector {
     async fn clean(&self, known: &mut BTreeMap<u64, Looked>, safe_point: u64) {
         let Ok(now) = self.pd.clone().timestamp().await else { return };
         let service = View::Transactional.of(&self.service);
-        let led: Vec<PeerStatus> = led(self.board.peers()).collect();
-        known.retain(|region_id, _| led.iter().any(|peer| peer.region.id == *region_id));
+        let led = self.board.leaders();
+        known.retain(|region_id, _| led.binary_search_by_key(region_id, |peer| peer.region.id).is_ok());
         for peer in led.into_iter().filter(|_| safe_point > 0) {
             let applied = peer.apply_state.applied_index;
             let looked = known.entry(peer.region.id).or_default();
@@ -192,8 +190,4 @@ async fn listen(mut pd: Pd, wait: Duration, on_heard: impl Fn(u64)) {
             on_heard(safe_point);
         }
     }
-}
-
-fn led(peers: Vec<PeerStatus>) -> impl Iterator<Item = PeerStatus> {
-    peers.into_iter().filter(|peer| peer.raft.role == Role::Leader)
 }

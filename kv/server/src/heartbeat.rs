@@ -130,7 +130,7 @@ impl Sources {
         start_time: u32,
         retry: &mut Retry,
     ) -> pd::Result<Infallible> {
-        self.tell_of(stream, config, self.board.peers()).await?;
+        self.tell_of(stream, config, self.board.leaders()).await?;
         self.tell_store(stream, config, start_time).await?;
         retry.on_told();
         let every = |ticks: u32| {
@@ -141,21 +141,15 @@ impl Sources {
         };
         let mut of_store = every(config.store_heartbeat_ticks);
         let mut of_regions = every(config.region_heartbeat_ticks);
-        let (mut stop_check, mut is_stop_reported) = (every(1), false);
         loop {
             tokio::select! {
                 error = stream.ended() => return Err(error),
-                _ = stop_check.tick(), if !is_stop_reported => {
-                    is_stop_reported = self.stats.is_stopping();
-                    if is_stop_reported {
-                        self.tell_store(stream, config, start_time).await?;
-                    }
-                }
+                () = self.board.store_heartbeat_requested() => self.tell_store(stream, config, start_time).await?,
                 _ = of_store.tick() => {
                     self.report().await?;
                     self.tell_store(stream, config, start_time).await?;
                 }
-                _ = of_regions.tick() => self.tell_of(stream, config, self.board.peers()).await?,
+                _ = of_regions.tick() => self.tell_of(stream, config, self.board.leaders()).await?,
                 leaders = self.board.new_leaders() => self.tell_of(stream, config, leaders).await?,
             }
         }
@@ -187,16 +181,15 @@ impl Sources {
         let reserve_bytes = space.map_or(0, |_| config.disk_reserve_bytes);
         let merge_bytes = self.board.merges.bytes();
         let (all, available) = space.unwrap_or_default();
-        let (peers, snap) = (self.board.peers(), self.snap.stats());
-        let applying = peers.iter().filter(|peer| peer.applying_snapshot).count();
+        let (peers, snap) = (self.board.peer_summary(), self.snap.stats());
         let stats = StoreStats {
             store_id: self.board.identity().store.id,
             capacity: all,
             available,
-            region_count: peers.len() as u32,
+            region_count: peers.count as u32,
             sending_snap_count: snap.sending as u32,
             receiving_snap_count: snap.receiving as u32,
-            applying_snap_count: applying as u32,
+            applying_snap_count: peers.applying_snapshots as u32,
             start_time,
             is_busy: self.stats.take_busy(),
             used_size: all.saturating_sub(available),

@@ -50,7 +50,7 @@ use crate::resolver::Resolver;
 use crate::service::RaftStreams;
 use crate::status::{Board, Identity};
 use crate::stopping::{self, Stopping};
-use crate::transport::{FirstReleaseGate, RaftInbox, ServerTransport, close_after_upgrade};
+use crate::transport::{FirstReleaseGate, LeaseGate, RaftInbox, ServerTransport, close_after_upgrade};
 
 // Release 03cb27d had these here.
 #[doc(hidden)]
@@ -117,11 +117,10 @@ impl Node {
         let transport = ServerTransport::new(cluster_id, (&config.server).into(), resolver, metrics.clone())?;
         let ident = StoreIdent { cluster_id, store_id };
         let first_release = first_release_gate(ident, &pd, &board, &stopping).await?;
-        let transport = Arc::new(transport);
+        let transport = Arc::new(transport.with_vote_delay(config.raftstore.vote_delay_ms()));
         let control = Arc::new(Control::new(pd.clone(), board.clone()));
         control.set_reporter(reporter.clone());
-        let raftstore =
-            RaftStoreConfig { disk_reserve_bytes: config.server.reserve_bytes, ..config.raftstore.clone() };
+        let raftstore = raftstore_config(config, first_release.is_some());
         let builder = StoreBuilder {
             config: raftstore.clone(),
             store: store.clone(),
@@ -139,7 +138,7 @@ impl Node {
         let inbox: Arc<dyn RaftInbox> = Arc::new(Inbox(router.clone(), reporter.clone()));
         transport.attach(inbox.clone(), snapshots.clone());
         let streams = RaftStreams::new(ident, inbox, snapshots, metrics, stopping.clone());
-        let streams = streams.with_first_release(first_release);
+        let streams = streams.with_first_release(first_release).with_lease_gate(LeaseGate::new(&raftstore));
         let replicas = Replicas::new(engines, store.local_reader());
         let recovery = Arc::new(RecoveryService::new(replicas, board.clone(), pd.clone(), reporter.clone()));
         let sources = heartbeat::Sources {
@@ -204,6 +203,7 @@ impl Node {
     /// The result does not say whether the transfers succeeded.
     pub async fn hand_over(&self, patience: Duration) -> bool {
         self.store.stats().set_stopping();
+        self.board.request_store_heartbeat();
         let began = Instant::now();
         while self.board.leads_others() && began.elapsed() < patience {
             self.store.router().hand_over();
@@ -230,6 +230,21 @@ impl Node {
         }
         Ok(())
     }
+}
+
+/// Returns the options with which the raftstore runs. Hibernation is off in a cluster that may have stores of
+/// TinyKV's first release (`has_first_release`), because they close the stream of a hibernate request.
+fn raftstore_config(config: &Config, has_first_release: bool) -> RaftStoreConfig {
+    let mut raftstore =
+        RaftStoreConfig { disk_reserve_bytes: config.server.reserve_bytes, ..config.raftstore.clone() };
+    if has_first_release && raftstore.hibernate_ticks > 0 {
+        log::info!(
+            "regions do not hibernate, because the scheduler runs the first release: restart this store after \
+             the scheduler is upgraded"
+        );
+        raftstore.hibernate_ticks = 0;
+    }
+    raftstore
 }
 
 /// Opens raftdb and kvdb. Records the current format version in the directory before any data is written in
@@ -422,13 +437,14 @@ struct Ticks {
 
 impl Ticks {
     /// Starts the tick thread. It is not a Tokio task, because a busy runtime would delay ticks and cause
-    /// needless elections. Missed ticks are not made up for.
+    /// needless elections. Missed ticks are not made up for, and few ticks queue up while the raftstore stalls.
     fn start(router: RaftRouter, config: &RaftStoreConfig) -> Result<Ticks> {
         let length = Duration::from_millis(config.raft_base_tick_ms);
+        let queued_max = config.raft_heartbeat_ticks as usize;
         let (stop, stopped) = mpsc::channel::<()>();
         let tick = move || {
             while stopped.recv_timeout(length) == Err(mpsc::RecvTimeoutError::Timeout) {
-                router.tick();
+                router.tick_bounded(queued_max);
             }
         };
         let thread = thread::Builder::new().name("ticks".to_owned()).spawn(tick)?;

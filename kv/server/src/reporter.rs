@@ -82,9 +82,11 @@ impl Reporter {
     /// store stop.
     pub async fn report(&self, pd: &mut Pd, is_starting: bool) -> pd::Result<()> {
         let mut syncs = self.syncs.lock().await;
-        let (store, peers) = (self.board.identity().store, self.board.peers());
+        let (store, peers) = (self.board.identity().store, self.board.peer_summary());
         let prepared = self.with(|guard| {
-            peers.iter().for_each(|peer| _ = guard.observe(&peer.region));
+            if let Some(region) = &peers.with_highest_id {
+                guard.observe(region);
+            }
             if !is_starting && self.raftdb.syncs.count() != *syncs {
                 guard.advance()?;
                 *syncs = self.raftdb.syncs.count();
@@ -96,7 +98,7 @@ impl Reporter {
             let report = self.with(|guard| Ok(guard.report(&store, is_starting, with_decisions)));
             match pd.report(report.ok_or_else(stopped)?).await? {
                 Some(response) if response.needs_decisions => {}
-                Some(response) => return self.on_response(&response, !peers.is_empty()),
+                Some(response) => return self.on_response(&response, peers.count > 0),
                 None => return Ok(()),
             }
         }

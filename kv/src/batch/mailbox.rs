@@ -131,6 +131,11 @@ impl<F: Fsm> BasicMailbox<F> {
         matches!(&lock(&self.contents).fsm, FsmState::Idle(fsm) if fsm.is_asleep())
     }
 
+    /// Returns how many queued messages satisfy `is_counted`.
+    pub(crate) fn count(&self, is_counted: impl Fn(&F::Message) -> bool) -> usize {
+        lock(&self.contents).queue.iter().filter(|message| is_counted(message)).count()
+    }
+
     /// Adds a message even if the mailbox is full, without waking the FSM. An idle FSM receives the message
     /// when a later message wakes it.
     pub(crate) fn leave(&self, message: F::Message) -> Result<(), SendError<F::Message>> {

@@ -149,7 +149,26 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
     /// Sends a message like [`Router::broadcast`], but only to the FSMs that are awake. An FSM that is found
     /// hibernating ([`Fsm::is_asleep`]) is skipped until it receives another message. Must not be called
     /// concurrently.
-    pub fn tick(&self, mut make_message: impl FnMut() -> N::Message) {
+    pub fn tick(&self, make_message: impl FnMut() -> N::Message) {
+        self.tick_unless(|_| false, make_message);
+    }
+
+    /// Like [`Router::tick`], but skips each FSM that already has `queued_max` unhandled messages for which
+    /// `is_tick` is true.
+    pub fn tick_bounded(
+        &self,
+        queued_max: usize,
+        is_tick: impl Fn(&N::Message) -> bool,
+        make_message: impl FnMut() -> N::Message,
+    ) {
+        self.tick_unless(|mailbox| mailbox.count(&is_tick) >= queued_max, make_message);
+    }
+
+    fn tick_unless(
+        &self,
+        is_skipped: impl Fn(&BasicMailbox<N>) -> bool,
+        mut make_message: impl FnMut() -> N::Message,
+    ) {
         // Take the set first and merge it back afterwards, so that an FSM that is woken in the meantime stays
         // in the set.
         let mut awake = std::mem::take(&mut *lock(&self.0.awake));
@@ -157,7 +176,8 @@ impl<N: Fsm, C: Fsm> Router<N, C> {
             let Some(mailbox) = self.mailbox(address).filter(|mailbox| !mailbox.holds_sleeper()) else {
                 return false;
             };
-            mailbox.force_send(make_message()).map(|idle| self.wake(&mailbox, idle)).is_ok()
+            is_skipped(&mailbox)
+                || mailbox.force_send(make_message()).map(|idle| self.wake(&mailbox, idle)).is_ok()
         });
         lock(&self.0.awake).append(&mut awake);
     }

@@ -78,6 +78,21 @@ impl RaftRouter {
     /// timeout in ticks, so a burst of calls to catch up would make it expire too early in real time.
     pub fn tick(&self) {
         self.peers.tick(|| PeerMsg::Tick);
+        self.tick_store();
+    }
+
+    /// Like [`RaftRouter::tick`], but skips each peer that has `queued_max` unhandled ticks.
+    ///
+    /// A store that stalls, for example in a slow fsync, would otherwise handle a whole election timeout of
+    /// ticks at once, with no time for responses in between. All its leaders would then step down, and the
+    /// elections would stall it again. With `raft_heartbeat_ticks` as the bound, a leader that is behind
+    /// still sends heartbeats each time it is polled.
+    pub fn tick_bounded(&self, queued_max: usize) {
+        self.peers.tick_bounded(queued_max, |message| matches!(message, PeerMsg::Tick), || PeerMsg::Tick);
+        self.tick_store();
+    }
+
+    fn tick_store(&self) {
         if self.peers.send_control(StoreMsg::Tick).is_err() {
             log::debug!("dropped a tick for the store FSM: its mailbox is full or closed");
         }

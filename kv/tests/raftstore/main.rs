@@ -13,6 +13,7 @@ mod consistency;
 mod disk;
 mod disks;
 mod failures;
+mod idle_cost;
 mod idle_log;
 mod life_of_a_store;
 mod limits;

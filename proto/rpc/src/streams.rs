@@ -3,7 +3,7 @@
 //! | protocol | metadata | messages |
 //! |---|---|---|
 //! | 1 | none | one region with fixed members |
-//! | 2 | [`CLUSTER_ID`], and optionally [`PROTOCOL`] | adds splits, membership changes, learners and hibernation |
+//! | 2 | [`CLUSTER_ID`], and optionally [`PROTOCOL`] and [`VOTE_DELAY_MS`] | adds splits, membership changes, learners and hibernation |
 
 use tonic::Request;
 
@@ -11,6 +11,9 @@ use tonic::Request;
 pub const CLUSTER_ID: &str = "tinykv-cluster-id";
 /// The metadata key for the version of the protocol, in decimal.
 pub const PROTOCOL: &str = "tinykv-protocol";
+/// The metadata key for the time in which the sender's peers grant no vote after a message from a leader, in
+/// decimal milliseconds. It is optional, and only `Raft` streams have it.
+pub const VOTE_DELAY_MS: &str = "tinykv-vote-delay-ms";
 /// The protocol that this release speaks, and the highest that it accepts. It rises when a store of the
 /// previous release could misinterpret a message; additions that such a store safely ignores do not count.
 pub const PROTOCOL_VERSION: u32 = 2;

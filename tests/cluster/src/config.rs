@@ -1,15 +1,18 @@
 //! The store options under which student code is tested.
 
-use kv::config::RaftStoreConfig;
+use kv::config::{RaftStoreConfig, ReadMode};
 
 /// Returns the default store configuration without two safeguards that the course does not describe: periodic
 /// consistency checks, and the check that peers are responsive before a membership change or a leader
-/// transfer. If a test enables consistency checks, they run without a rate limit.
+/// transfer. If a test enables consistency checks, they run without a rate limit. Hibernation and lease reads
+/// are off unless a test enables them.
 pub fn course_config() -> RaftStoreConfig {
     RaftStoreConfig {
         consistency_check_ticks: 0,
         consistency_check_bytes_per_second: 0,
         change_peer_probe_ticks: 0,
+        hibernate_ticks: 0,
+        read_mode: ReadMode::Index,
         // The course has one rule for log compaction, and its runs keep unused snapshot files to their end.
         raft_log_idle_ticks: 0,
         snap_keep_ms: 4 * 3600 * 1000,

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use kv::config::RaftStoreConfig;
+use kv::config::{RaftStoreConfig, ReadMode};
 use runtime::units::Unit;
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
@@ -98,7 +98,12 @@ impl ConfigFile {
         let document = DeTable::parse(text).map_err(|error| syntax_error(text, &error))?;
         let mut reader = Reader { text, keys: Config::keys(), lines: String::new(), mistakes: Vec::new() };
         reader.read_table("", document.get_ref());
-        let config: ConfigFile = toml::from_str(&reader.lines)?;
+        let mut config: ConfigFile = toml::from_str(&reader.lines)?;
+        // A file that does not ask for lease reads stays valid if its election timeout is too short for them.
+        let names_read_mode = reader.lines.lines().any(|line| line.starts_with("raftstore.read_mode "));
+        if !names_read_mode && !config.raftstore.allows_lease() {
+            config.raftstore.read_mode = ReadMode::Index;
+        }
         reader.mistakes.sort_by_key(|mistake| mistake.line);
         let tick_ms = config.raftstore.raft_base_tick_ms;
         let mistakes: Vec<String> = reader.mistakes.iter().map(|mistake| mistake.describe(tick_ms)).collect();

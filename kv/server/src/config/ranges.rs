@@ -48,7 +48,7 @@ const RANGES: &[(&str, &str, &str)] = &[
     ("consistency_check_ticks", "100", "10000000"),
     ("consistency_check_bytes_per_second", "64KiB", "10GiB"),
     ("change_peer_probe_ticks", "5", "600"),
-    ("hibernate_ticks", "20", "36000"),
+    ("hibernate_ticks", "10", "36000"),
     ("leader_missing_ticks", "100", "100000"),
     ("peer_down_ticks", "20", "18000"),
     ("snap_gc_ticks", "10", "36000"),

@@ -10,7 +10,10 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::metrics::Metrics;
 use crate::stopping::Stopping;
-use crate::transport::{ClusterGate, FirstReleaseGate, RaftInbox, receive_snapshot_if, refusal, sender_of};
+use crate::transport::{
+    ClusterGate, FirstReleaseGate, LeaseGate, RaftInbox, receive_snapshot_if, refusal, sender_of,
+    withhold_lease,
+};
 
 /// Receives Raft messages and snapshots from other stores.
 pub struct RaftStreams {
@@ -19,6 +22,7 @@ pub struct RaftStreams {
     /// The verifier for Raft streams that carry no cluster id. It is present if the cluster may still have
     /// stores of TinyKV's first release, which send none.
     first_release: Option<FirstReleaseGate>,
+    leases: LeaseGate,
     inbox: Arc<dyn RaftInbox>,
     snapshots: SnapManager,
     metrics: Arc<Metrics>,
@@ -36,14 +40,19 @@ impl RaftStreams {
         stopping: Stopping,
     ) -> RaftStreams {
         let StoreIdent { cluster_id, store_id } = ident;
-        let gate = ClusterGate::new(cluster_id);
-        RaftStreams { store_id, gate, first_release: None, inbox, snapshots, metrics, stopping }
+        let (gate, leases) = (ClusterGate::new(cluster_id), LeaseGate::default());
+        RaftStreams { store_id, gate, first_release: None, leases, inbox, snapshots, metrics, stopping }
     }
 
     /// Makes this receiver also accept streams from stores of TinyKV's first release, which send no cluster
     /// id, provided that `gate` verifies their sender. With `None`, such streams are rejected.
     pub fn with_first_release(self, gate: Option<FirstReleaseGate>) -> RaftStreams {
         RaftStreams { first_release: gate, ..self }
+    }
+
+    /// Makes this receiver keep the store's leases from depending on the senders that `gate` excludes.
+    pub(crate) fn with_lease_gate(self, gate: LeaseGate) -> RaftStreams {
+        RaftStreams { leases: gate, ..self }
     }
 
     /// Receives Raft messages until the sender closes the stream. An invalid or misaddressed message closes
@@ -67,17 +76,29 @@ impl RaftStreams {
     }
 
     async fn receive_messages(&self, stream: Request<Streaming<RaftMessage>>) -> Result<(), Status> {
+        let mut lease_problem = self.leases.problem_of(&stream);
+        let withholds_leases = lease_problem.is_some();
+        let mut deliver = |mut message: RaftMessage| {
+            if let Some(why) = lease_problem.take() {
+                let sender = message.from_peer.unwrap_or_default().store_id;
+                log::warn!("store {sender} does not count towards this store's leader leases, because {why}");
+            }
+            if let Some(message) = message.message.as_mut().filter(|_| withholds_leases) {
+                withhold_lease(message);
+            }
+            self.deliver(message)
+        };
         if let Some(gate) = self.first_release_gate(&stream) {
             let from = sender_of(&stream);
             let verified = gate.verify(stream.into_inner()).await;
             let mut messages = verified.inspect_err(|rejection| self.gate.log_rejection(from, rejection))?;
             while let Some(message) = messages.message().await? {
-                self.deliver(message)?;
+                deliver(message)?;
             }
         } else {
             let mut messages = self.gate.admit(stream)?;
             while let Some(message) = messages.message().await? {
-                self.deliver(message)?;
+                deliver(message)?;
             }
         }
         Ok(())

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use kv::raftstore::context::{Observer, PeerStatus, StoreEvent};
-use proto::metapb::Store;
+use kv::raftstore::restore_guard::ID_MAX;
+use proto::metapb::{Region, Store};
 use tokio::sync::{Notify, watch};
 
 use crate::merge_space::MergeSpace;
@@ -35,12 +36,45 @@ pub struct Identity {
     pub cluster_id: u64,
 }
 
+/// The facts about a store's peers that each store heartbeat needs. They are kept up to date as the peers
+/// change, so that a heartbeat costs the same with any number of regions.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct PeerSummary {
+    /// The number of peers.
+    pub(crate) count: usize,
+    /// The number of peers that are installing a snapshot.
+    pub(crate) applying_snapshots: usize,
+    /// The region with the highest region id or peer id that the store has held since it started.
+    pub(crate) with_highest_id: Option<Arc<Region>>,
+}
+
+impl PeerSummary {
+    /// Records that a peer's status has changed from `before` to `after`. `None` means that there is no peer.
+    fn update(&mut self, before: Option<&PeerStatus>, after: Option<&PeerStatus>) {
+        let highest_id = |region: &Region| {
+            region.peers.iter().map(|peer| peer.id).chain([region.id]).filter(|id| *id <= ID_MAX).max()
+        };
+        if let Some(before) = before {
+            self.count -= 1;
+            self.applying_snapshots -= usize::from(before.applying_snapshot);
+        }
+        if let Some(after) = after {
+            self.count += 1;
+            self.applying_snapshots += usize::from(after.applying_snapshot);
+            if highest_id(&after.region) > self.with_highest_id.as_deref().and_then(highest_id) {
+                self.with_highest_id = Some(after.region.clone());
+            }
+        }
+    }
+}
+
 /// The shared record of a store's state. The Raft threads write it; the status page and the heartbeats read
 /// it.
 #[derive(Debug)]
 pub struct Board {
     identity: Mutex<Identity>,
     peers: Mutex<BTreeMap<u64, PeerStatus>>,
+    summary: Mutex<PeerSummary>,
     events: Mutex<VecDeque<Event>>,
     others: Mutex<Vec<Store>>,
     /// The time at which the scheduler last responded to a store heartbeat.
@@ -51,6 +85,7 @@ pub struct Board {
     /// The regions that this store leads and whose changes have not been sent to the scheduler yet.
     led: Mutex<BTreeSet<u64>>,
     leads: Notify,
+    store_heartbeat: Notify,
     leader_changes: Counter,
     /// The metrics of the compactions of raftdb, the database that holds the Raft logs.
     pub(crate) raft_compactions: Arc<CompactionMetrics>,
@@ -66,6 +101,7 @@ impl Default for Board {
         Board {
             identity: Mutex::default(),
             peers: Mutex::default(),
+            summary: Mutex::default(),
             events: Mutex::default(),
             others: Mutex::default(),
             heartbeat_at: Mutex::default(),
@@ -73,6 +109,7 @@ impl Default for Board {
             phase: Mutex::new("starting".to_owned()),
             led: Mutex::default(),
             leads: Notify::new(),
+            store_heartbeat: Notify::new(),
             leader_changes: Counter::default(),
             raft_compactions: Arc::default(),
             kv_compactions: Arc::default(),
@@ -111,6 +148,26 @@ impl Board {
     /// Returns the status of all peers on this store, ordered by region id.
     pub fn peers(&self) -> Vec<PeerStatus> {
         lock(&self.peers).values().cloned().collect()
+    }
+
+    /// Returns the status of the peers on this store that lead their regions, ordered by region id.
+    pub(crate) fn leaders(&self) -> Vec<PeerStatus> {
+        lock(&self.peers).values().filter(|peer| peer.raft.role == raft::Role::Leader).cloned().collect()
+    }
+
+    /// Returns the facts about all peers that a store heartbeat needs.
+    pub(crate) fn peer_summary(&self) -> PeerSummary {
+        lock(&self.summary).clone()
+    }
+
+    /// Requests a store heartbeat ahead of the next periodic one.
+    pub(crate) fn request_store_heartbeat(&self) {
+        self.store_heartbeat.notify_one();
+    }
+
+    /// Waits for a call of [`Board::request_store_heartbeat`].
+    pub(crate) async fn store_heartbeat_requested(&self) {
+        self.store_heartbeat.notified().await;
     }
 
     /// Returns the status of this store's peer of a region, if it has one.
@@ -175,6 +232,16 @@ impl Board {
         led.iter().filter_map(|region_id| peers.get(region_id)).cloned().collect()
     }
 
+    /// Sets or removes the status of a region's peer, and returns the previous one.
+    fn replace_peer(&self, region_id: u64, status: Option<PeerStatus>) -> Option<PeerStatus> {
+        let mut peers = lock(&self.peers);
+        lock(&self.summary).update(peers.get(&region_id), status.as_ref());
+        match status {
+            Some(status) => peers.insert(region_id, status),
+            None => peers.remove(&region_id),
+        }
+    }
+
     /// Reports a fatal error, which stops the store. Only the first reason is kept.
     pub fn fail(&self, reason: String) {
         log::error!("the store stops: {reason}");
@@ -200,7 +267,7 @@ impl Observer for Board {
             _ => {
                 match event {
                     StoreEvent::PeerDestroyed { region_id, .. } => {
-                        lock(&self.peers).remove(&region_id);
+                        self.replace_peer(region_id, None);
                         lock(&self.leaderless).remove(&region_id);
                     }
                     StoreEvent::RoleChanged { leader_id, .. } if leader_id != 0 => self.leader_changes.add(1),
@@ -214,7 +281,7 @@ impl Observer for Board {
     fn on_peer(&self, status: PeerStatus) {
         let leads = |status: &PeerStatus| status.raft.role == raft::Role::Leader;
         let (is_leader, current) = (leads(&status), status.clone());
-        let before = lock(&self.peers).insert(status.region.id, status);
+        let before = self.replace_peer(status.region.id, Some(status));
         let had_leader = before.as_ref().is_none_or(|before| before.raft.leader_id != raft::NONE);
         match (had_leader, current.raft.leader_id != raft::NONE) {
             (true, false) => drop(lock(&self.leaderless).insert(current.region.id, Instant::now())),
@@ -305,6 +372,36 @@ mod tests {
         let events = board.events();
         assert_eq!((events.len(), events[0].text.as_str()), (EVENTS_MAX, "204"));
         assert_eq!(events.last().unwrap().text, "5");
+    }
+
+    #[test]
+    fn the_summary_follows_the_peers() {
+        let board = Board::default();
+        let report = |id: u64, peer_id: u64, applying_snapshot: bool| {
+            let peer = proto::metapb::Peer::voter(peer_id, 1);
+            board.on_peer(PeerStatus {
+                region: Arc::new(Region { id, peers: vec![peer], ..Region::default() }),
+                peer,
+                raft: raft::Status::default(),
+                apply_state: Default::default(),
+                applying_snapshot,
+                pending: Vec::new(),
+                down: Vec::new(),
+                approximate_bytes: 0,
+            });
+        };
+        let summary = || {
+            let summary = board.peer_summary();
+            (summary.count, summary.applying_snapshots, summary.with_highest_id.unwrap().id)
+        };
+        report(2, 90, true);
+        report(5, 6, true);
+        assert_eq!(summary(), (2, 2, 2));
+        report(2, 90, false);
+        report(5, 91, true);
+        assert_eq!(summary(), (2, 1, 5));
+        board.on_event(StoreEvent::PeerDestroyed { region_id: 5, peer_id: 91 });
+        assert_eq!(summary(), (1, 0, 5));
     }
 
     #[test]

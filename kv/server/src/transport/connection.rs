@@ -90,7 +90,10 @@ async fn stream(
 ) -> (Receiver, Broken) {
     let source = Arc::new(Mutex::new(Source { first: Some(first), queue: Some(queue) }));
     let mut client = TikvClient::new(channel).max_encoding_message_size(shared.config.message_bytes_max);
-    let messages = rpc::streams::stream_of(shared.cluster_id, Outgoing(source.clone()));
+    let mut messages = rpc::streams::stream_of(shared.cluster_id, Outgoing(source.clone()));
+    if let Some(delay_ms) = shared.vote_delay_ms.get() {
+        messages.metadata_mut().insert(rpc::streams::VOTE_DELAY_MS, (*delay_ms).into());
+    }
     let sending = client.raft(messages);
     tokio::pin!(sending);
     let ended = match tokio::time::timeout(shared.config.reconnect_max, &mut sending).await {

@@ -19,6 +19,7 @@ mod cluster;
 mod connection;
 mod first_release;
 mod inbox;
+mod lease_gate;
 mod queue;
 mod reach;
 mod shared;
@@ -29,6 +30,7 @@ pub(crate) use cluster::sender_of;
 pub use first_release::FirstReleaseGate;
 pub(crate) use first_release::close_after_upgrade;
 pub use inbox::{RaftInbox, refusal};
+pub(crate) use lease_gate::{LeaseGate, withhold_lease};
 #[doc(hidden)]
 pub use rpc::streams::stream_of;
 pub use shared::TransportConfig;
@@ -100,13 +102,20 @@ impl ServerTransport {
         metrics: Arc<Metrics>,
     ) -> io::Result<ServerTransport> {
         let runtime = Handle::current();
-        let (reach, store) = (Reach::default(), OnceLock::new());
-        let shared = Shared { cluster_id, config, resolver, metrics, reach, store, runtime };
+        let (reach, store, vote_delay_ms) = (Reach::default(), OnceLock::new(), OnceLock::new());
+        let shared = Shared { cluster_id, config, resolver, metrics, reach, store, vote_delay_ms, runtime };
         Ok(ServerTransport {
             shared: Arc::new(shared),
             queues: Mutex::default(),
             lanes: LaneThread::start()?,
         })
+    }
+
+    /// Makes the Raft streams announce that this store's peers grant no vote for `delay_ms` milliseconds after
+    /// a message from a leader. Without that, other stores base no lease on this store's responses.
+    pub(crate) fn with_vote_delay(self, delay_ms: u64) -> ServerTransport {
+        self.shared.vote_delay_ms.get_or_init(|| delay_ms);
+        self
     }
 
     /// Sets the inbox that receives failure reports, and the source of snapshot files. The raftstore starts

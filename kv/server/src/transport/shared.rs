@@ -65,6 +65,8 @@ pub(super) struct Shared {
     pub(super) metrics: Arc<Metrics>,
     pub(super) reach: Reach,
     pub(super) store: OnceLock<Attached>,
+    /// This store's [vote delay](super::lease_gate) in milliseconds, which its Raft streams announce.
+    pub(super) vote_delay_ms: OnceLock<u64>,
     pub(super) runtime: Handle,
 }
 

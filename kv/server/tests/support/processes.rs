@@ -1,5 +1,6 @@
 //! Three stores as processes, with a scheduler in this process, operated through `tinykv-ctl`.
 
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -34,8 +35,7 @@ impl Processes {
         let dir = tempfile::tempdir().unwrap();
         let placement = scheduler::placement::Options { is_manual: true, ..Default::default() };
         let scheduler = start_scheduler(dir.path(), placement).await;
-        let config = dir.path().join("store.toml");
-        std::fs::write(&config, format!("[server]\nreserve_bytes = 0\n[raftstore]\n{raftstore}\n")).unwrap();
+        let config = write_config(dir.path(), raftstore);
         let flags = ["--config", config.to_str().unwrap()];
         let cluster = super::start_stores(scheduler.addr, dir.path(), 3, &flags);
         let mut client = client::Client::connect(&cluster.scheduler, Default::default()).await.unwrap();
@@ -71,6 +71,13 @@ impl Processes {
         block_in_place(|| self.cluster.start_store(store_id - 1)).unwrap();
     }
 
+    /// Restarts a store with `raftstore` as the text of the `[raftstore]` section of its configuration.
+    pub fn reconfigure(&mut self, store_id: usize, raftstore: &str) {
+        write_config(self.dir.path(), raftstore);
+        self.kill(store_id);
+        self.restart(store_id);
+    }
+
     /// Returns the log of a store, over all of its starts.
     pub fn log(&self, store_id: usize) -> String {
         std::fs::read_to_string(self.dir.path().join(format!("store{store_id}.log"))).unwrap()
@@ -83,4 +90,11 @@ impl Processes {
         let logs = || (1..=3).map(|id| self.log(id)).collect::<Vec<_>>().join("\n");
         assert!(held.is_ok(), "timed out waiting until {what}\n{}", logs());
     }
+}
+
+/// Writes the stores' configuration file into `dir`, and returns its path.
+fn write_config(dir: &Path, raftstore: &str) -> PathBuf {
+    let path = dir.join("store.toml");
+    std::fs::write(&path, format!("[server]\nreserve_bytes = 0\n[raftstore]\n{raftstore}\n")).unwrap();
+    path
 }

@@ -30,7 +30,8 @@ impl Fsm for PeerFsm {
         match message {
             PeerMsg::RaftCommand(command) => self.peer.gathers_reads(command),
             PeerMsg::RaftMessage(message) => {
-                !self.peer.quorum_probes.is_waiting() && self.peer.expects_nothing_of(message)
+                let awaits_heartbeats = self.peer.quorum_probes.is_waiting() || self.peer.lease.is_renewing;
+                !awaits_heartbeats && self.peer.expects_nothing_of(message)
             }
             _ => false,
         }
@@ -107,7 +108,14 @@ impl PeerFsm {
         if peer.collect_end(ctx, writes) {
             return;
         }
-        peer.ask_read_index(ctx);
+        if peer.is_splitting() {
+            // The lease does not cover the new regions, which can elect leaders before this peer applies the
+            // split.
+            peer.lease.revoke(ctx, peer.region_id());
+        }
+        if !peer.waits_for_lease(ctx) {
+            peer.ask_read_index(ctx);
+        }
         // The callbacks must reach the apply FSM before the entries that this round may commit.
         peer.send_proposals(ctx);
         peer.handle_raft_ready_append(ctx, writes);
@@ -167,6 +175,7 @@ fn check_log_is_complete(ctx: &StoreContext, peer: &Peer, message: &PeerMessage)
 /// Dispatches a command to its handler. Membership changes and consistency check commands have their own
 /// handlers, and all other commands are proposed directly.
 fn on_command(peer: &mut Peer, ctx: &StoreContext, command: RaftCommand) {
+    peer.hibernation.on_command();
     if let CommandBody::Write(writes) = command.command.body() {
         peer.size.on_proposed(writes);
     }

@@ -8,19 +8,20 @@
 //! silence it would otherwise take for a failure.
 //!
 //! A hibernating peer, even a former leader, that was removed during a network partition is not notified by
-//! any other peer. So hibernating peers periodically ask the scheduler whether they are still members,
-//! without waking up ([`Peer::ask_in_sleep`]).
+//! any other peer. So hibernating leaders, and followers whose leader is silent, periodically ask the
+//! scheduler whether they are still members, without waking up ([`Peer::ask_in_sleep`]).
 //!
 //! # Safety
 //! Raft's logical clock stops in a hibernating peer. So the peer starts no election, and the period in which
 //! it ignores vote requests only gets longer. A leader's lease expires by the real clock
-//! ([`crate::raftstore::lease`]), whether or not the leader receives ticks.
+//! ([`crate::raftstore::lease`]), whether or not the leader receives ticks. The first read after a
+//! hibernation therefore waits for a round of heartbeats (`Peer::waits_for_lease`).
 //!
 //! # Leader failure
-//! The first command wakes the peer that receives it. If that peer gets no message from a leader for an
-//! election timeout, it campaigns, which wakes the other peers, including the leader if it is alive. A
-//! learner cannot campaign. If it has started and knows no leader, it sends wake-up messages instead
-//! ([`Peer::maybe_wake_leader`]).
+//! A broken connection to another store wakes every peer whose region has a replica there, and a command
+//! wakes the peer that receives it. If such a peer gets no message from a leader for an election timeout, it
+//! campaigns, which wakes the other peers, including the leader if it is alive. A learner cannot campaign. If
+//! it has started and knows no leader, it sends wake-up messages instead ([`Peer::maybe_wake_leader`]).
 //!
 //! A region needs a leader even if no command arrives, because lost replicas are only replaced through the
 //! leader. So each store runs a *liveness check* every `leader_missing_ticks`, at which its hibernating
@@ -48,7 +49,9 @@ impl Peer {
             && !self.has_log_to_compact(ctx)
             && !self.has_idle_log_to_compact(ctx)
             && !self.size.is_being_measured()
-            && self.split_keys().is_empty();
+            && self.split_keys().is_empty()
+            // Only heartbeat responses tell a leader that its followers have free disk space again.
+            && self.check_room(ctx).is_ok();
         // A leader sends no heartbeats while it waits for confirmations. It must stop waiting before a
         // follower that is still awake times out.
         let wait_ticks = (ctx.config.raft_election_timeout_ticks / 3).min(ctx.config.hibernate_ticks);
@@ -85,14 +88,42 @@ impl Peer {
         }
     }
 
-    /// Runs the periodic liveness check of a hibernating peer, which asks the scheduler whether it is still a
-    /// member of its region. A hibernating leader also tells its followers again to hibernate, which shows
-    /// them that it is alive. A follower that has missed that message for several checks wakes up.
+    /// Returns whether the queued reads must wait until heartbeats have renewed the leader's lease, and sends
+    /// these heartbeats when the wait begins.
+    ///
+    /// Raft counts the lease's age in ticks, so after a hibernation it trusts a lease that has expired by the
+    /// clock. Without this wait, [`Peer::ask_read_index`] would send such reads through the log, which costs
+    /// an fsync and fails on full disks. If no quorum responds, the wait ends when Raft gives up the lease.
+    pub(crate) fn waits_for_lease(&mut self, ctx: &StoreContext) -> bool {
+        let has_expired = |peer: &Peer| {
+            ctx.config.hibernate_ticks > 0
+                && !peer.pending_reads.is_empty()
+                && peer.is_alive()
+                && peer.lease.is_overrun(peer.raft_group.lease_age(), ctx.clock.now())
+        };
+        if !self.lease.is_renewing && has_expired(self) {
+            // A heartbeat renews the lease from the time of the tick before it, so it must follow a new tick.
+            for _ in 0..ctx.config.raft_heartbeat_ticks {
+                self.lease.on_tick(ctx.clock.now());
+                self.raft_group.tick();
+            }
+        }
+        self.lease.is_renewing = has_expired(self);
+        self.lease.is_renewing
+    }
+
+    /// Runs the periodic liveness check of a hibernating peer.
+    ///
+    /// A leader asks the scheduler whether it is still a member of its region. It also tells its followers
+    /// again to hibernate, which shows them that it is alive. A follower asks the scheduler only if it has
+    /// missed that message, and wakes up if it has missed it for several checks.
     pub fn ask_in_sleep(&mut self, ctx: &StoreContext) {
         if !self.hibernation.is_asleep() || !self.is_alive() {
             return;
         }
-        ctx.placement.validate_peer(self.region().clone(), self.peer());
+        if self.is_leader() || self.hibernation.has_missed_leader() {
+            ctx.placement.validate_peer(self.region().clone(), self.peer());
+        }
         if self.is_leader() { self.ask_to_sleep(ctx) } else { self.hibernation.on_roll_call() }
     }
 
@@ -104,9 +135,10 @@ impl Peer {
     }
 
     /// Handles the hibernate request of the leader `from`, whose log ends at `index`. This peer hibernates
-    /// and confirms if it is idle and its log ends at the same index.
+    /// and confirms if its store allows hibernation, it is idle, and its log ends at the same index.
     pub fn on_hibernate_request(&mut self, ctx: &StoreContext, from: u64, index: u64) {
-        if self.leader_id() == from && self.is_quiet() && self.raft_group.last_index() == index {
+        let is_allowed = ctx.config.hibernate_ticks > 0 && self.leader_id() == from;
+        if is_allowed && self.is_quiet() && self.raft_group.last_index() == index {
             self.hibernation.sleep();
             self.say(ctx, from, ExtraMessageType::MsgHibernateResponse, index);
         }

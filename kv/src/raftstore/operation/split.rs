@@ -17,9 +17,9 @@
 //!
 //! # Why lease reads stay safe
 //! A new region may elect a leader on another store while the original leader has not applied the split, and
-//! still serves reads for the whole range under its lease. To prevent stale reads, the leader does not renew
-//! its lease between proposing the split and applying it. On the other stores, a new peer waits for an
-//! election timeout before it campaigns, and the lease has expired by then.
+//! still serves reads for the whole range under its lease. To prevent stale reads, the leader stops other
+//! threads from reading under its lease between proposing the split and applying it. The reads that it serves
+//! itself wait until everything that is committed has been applied, which includes such a split.
 
 use std::iter;
 use std::sync::Arc;

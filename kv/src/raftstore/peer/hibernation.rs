@@ -98,6 +98,18 @@ impl Hibernation {
         }
     }
 
+    /// Returns whether a whole period of the store's liveness timer has passed without a hibernate request
+    /// from this follower's leader.
+    pub(crate) fn has_missed_leader(&self) -> bool {
+        matches!(self, Hibernation::Asleep { roll_calls: 1.. })
+    }
+
+    /// Restarts the count of idle ticks, because a command has arrived. Most commands complete between two
+    /// ticks, so the ticks alone would take a busy region for an idle one.
+    pub(crate) fn on_command(&mut self) {
+        *self = Hibernation::default();
+    }
+
     /// Wakes the peer if it is hibernating, and returns whether it was.
     pub fn wake(&mut self) -> bool {
         let slept = self.is_asleep();

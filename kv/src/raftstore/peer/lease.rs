@@ -20,7 +20,9 @@
 //! bunched or missing, as in a paused process.
 //!
 //! Other stores' leases depend on this store's ticks. The code that drives the store must not tick more than
-//! 10 % faster than its clock, and must never make up for missed ticks.
+//! 10 % faster than its clock, and must never make up for missed ticks. It must also ensure that the lease
+//! counts only followers whose election timeout is at least as long as the leader's. The server does that in
+//! its transport.
 
 use std::collections::VecDeque;
 
@@ -48,6 +50,8 @@ pub struct Lease {
     /// Whether this peer may have published its lease in the store's metadata, where other threads use it to
     /// serve reads.
     is_published: bool,
+    /// Whether reads wait for heartbeats that renew a lease which expired while the leader received no ticks.
+    pub(crate) is_renewing: bool,
 }
 
 impl Lease {
@@ -55,7 +59,8 @@ impl Lease {
     pub fn new(config: &RaftStoreConfig, now: Micros) -> Lease {
         let max_age = config.lease_ticks() as usize;
         let length_micros = config.lease_micros();
-        let mut lease = Lease { ticks: VecDeque::new(), max_age, length_micros, is_published: false };
+        let mut lease =
+            Lease { ticks: VecDeque::new(), max_age, length_micros, is_published: false, is_renewing: false };
         lease.on_tick(now);
         lease
     }

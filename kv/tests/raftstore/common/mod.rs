@@ -129,12 +129,14 @@ pub struct Cluster {
     delayed: Vec<(u64, RaftMessage)>,
 }
 
-/// Returns a configuration with small timeouts and limits, so that tests reach them quickly.
+/// Returns a configuration with small timeouts and limits, so that tests reach them quickly. Regions do not
+/// hibernate.
 pub fn config(read_mode: ReadMode) -> RaftStoreConfig {
     RaftStoreConfig {
         raft_base_tick_ms: 10,
         raft_log_gc_ticks: 5,
         raft_log_gc_threshold: 10,
+        hibernate_ticks: 0,
         read_mode,
         seed: 7,
         ..RaftStoreConfig::default()

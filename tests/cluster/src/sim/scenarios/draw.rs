@@ -28,6 +28,12 @@ pub fn draw_plan(test: &StoreTest, seed: u64) -> Plan {
     if test.profile.restores {
         harsh::draw_restores(test, seed, &mut plan);
     }
+    if test.profile.server_defaults {
+        leases::with_hibernation(
+            &mut plan,
+            &mut Rng::new(seed, rng::name(test.name) ^ rng::name("defaults")),
+        );
+    }
     plan
 }
 

@@ -52,6 +52,18 @@ pub fn tell(plan: &mut Plan, rng: &mut Rng) {
     }
 }
 
+/// Turns on lease reads and hibernation in `plan`, with clocks that drift as far as leases allow. The raw
+/// clients pause from time to time, so that even their regions hibernate.
+pub fn with_hibernation(plan: &mut Plan, rng: &mut Rng) {
+    let knobs = &mut plan.knobs;
+    knobs.store.read_mode = rng.pick(&[2, 3, 3]);
+    knobs.store.beyond.limits.insert("hibernate_ticks".to_owned(), rng.pick(&[2, 5, 20]));
+    beyond::draw_skew(knobs, rng);
+    let (period_us, pause_us) = (rng.range(600_000, 1_500_000), rng.range(100_000, 500_000));
+    let is_paused = |at_us: u64| at_us % period_us >= period_us - pause_us;
+    plan.operations.retain(|timed| !(matches!(timed.what, Operation::Client(_)) && is_paused(timed.at_us)));
+}
+
 /// Returns the minimum election timeout, in microseconds.
 fn election_us(plan: &Plan) -> u64 {
     u64::from(plan.knobs.election_ticks) * 10_000

@@ -46,6 +46,9 @@ pub struct Profile {
     pub harsh: bool,
     /// Whether data directories of stores or the scheduler are lost, or restored from old copies.
     pub restores: bool,
+    /// Whether every run has lease reads and hibernation, like a server with default settings. Not part of
+    /// the course.
+    pub server_defaults: bool,
 }
 
 /// The changes that regions undergo during a run.
@@ -135,6 +138,7 @@ impl Profile {
         transactions: false,
         harsh: false,
         restores: false,
+        server_defaults: false,
         pessimistic: false,
     };
     /// All kinds of faults, without log compaction.
@@ -198,6 +202,11 @@ impl Profile {
     /// between stores, a permanently lost store.
     pub const fn harsh(self) -> Profile {
         Profile { harsh: true, ..self }
+    }
+
+    /// Returns this profile with lease reads and hibernation in every run.
+    pub const fn server_defaults(self) -> Profile {
+        Profile { server_defaults: true, ..self }
     }
 
     /// Returns this profile with log compaction and snapshots.

@@ -1,0 +1,92 @@
+//! Keeps a leader's lease from depending on a store that may vote too early.
+//!
+//! A leader computes the length of its lease from its own election timeout. The lease is safe only if the
+//! followers that confirm it withhold their votes for at least as long. Each Raft stream therefore announces
+//! its sender's *vote delay* ([`RaftStoreConfig::vote_delay_ms`]).
+//!
+//! If that delay is shorter than the receiver's own, or the sender runs a release that announces none, the
+//! stream's heartbeat responses do not extend leases. They still confirm reads. A leader that has too few
+//! other followers thus has no lease, and serves its reads with ReadIndex.
+
+use kv::config::{RaftStoreConfig, ReadMode};
+use kv::raftstore::peer::quorum_probe::is_probe_context;
+use proto::eraftpb::{Message, MessageType};
+use rpc::streams::VOTE_DELAY_MS;
+use tonic::Request;
+
+/// A lease timestamp that lies in the future, and that Raft therefore ignores.
+const IGNORED_STAMP: [u8; 4] = u32::MAX.to_be_bytes();
+
+/// Decides whether the heartbeat responses on a stream may extend this store's leases.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LeaseGate {
+    /// The vote delay that this store's leases need, in milliseconds, or `None` if it uses no leases.
+    needed_ms: Option<u64>,
+}
+
+impl LeaseGate {
+    /// Creates the check for a store with the options `config`.
+    pub(crate) fn new(config: &RaftStoreConfig) -> LeaseGate {
+        LeaseGate { needed_ms: (config.read_mode == ReadMode::Lease).then(|| config.vote_delay_ms()) }
+    }
+
+    /// Returns why the messages of `stream` must pass through [`withhold_lease`], or `None` if they need not.
+    pub(crate) fn problem_of<S>(&self, stream: &Request<S>) -> Option<String> {
+        let needed_ms = self.needed_ms?;
+        let announced = stream.metadata().get(VOTE_DELAY_MS);
+        match announced.and_then(|value| value.to_str().ok()?.parse::<u64>().ok()) {
+            Some(delay_ms) if delay_ms >= needed_ms => None,
+            Some(delay_ms) => Some(format!(
+                "it may vote {delay_ms} ms after a heartbeat, and the leases need {needed_ms} ms. Use the same \
+                 raft_base_tick_ms and raft_election_timeout_ticks on all stores"
+            )),
+            None => Some("it does not announce its election timeout. Upgrade it".to_owned()),
+        }
+    }
+}
+
+/// Keeps `message` from extending a lease, if it is the response to one of Raft's heartbeats. With lease
+/// reads, the context of such a response starts with the lease timestamp. The rest of the context, which
+/// confirms reads, stays as it is.
+pub(crate) fn withhold_lease(message: &mut Message) {
+    if message.msg_type() == MessageType::MsgHeartbeatResponse
+        && !is_probe_context(&message.context)
+        && let Some(rest) = message.context.get(IGNORED_STAMP.len()..)
+    {
+        message.context = [&IGNORED_STAMP, rest].concat().into();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kv::raftstore::peer::quorum_probe::probe_context;
+
+    use super::*;
+
+    fn stream(delay_ms: Option<&'static str>) -> Request<()> {
+        let mut stream = Request::new(());
+        delay_ms.map(|value| stream.metadata_mut().insert(VOTE_DELAY_MS, value.parse().unwrap()));
+        stream
+    }
+
+    #[test]
+    fn leases_depend_only_on_stores_that_announce_a_long_enough_vote_delay() {
+        let gate = LeaseGate::new(&RaftStoreConfig::default());
+        for enough in ["900", "5000"] {
+            assert_eq!(gate.problem_of(&stream(Some(enough))), None);
+        }
+        for doubtful in [Some("899"), Some("soon"), None] {
+            assert!(gate.problem_of(&stream(doubtful)).is_some(), "{doubtful:?}");
+        }
+        let index = RaftStoreConfig { read_mode: ReadMode::Index, ..RaftStoreConfig::default() };
+        assert_eq!(LeaseGate::new(&index).problem_of(&stream(None)), None);
+    }
+
+    #[test]
+    fn responses_to_probes_stay_as_they_are() {
+        let msg_type = MessageType::MsgHeartbeatResponse.into();
+        let mut response = Message { msg_type, context: probe_context(7, 1), ..Message::default() };
+        withhold_lease(&mut response);
+        assert_eq!(response.context, probe_context(7, 1));
+    }
+}
