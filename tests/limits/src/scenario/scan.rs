@@ -193,7 +193,7 @@ async fn page(
     let found = read.iter().map(|read| read.pairs).min().unwrap_or(0);
     let responses: u64 = read.iter().map(|read| read.responses).sum();
     let measured = format!("{found} pairs, {responses} responses");
-    rows.check(&format!("{what}: all are read"), measured, read.iter().all(|read| read.pairs == count));
+    rows.check(format!("{what}: all are read"), measured, read.iter().all(|read| read.pairs == count));
     grown(&what, MEMORY_MB, growth, rows)
 }
 
