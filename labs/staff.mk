@@ -192,7 +192,7 @@ bench-kv:
 
 # Runs the transaction benchmarks of bench-kv.
 bench-txn:
-	@$(MAKE) bench-kv FLAGS='--chart target/bench/txn.svg --operations transfer,snapshot,txn-put,txn-get,put,get $(FLAGS)'
+	@$(MAKE) bench-kv FLAGS='--chart target/bench/txn.svg --operations transfer,cross-transfer,snapshot,txn-put,txn-get,put,get $(FLAGS)'
 
 # ONLY=scan,sigterm chooses scenarios, SCALE=0.1 makes them small, DATA=dir chooses the disk.
 # REGIONS=30 adds idle regions, so that the balancer is active.

@@ -27,7 +27,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let files = ["tikvpb.proto", "pdpb.proto", "controlpb.proto", "recoverypb.proto", "etcd.proto"];
     builder().compile_fds(protox::compile(files, &include)?)?;
 
-    // The module `checked` has the store's service again, with the requests of clients wrapped in `Checked`.
+    // The module `checked` has the store's service again, with the requests of clients wrapped in `Checked`,
+    // and with the full response to a prewrite.
     let descriptors = protox::compile(["tikvpb.proto"], &include)?;
     let services = descriptors.file.iter().flat_map(|file| &file.service);
     let inputs = services.flat_map(|service| &service.method).map(|method| method.input_type());
@@ -38,6 +39,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let path = input.replace('.', "::").replace("CAS", "Cas");
         checked = checked.extern_path(input, format!("crate::fields::Checked<::proto{path}>"));
     }
+    checked = checked.extern_path(".kvrpcpb.PrewriteResponse", "::proto::kvrpcpb::FullPrewriteResponse");
     Ok(checked.compile_fds(descriptors)?)
 }
 

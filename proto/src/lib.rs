@@ -74,3 +74,17 @@ impl metapb::Peer {
         self.role() == metapb::PeerRole::Learner
     }
 }
+
+impl From<kvrpcpb::PrewriteResponse> for kvrpcpb::FullPrewriteResponse {
+    fn from(kvrpcpb::PrewriteResponse { region_error, errors }: kvrpcpb::PrewriteResponse) -> Self {
+        Self { region_error, errors, one_pc_commit_ts: 0 }
+    }
+}
+
+impl From<kvrpcpb::FullPrewriteResponse> for kvrpcpb::PrewriteResponse {
+    fn from(
+        kvrpcpb::FullPrewriteResponse { region_error, errors, .. }: kvrpcpb::FullPrewriteResponse,
+    ) -> Self {
+        Self { region_error, errors }
+    }
+}

@@ -319,6 +319,10 @@ impl Link for Client {
         let waited: Duration = (0..=attempts).map(backoff).sum();
         waited.max(self.first_attempt.elapsed()) < self.options.timeout
     }
+
+    fn offers_one_phase_commit(&self) -> bool {
+        true
+    }
 }
 
 fn refused(error: &str) -> Result<(), Error> {

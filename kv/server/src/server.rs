@@ -40,8 +40,8 @@ use crate::directory;
 use crate::garbage::Collector;
 use crate::metrics::Metrics;
 use crate::service::{
-    CommandStreams, Gate, LongReads, OffThread, ReadPools, RequestMemoryLayer, ResponseMemoryLayer, Service,
-    Work,
+    CommandStreams, Gate, LongReads, OffThread, ReadPools, RequestMemoryLayer, ResponseMemoryLayer,
+    SchedulerOracle, Service, Work,
 };
 use crate::status::{self, Board, Disk, SERVING, Status};
 use crate::stopping::{self, Stop, Stopping};
@@ -276,7 +276,10 @@ impl Parts {
         let storage = Arc::new(OffThread::new(backend.storage()));
         let requests = KvService::with_limits(storage, self.config.service_limits());
         requests.set_safe_point(backend.safe_point());
-        requests
+        match backend.control() {
+            Some(control) => requests.with_oracle(Arc::new(SchedulerOracle::new(control.pd()))),
+            None => requests,
+        }
     }
 
     fn collect_garbage(&self, backend: &Backend, requests: KvService, stopping: Stopping) {

@@ -67,6 +67,27 @@ async fn a_batch_get_of_a_few_large_values_returns_them_all() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_a_transaction_inside_one_region_commits_in_one_phase() {
+    let cluster = Cluster::start(1).await;
+    let mut client = cluster.client().await;
+    let mut regions = Regions::new(client.pd().clone(), Duration::from_secs(30));
+    regions.split(&[encode_key(b"m").into()]).await.unwrap();
+    let status_addr = cluster.stores[0].as_ref().unwrap().status_addr.unwrap();
+    // The first transaction finds that its cached region has split.
+    for (keys, is_allowed, total) in [(["a", "z"], true, 0), (["b", "c"], true, 1), (["d", "e"], false, 1)] {
+        let mut txn = Transaction::begin(&mut client).await.unwrap();
+        txn.set_one_phase_commit(is_allowed);
+        keys.into_iter().for_each(|key| txn.put(key, "value"));
+        txn.commit().await.unwrap().tidy(&mut client).await;
+        let mut reader = Transaction::begin(&mut client).await.unwrap();
+        assert_eq!(reader.get_all(&keys.map(Into::into)).await.unwrap(), vec![Some("value".into()); 2]);
+        let (_, metrics) = support::http(status_addr, "/metrics").await;
+        assert!(metrics.contains(&format!("\ntinykv_txn_one_phase_total {total}\n")), "{keys:?}: {metrics}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn money_is_neither_made_nor_lost() {
     let mut cluster = Cluster::start(3).await;
     let mut client = cluster.client().await;

@@ -1,5 +1,8 @@
 //! Requests that go to the leader of one region.
 
+use bytes::{Buf, BufMut};
+use prost::encoding::{DecodeContext, WireType};
+use prost::{DecodeError, Message};
 use proto::errorpb;
 use proto::kvrpcpb::*;
 use proto::tikvpb::{batch_commands_request as requests, batch_commands_response as responses};
@@ -8,9 +11,9 @@ use crate::service::KvService;
 use crate::storage::Callback;
 
 /// A request to the leader of a region.
-pub trait Call: prost::Message + Clone + 'static {
+pub trait Call: Message + Clone + 'static {
     /// The response type for this request.
-    type Answer: prost::Message + Default + 'static;
+    type Answer: Message + Default + 'static;
 
     /// The gRPC method path of this request.
     const PATH: &'static str;
@@ -67,7 +70,7 @@ macro_rules! calls {
 
             fn from_command(answer: responses::response::Cmd) -> Option<$answer> {
                 match answer {
-                    $(responses::response::Cmd::$cmd(answer) => Some(answer),)?
+                    $(responses::response::Cmd::$cmd(answer) => Some($answer::from(answer)),)?
                     _ => None,
                 }
             }
@@ -104,4 +107,60 @@ calls! {
     PessimisticRollbackRequest PessimisticRollbackResponse kv_pessimistic_rollback "KVPessimisticRollback" false true;
     DeleteRangeRequest DeleteRangeResponse kv_delete_range "KvDeleteRange" false true;
     ResolveLockRequest ResolveLockResponse kv_resolve_lock "KvResolveLock" false true ResolveLock;
+}
+
+/// A prewrite whose response tells whether the store has committed the transaction in one phase. On the wire,
+/// it is an ordinary `PrewriteRequest`.
+#[derive(Clone)]
+pub(super) struct PrewriteOrCommit(pub PrewriteRequest);
+
+impl Call for PrewriteOrCommit {
+    type Answer = FullPrewriteResponse;
+    const PATH: &'static str = PrewriteRequest::PATH;
+    const IS_READ: bool = false;
+    const MAY_REPEAT: bool = true;
+
+    fn set_context(&mut self, context: Context) {
+        self.0.set_context(context);
+    }
+
+    fn into_command(self) -> Result<requests::request::Cmd, Self> {
+        self.0.into_command().map_err(PrewriteOrCommit)
+    }
+
+    fn from_command(answer: responses::response::Cmd) -> Option<FullPrewriteResponse> {
+        if let responses::response::Cmd::Prewrite(answer) = answer { Some(answer) } else { None }
+    }
+
+    fn serve(self, service: &KvService, answer: Callback<FullPrewriteResponse>) {
+        service.kv_prewrite_or_commit(self.0, answer);
+    }
+
+    fn take_region_error(answer: &mut FullPrewriteResponse) -> Option<errorpb::Error> {
+        answer.region_error.take()
+    }
+}
+
+impl Message for PrewriteOrCommit {
+    fn encode_raw(&self, buf: &mut impl BufMut) {
+        self.0.encode_raw(buf);
+    }
+
+    fn merge_field(
+        &mut self,
+        number: u32,
+        wire_type: WireType,
+        buf: &mut impl Buf,
+        context: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        self.0.merge_field(number, wire_type, buf, context)
+    }
+
+    fn encoded_len(&self) -> usize {
+        self.0.encoded_len()
+    }
+
+    fn clear(&mut self) {
+        self.0.clear();
+    }
 }

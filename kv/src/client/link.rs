@@ -31,6 +31,11 @@ pub trait Link: Send {
     fn resolves_locks_together(&self) -> bool {
         true
     }
+
+    /// Returns whether transactions try one-phase commit by default.
+    fn offers_one_phase_commit(&self) -> bool {
+        false
+    }
 }
 
 /// The error for a request that failed or got no response.

@@ -46,7 +46,18 @@ pub(super) async fn send_once<C: Call>(
     request: C,
     take_errors: impl Fn(&mut C::Answer) -> Vec<KeyError>,
 ) -> Result<std::result::Result<C::Answer, String>> {
-    let mut answer = match link.send(&encode_key(key), request).await {
+    let sent = link.send(&encode_key(key), request).await;
+    check_response(link, start_ts, sent, take_errors).await
+}
+
+/// Does the work of [`send_once`] that follows the sending, whose result is `sent`.
+pub(super) async fn check_response<A>(
+    link: &mut impl Link,
+    start_ts: u64,
+    sent: std::result::Result<A, Lost>,
+    take_errors: impl Fn(&mut A) -> Vec<KeyError>,
+) -> Result<std::result::Result<A, String>> {
+    let mut answer = match sent {
         Ok(answer) => answer,
         Err(Lost { is_refused: true, why, .. }) => return Err(Error::Refused(why)),
         Err(Lost { why, .. }) => return Ok(Err(why)),

@@ -7,6 +7,7 @@
 //! | `region_cache.rs`, `failure.rs` | routing a request to a leader, and learning from a failed attempt |
 //! | `retry.rs` | when to retry, and the backoff |
 //! | `transaction.rs`, `transaction/commit.rs` | a transaction's reads and writes, and its two-phase commit |
+//! | `transaction/one_phase.rs` | committing a transaction inside one region with a single request |
 //! | `transaction/pessimistic.rs` | locking keys before the commit |
 //! | `batch.rs`, `locks.rs`, `error.rs` | grouping keys into requests, resolving locks, and the errors |
 //!

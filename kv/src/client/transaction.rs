@@ -2,6 +2,7 @@
 //! protocol.
 
 mod commit;
+mod one_phase;
 mod pessimistic;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,6 +44,7 @@ pub struct Transaction<'a, L> {
     primary: Option<Bytes>,
     /// The timestamp of the latest attempt to take a pessimistic lock, or 0 if there was none.
     for_update_ts: u64,
+    tries_one_phase: bool,
 }
 
 impl<'a, L: Link> Transaction<'a, L> {
@@ -53,6 +55,7 @@ impl<'a, L: Link> Transaction<'a, L> {
     pub async fn begin(link: &'a mut L) -> Result<Transaction<'a, L>> {
         let (began_ms, start_ts) = (link.now_ms(), timestamp(link).await?);
         Ok(Transaction {
+            tries_one_phase: link.offers_one_phase_commit(),
             link,
             start_ts,
             began_ms,
@@ -74,6 +77,12 @@ impl<'a, L: Link> Transaction<'a, L> {
     pub fn set_lock_ttl(&mut self, lock_ttl_ms: u64) {
         // The age of the transaction is added later, which must not overflow.
         self.lock_ttl_ms = lock_ttl_ms.min(u64::MAX / 2);
+    }
+
+    /// Sets whether the transaction commits in one phase if all its keys are in one region. The default is
+    /// [`Link::offers_one_phase_commit`].
+    pub fn set_one_phase_commit(&mut self, is_allowed: bool) {
+        self.tries_one_phase = is_allowed;
     }
 
     /// Buffers a write of `value` to `key` until the commit.

@@ -143,6 +143,7 @@ txn_responses! {
     BatchGetResponse { error: Some, pairs: as_pair }
     ScanResponse { error: Some, pairs: as_pair }
     PrewriteResponse { errors: only }
+    FullPrewriteResponse { errors: only }
     PessimisticLockResponse { errors: only }
     PessimisticRollbackResponse { errors: only }
     CommitResponse { error: Some }

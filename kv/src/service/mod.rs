@@ -5,6 +5,7 @@
 //! | `raw.rs`, `raw_batch.rs` | raw requests, as pure functions that use a reader or return a list of changes |
 //! | `txn.rs` | transactional requests, which run the pure functions in [`crate::txn`] |
 //! | `txn_requests.rs` | the keys and the validation of each transactional write |
+//! | `one_phase.rs`, `committing.rs` | one-phase commit, and the reads that wait for it |
 //! | `garbage.rs` | the GC safe point, and deletion of old versions |
 //! | `check.rs` | validation of request fields |
 //! | `write.rs` | admission checks for writes, and the latches that each write needs |
@@ -24,11 +25,13 @@ mod bounded;
 mod budget;
 mod caller;
 pub mod check;
+mod committing;
 mod delete_range;
 mod garbage;
 mod latches;
 mod limits;
 mod message;
+mod one_phase;
 mod pieces;
 pub mod raw;
 pub mod raw_batch;
@@ -42,6 +45,7 @@ pub use caller::Caller;
 pub use latches::{CommandId, Full, Held, LatchLimits, Latches, Wanted};
 pub use limits::ServiceLimits;
 pub use message::{Request, Response, TxnResponse, settle};
+pub use one_phase::TimestampOracle;
 
 use std::sync::Arc;
 
@@ -52,9 +56,11 @@ use proto::kvrpcpb::{
     RawGetRequest, RawGetResponse, RawPutRequest, RawPutResponse, RawScanRequest, RawScanResponse,
 };
 
+use crate::engine::Cf;
 use crate::storage::{Callback, Modify, Reader, Result, Storage};
 use bounded::busy;
 use caller::{CallerState, attended, nobody_waits};
+use committing::Committing;
 use delete_range::deletions;
 use garbage::SafePoint;
 use pieces::{PieceMax, Pieces};
@@ -79,6 +85,8 @@ pub struct KvService {
     latches: Latches,
     answers: Budget,
     safe_point: SafePoint,
+    committing: Committing,
+    oracle: Option<Arc<dyn TimestampOracle>>,
     caller: Option<Arc<CallerState>>,
 }
 
@@ -96,7 +104,8 @@ impl KvService {
     pub fn with_limits(storage: Arc<dyn Storage>, limits: ServiceLimits) -> KvService {
         let latches = Latches::new(limits.writes);
         let answers = Budget::new(limits.answers_bytes_max);
-        KvService { storage, limits, latches, answers, safe_point: SafePoint::default(), caller: None }
+        let (safe_point, committing) = (SafePoint::default(), Committing::default());
+        KvService { storage, limits, latches, answers, safe_point, committing, oracle: None, caller: None }
     }
 
     /// Returns a service that shares this one's latches and response budget, but accesses the data through
@@ -151,7 +160,11 @@ impl KvService {
     /// Scans a range of raw keys. See [`raw::raw_scan`].
     pub fn raw_scan(&self, request: RawScanRequest, answer: Callback<RawScanResponse>) {
         let kept = if request.key_only { Kept::Keys } else { Kept::Pairs };
-        self.read(request, kept, raw::raw_scan, answer);
+        // A backup scans the locks to find unfinished commits, and one-phase commits have none.
+        let blocking = if request.cf == Cf::Lock.name() { self.committing.all() } else { Vec::new() };
+        self.after_commits(&request.context(), blocking, answer, move |service, answer| {
+            service.read(request, kept, raw::raw_scan, answer);
+        });
     }
 
     /// Reads several raw keys. See [`raw_batch::raw_batch_get`].
@@ -345,23 +358,33 @@ fn read_then_write<A: Response>(
     answer: Callback<A>,
 ) {
     let writer = storage.clone();
-    let callback = move |reader: Result<Box<dyn Reader>>| {
-        let decided = reader.and_then(|reader| Ok((reader.term(), decide(reader)?)));
-        let (term, response, modifies) = match decided {
-            Ok((term, (response, modifies))) => (term, response, modifies),
-            Err(error) => return answer(settle(Err(error))),
-        };
-        if modifies.is_empty() {
-            drop(held);
-            return answer(Ok(response));
-        }
-        let callback = move |result: Result<()>| {
-            drop(held);
-            answer(settle(result.map(|()| response)));
-        };
-        writer.async_write(&context, term, modifies, Box::new(callback));
+    let callback = move |reader: Result<Box<dyn Reader>>| match reader
+        .and_then(|reader| Ok((reader.term(), decide(reader)?)))
+    {
+        Ok((term, outcome)) => write_then_answer(&*writer, &context, term, outcome, held, answer),
+        Err(error) => answer(settle(Err(error))),
     };
     storage.async_snapshot(&context, Box::new(callback));
+}
+
+/// Writes `modifies` in the Raft term `term`. Then drops `guard`, which holds the latches, and responds.
+fn write_then_answer<A: Response>(
+    storage: &dyn Storage,
+    context: &Context,
+    term: u64,
+    (response, modifies): (A, Vec<Modify>),
+    guard: impl Send + 'static,
+    answer: Callback<A>,
+) {
+    let callback = move |result: Result<()>| {
+        drop(guard);
+        answer(settle(result.map(|()| response)));
+    };
+    if modifies.is_empty() {
+        callback(Ok(()));
+    } else {
+        storage.async_write(context, term, modifies, Box::new(callback));
+    }
 }
 
 #[cfg(test)]

@@ -13,12 +13,13 @@ use proto::kvrpcpb::*;
 
 use super::bounded::detach;
 use super::check::{check_txn_key, check_txn_scan_key};
+use super::committing::TxnRead;
 use super::delete_range::all_versions;
 use super::message::{Request, Response, TxnResponse, settle, settle_txn};
 use super::pieces::{Find, Piece, PieceMax, Pieces};
 use super::txn_requests::{TxnWrite, check_resolve, ended};
-use super::write::{self, Admitted};
-use super::{Kept, KvService, Meter, read_then_write, still_waits, when_done};
+use super::write;
+use super::{Held, Kept, KvService, Meter, read_then_write, still_waits, when_done};
 use crate::codec::encode_key;
 use crate::engine::Cf;
 use crate::storage::{Callback, Error, Modify, Reader, Result};
@@ -109,11 +110,7 @@ impl KvService {
 
     /// Runs the first phase of two-phase commit. See [`commands::prewrite`] and [`pessimistic::prewrite`].
     pub fn kv_prewrite(&self, request: PrewriteRequest, answer: Callback<PrewriteResponse>) {
-        if request.for_update_ts == 0 {
-            self.txn_write_with(request, optimistic_prewrite, answer);
-        } else {
-            self.txn_write(request, pessimistic::prewrite, answer);
-        }
+        self.txn_write_with(request, prewrite, answer);
     }
 
     /// Runs the second phase of two-phase commit. See [`commands::commit`].
@@ -227,7 +224,7 @@ impl KvService {
 
     /// Runs the read-only command `find` on a snapshot. Rejects the request if `ts`, the start timestamp of
     /// the reading transaction, is before the GC safe point.
-    fn txn_read<Q: Request, A: TxnResponse>(
+    fn txn_read<Q: TxnRead, A: TxnResponse>(
         &self,
         ts: u64,
         request: Q,
@@ -236,9 +233,12 @@ impl KvService {
         find: impl FnOnce(MvccReader<'_>, &Meter, &Q) -> txn::Result<A> + Send + 'static,
     ) {
         let (meter, safe_point) = (self.meter(kept), self.safe_point.clone());
-        self.look(&request.context(), answer, move |reader| {
-            safe_point.check_read(ts)?;
-            settle_txn(find(MvccReader::new(&ValueReader(reader)), &meter, &request))
+        let (context, blocking) = (request.context(), self.committing.blocking(&request, ts));
+        self.after_commits(&context, blocking, answer, move |service, answer| {
+            service.look(&context, answer, move |reader| {
+                safe_point.check_read(ts)?;
+                settle_txn(find(MvccReader::new(&ValueReader(reader)), &meter, &request))
+            });
         });
     }
 
@@ -260,17 +260,9 @@ impl KvService {
         command: impl FnOnce(MvccReader<'_>, &Q) -> txn::Result<(A, Vec<Modify>)> + Send + 'static,
         answer: Callback<A>,
     ) {
-        let context = request.context();
-        let admitted = request.check().and_then(|()| {
-            let keys: BTreeSet<Bytes> = request.keys().map(|key| encode_key(key).into()).collect();
-            write::admit_keys(&*self.storage, &self.limits, &context, keys, request.value_bytes())
-        });
-        let admitted: Admitted = match admitted {
-            Ok(admitted) => admitted,
-            Err(error) => return answer(settle(Err(error))),
-        };
         let (storage, safe_point) = (self.storage.clone(), self.safe_point.clone());
-        self.queue(admitted, answer, move |_, held, answer| {
+        self.with_latches(request, answer, move |request, held, answer| {
+            let context = request.context();
             let decide = move |reader: Box<dyn Reader>| {
                 if Q::LOCKS {
                     safe_point.check(request.start_ts())?;
@@ -287,6 +279,23 @@ impl KvService {
             read_then_write(storage, context, held, decide, answer);
         });
     }
+
+    /// Validates `request`, and calls `run` once the latches of its keys are acquired.
+    pub(super) fn with_latches<Q: TxnWrite, A: Response>(
+        &self,
+        request: Q,
+        answer: Callback<A>,
+        run: impl FnOnce(Q, Held, Callback<A>) + Send + 'static,
+    ) {
+        let admitted = request.check().and_then(|()| {
+            let keys: BTreeSet<Bytes> = request.keys().map(|key| encode_key(key).into()).collect();
+            write::admit_keys(&*self.storage, &self.limits, &request.context(), keys, request.value_bytes())
+        });
+        match admitted {
+            Ok(admitted) => self.queue(admitted, answer, move |_, held, answer| run(request, held, answer)),
+            Err(error) => answer(settle(Err(error))),
+        }
+    }
 }
 
 /// Runs `command` on a snapshot, and returns its response and the changes to write.
@@ -300,6 +309,18 @@ fn run<Q: TxnWrite, A: TxnResponse>(
     let mut modifies = txn.into_modifies();
     add_pointers(reader, &mut modifies)?;
     Ok((answer, modifies))
+}
+
+/// Runs the prewrite of an optimistic or a pessimistic transaction, and returns its response and changes.
+pub(super) fn prewrite(
+    reader: MvccReader<'_>,
+    request: &PrewriteRequest,
+) -> txn::Result<(PrewriteResponse, Vec<Modify>)> {
+    if request.for_update_ts == 0 {
+        optimistic_prewrite(reader, request)
+    } else {
+        run(reader, request, pessimistic::prewrite)
+    }
 }
 
 /// Runs [`commands::prewrite`] for an optimistic transaction, and aborts if the transaction already holds a

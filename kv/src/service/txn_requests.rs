@@ -82,10 +82,10 @@ impl TxnWrite for PrewriteRequest {
     }
 
     fn check(&self) -> Result<()> {
-        // Both flags are offers, which a response without timestamps declines. Only clients that set
-        // `max_commit_ts` understand that. The others would report a commit that never happens.
-        if (self.use_async_commit || self.try_one_pc) && self.max_commit_ts == 0 {
-            return invalid("async commit and 1PC are not supported: use two-phase commit");
+        // Async commit is an offer, which a response without timestamps declines. Only clients that set
+        // `max_commit_ts` or `try_one_pc` understand that. The others would report a commit that never happens.
+        if self.use_async_commit && !self.try_one_pc && self.max_commit_ts == 0 {
+            return invalid("async commit is not supported: use two-phase commit");
         }
         // The Rust client sends the actions of the whole transaction to each region. They are all equal.
         if self.for_update_ts != 0 && self.pessimistic_actions.len() < self.mutations.len() {

@@ -1,7 +1,7 @@
 //! Admission checks that a write must pass before it queues for latches, so that a write that cannot succeed
 //! on this store does not delay others.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use proto::errorpb;
@@ -9,6 +9,7 @@ use proto::kvrpcpb::{Context, RawCasRequest};
 
 use super::latches::Wanted;
 use super::{Request, ServiceLimits, check};
+use crate::codec::encode_key;
 use crate::engine::Cf;
 use crate::storage::{Error, KeyRange, Modify, Result, Storage};
 
@@ -101,6 +102,23 @@ pub(super) fn admit_keys(
 pub(super) fn admit_region(storage: &dyn Storage, context: &Context) -> Result<Admitted> {
     let region = storage.writable_range(context)?;
     Ok(Admitted { wanted: Wanted::Range(Cf::Lock, region), bytes: CHANGE_BYTES, modifies: Vec::new() })
+}
+
+/// Runs the admission checks for a read that waits for one-phase commits. `committing` has their user keys,
+/// each with its transaction's start timestamp. The read asks for one latch of each transaction in its region.
+///
+/// # Errors
+/// The errors of [`Storage::writable_range`]. On a deposed leader, the commits might not end for a long time.
+pub(super) fn admit_wait(
+    storage: &dyn Storage,
+    context: &Context,
+    committing: Vec<(Bytes, u64)>,
+) -> Result<Admitted> {
+    let region = storage.writable_range(context)?;
+    let keys = committing.iter().map(|(key, start_ts)| (*start_ts, Bytes::from(encode_key(key))));
+    let keys: BTreeMap<u64, Bytes> = keys.filter(|(_, key)| region.contains(key)).collect();
+    let bytes = keys.values().map(|key| key.len() as u64 + CHANGE_BYTES).sum();
+    Ok(Admitted { wanted: Wanted::Keys(Cf::Lock, keys.into_values().collect()), bytes, modifies: Vec::new() })
 }
 
 fn bytes_of(modify: &Modify) -> u64 {

@@ -33,16 +33,16 @@
 //! | `commands/` | one file per request: a pure function from a snapshot to a response and a list of writes |
 //! | `pessimistic.rs` | the commands of pessimistic transactions, which lock keys before the prewrite |
 //! | `last_change.rs` | pointers that let a read skip many lock and rollback records |
+//! | `one_phase.rs` | committing a transaction inside one region with its prewrite |
 //! | `error.rs` | the errors of the commands |
 //!
 //! [`crate::service`] acquires a command's latches and snapshot, and proposes its writes to the Raft log.
-//!
-//! Async commit and one-phase commit (1PC) are not built, so every transaction commits in two phases.
 
 pub mod commands;
 mod error;
 pub mod last_change;
 pub mod mvcc;
+pub mod one_phase;
 pub mod pessimistic;
 pub mod time;
 

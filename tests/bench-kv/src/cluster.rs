@@ -20,6 +20,11 @@ pub trait Cluster: Sync {
     /// Returns a client with its own connection to the leader.
     fn client(&self) -> impl Future<Output = Result<Self::Client>> + Send;
 
+    /// Starts a new region at the transactional key `key`, if the system has regions.
+    fn split(&self, _key: Bytes) -> impl Future<Output = Result<()>> + Send {
+        async { Ok(()) }
+    }
+
     /// Returns the ids of the processes that store data.
     fn pids(&self) -> Vec<u32>;
 

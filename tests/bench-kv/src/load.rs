@@ -46,8 +46,10 @@ pub enum Operation {
     TxnPut,
     /// A transaction that reads one key.
     TxnGet,
-    /// A transaction that moves money between two of many accounts.
+    /// A transaction that moves money between two of many accounts, which are in one region.
     Transfer,
+    /// A transfer to an account in a second region. etcd has no regions, so for it only the keys differ.
+    CrossTransfer,
     /// A transaction that reads ten accounts.
     Snapshot,
 }
@@ -77,6 +79,7 @@ impl fmt::Display for Case {
             Operation::TxnPut => "txn-put",
             Operation::TxnGet => "txn-get",
             Operation::Transfer => "transfer",
+            Operation::CrossTransfer => "cross-transfer",
             Operation::Snapshot => "snapshot",
         };
         write!(f, "{operation}-{}", self.clients)
@@ -137,10 +140,10 @@ pub async fn fill(cluster: &impl Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Creates all accounts with their initial balance.
-pub async fn open_accounts(cluster: &impl Cluster) -> Result<()> {
+/// Creates the accounts that `name` names, with their initial balance.
+pub async fn open_accounts(cluster: &impl Cluster, name: fn(u64) -> Bytes) -> Result<()> {
     let mut clients = clients(cluster, 1).await?;
-    let accounts: Vec<_> = (0..ACCOUNTS).map(|number| (account(number), BALANCE.into())).collect();
+    let accounts: Vec<_> = (0..ACCOUNTS).map(|number| (name(number), BALANCE.into())).collect();
     for some in accounts.chunks(ACCOUNTS_AT_ONCE) {
         clients[0].put_all(some.to_vec()).await?;
     }
@@ -238,6 +241,10 @@ async fn operate(client: &mut impl Client, operation: Operation, draws: &mut Dra
             let to = (from + 1 + draws.below(ACCOUNTS - 1)) % ACCOUNTS;
             return client.transfer(account(from), account(to)).await;
         }
+        Operation::CrossTransfer => {
+            let (from, to) = (account(draws.below(ACCOUNTS)), remote_account(draws.below(ACCOUNTS)));
+            return client.transfer(from, to).await;
+        }
         Operation::TxnGet | Operation::Snapshot => {
             let wanted = if operation == Operation::TxnGet { 1 } else { SNAPSHOT_KEYS };
             let keys = (0..wanted).map(|_| account(draws.below(ACCOUNTS))).collect();
@@ -272,8 +279,14 @@ fn key(number: u64) -> Bytes {
     format!("key-{number:012}").into()
 }
 
-fn account(number: u64) -> Bytes {
+/// Returns the key of an account in the first region.
+pub fn account(number: u64) -> Bytes {
     format!("account-{number:06}").into()
+}
+
+/// Returns the key of an account in the second region. It sorts after all other keys of the benchmark.
+pub fn remote_account(number: u64) -> Bytes {
+    format!("remote-{number:06}").into()
 }
 
 /// Returns a value that compresses poorly, and is different for each seed.

@@ -20,7 +20,7 @@
 //! | bytes/op | written to the file system by the three processes of the cluster (`/proc/<pid>/io`) |
 //! | syncs/op | all flushes of the disk (`/proc/diskstats`); the kernel merges concurrent syncs. `-` where the disk does not count them |
 //!
-//! `make bench-txn` measures transactions in the same way: transfers between two of 100,000 accounts,
+//! `make bench-txn` measures transactions in the same way: transfers inside one region and across two,
 //! snapshots of ten accounts, and single-key transactions for comparison with the raw requests. etcd's
 //! transactions work as in its own library: they read, and then write if the revisions are unchanged. A
 //! transaction that loses a conflict counts only as aborted.
@@ -171,7 +171,11 @@ async fn run(flags: &Flags) -> Result<()> {
 async fn measure(system: System, cluster: &impl Cluster, flags: &Flags, report: &mut Report) -> Result<()> {
     load::fill(cluster).await?;
     if flags.operations.iter().any(|operation| operation.is_of_the_bank()) {
-        load::open_accounts(cluster).await?;
+        load::open_accounts(cluster, load::account).await?;
+    }
+    if flags.operations.contains(&Operation::CrossTransfer) {
+        cluster.split(load::remote_account(0)).await?;
+        load::open_accounts(cluster, load::remote_account).await?;
     }
     for operation in flags.operations.iter().filter(|operation| system.runs(**operation)) {
         for clients in &flags.clients {

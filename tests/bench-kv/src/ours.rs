@@ -1,12 +1,15 @@
 //! A TinyKV cluster of three stores and a scheduler, and its client.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use client::{Client, Options};
 use kv::client::{Error, Transaction};
+use kv::codec::encode_key;
 use tools::local::{LocalCluster, LocalStore, Programs, Scheduler};
+use tools::regions::Regions;
 
 use crate::cluster::{self, Cluster, balance, until_ready};
 
@@ -66,6 +69,12 @@ impl Cluster for Ours {
 
     async fn client(&self) -> Result<Client> {
         client(&self.cluster.scheduler).await
+    }
+
+    async fn split(&self, key: Bytes) -> Result<()> {
+        let pd = self.client().await?.pd().clone();
+        Regions::new(pd, Duration::from_secs(30)).split(&[encode_key(&key).into()]).await?;
+        Ok(())
     }
 
     fn pids(&self) -> Vec<u32> {

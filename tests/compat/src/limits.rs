@@ -70,7 +70,8 @@ async fn count_keys(client: &TransactionClient, page: u32) -> Result<usize> {
     Ok(snapshot.scan(key(page, 0)..key(page, page), u32::MAX).await?.count())
 }
 
-/// Checks that a transaction that asks for async commit or 1PC is durable exactly if its commit succeeds.
+/// Checks that a transaction that asks for async commit or 1PC is durable exactly if its commit succeeds, and
+/// that 1PC succeeds.
 async fn offers(client: &TransactionClient) -> Result<()> {
     let mut outcomes = Vec::new();
     for (kind, options) in [
@@ -85,7 +86,9 @@ async fn offers(client: &TransactionClient) -> Result<()> {
         ] {
             let (key, mut txn) = (format!("{kind} {offer}"), client.begin_with_options(options).await?);
             txn.put(key.clone(), "value").await?;
-            outcomes.push((key, txn.commit().await.is_ok()));
+            let has_committed = txn.commit().await.is_ok();
+            check(&format!("{key} commits only with 1PC"), has_committed, offer.ends_with("1PC"))?;
+            outcomes.push((key, has_committed));
         }
     }
     tokio::time::sleep(AFTER_LOCK_TTL).await;

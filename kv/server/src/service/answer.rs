@@ -182,6 +182,7 @@ txn_answers! {
     BatchGetResponse, |answer| answer.error.iter().chain(answer.pairs.iter().filter_map(|pair| pair.error.as_deref()));
     ScanResponse, |answer| answer.error.iter().chain(answer.pairs.iter().filter_map(|pair| pair.error.as_deref()));
     PrewriteResponse, |answer| answer.errors.iter();
+    FullPrewriteResponse, |answer| answer.errors.iter();
     PessimisticLockResponse, |answer| answer.errors.iter();
     PessimisticRollbackResponse, |answer| answer.errors.iter();
     CommitResponse, |answer| answer.error.iter();

@@ -129,7 +129,7 @@ listings! {
         BatchGetResponse.pairs in BatchGet,
         ScanLockResponse.locks in ScanLock,
         PessimisticLockResponse.values in PessimisticLock,
-        PrewriteResponse.errors in Prewrite,
+        FullPrewriteResponse.errors in Prewrite,
     ;
     short:
         RawGetResponse, RawPutResponse, RawDeleteResponse, RawBatchPutResponse, RawBatchDeleteResponse,

@@ -12,6 +12,7 @@
 //! | `chunks.rs` | encodes large responses in chunks |
 //! | `commands.rs` | the `BatchCommands` stream |
 //! | `lock_waits.rs` | waiting for pessimistic locks, and deadlock detection |
+//! | `oracle.rs` | the timestamps of one-phase commits |
 //! | `ranges.rs` | range deletions that take several steps |
 //! | `streams.rs` | Raft messages and snapshots from other stores |
 //! | `off_thread.rs` | moves reads and responses off the raftstore's threads |
@@ -36,6 +37,7 @@ mod frames;
 mod gate;
 mod lock_waits;
 mod off_thread;
+mod oracle;
 mod ranges;
 mod read_pools;
 mod request_memory;
@@ -60,6 +62,7 @@ pub use self::{
 };
 
 pub(crate) use admission::Admission;
+pub(crate) use oracle::SchedulerOracle;
 pub(crate) use views::View;
 
 use std::sync::Arc;

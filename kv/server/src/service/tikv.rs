@@ -6,7 +6,7 @@
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use kv::service::{KvService, Response as _};
+use kv::service::KvService;
 use proto::kvrpcpb::*;
 use proto::raft_serverpb::{Done, RaftMessage, SnapshotChunk};
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::Service;
 use super::answer::{answer, answer_batch_get, status};
-use super::chunks::{AcceptsChunks, ChunkedBody};
+use super::chunks::{AcceptsChunks, ChunkedBody, Listing};
 use super::commands::{Commands, Outcome, outcome, rejection};
 use super::streams::RaftStreams;
 
@@ -49,6 +49,17 @@ impl Service {
         response
     }
 
+    /// Prewrites, or commits in one phase.
+    async fn prewrite(&self, request: PrewriteRequest) -> Reply<FullPrewriteResponse> {
+        let (way, start_ts) = (self.ways.by_keys(&request), request.start_version);
+        let response = answer(self, way, "KvPrewrite", request, KvService::kv_prewrite_or_commit).await?;
+        if response.get_ref().one_pc_commit_ts > 0 {
+            self.metrics.txn.one_phase.add(1);
+            self.lock_waits.wake(start_ts);
+        }
+        Ok(response)
+    }
+
     async fn split(&self, request: SplitRegionRequest) -> Reply<SplitRegionResponse> {
         let standalone = || Status::failed_precondition("a standalone store has no regions to split");
         let control = self.control.as_ref().ok_or_else(standalone)?;
@@ -70,6 +81,23 @@ impl Service {
 fn unsupported(method: &str, answer: impl FnOnce(String) -> Answer) -> Outcome {
     let status = rpc::unsupported::status(&format!("/tikvpb.Tikv/{method}"));
     Outcome { answer: Some(answer(status.message().to_owned())), status: Some(status), charge: None }
+}
+
+/// Passes the request to `serve`, unless it sets an unsupported field. A large response is sent in chunks.
+async fn if_accepted<Q, A: kv::service::Response + Listing, F: Future<Output = Reply<A>>>(
+    request: Request<Checked<Q>>,
+    serve: impl FnOnce(Q) -> F,
+) -> Reply<A> {
+    let chunks = AcceptsChunks::of(&request);
+    let Checked { message, mut rejections } = request.into_inner();
+    let response = match rejections.pop() {
+        Some((_, why)) => A::of_invalid(why).map(Response::new).map_err(|error| status(&error)),
+        None => serve(message).await,
+    };
+    match chunks {
+        Some(chunks) => chunks.split(response?),
+        None => response,
+    }
 }
 
 fn abort(why: String) -> KeyRejection {
@@ -105,6 +133,10 @@ macro_rules! requests {
                         Some(why) => rejection(Status::invalid_argument(why), Answer::$cmd),
                         None => outcome(Tikv::$method(self, Request::new(*request)).await, Answer::$cmd),
                     },)?)*
+                    Command::Prewrite(request) => match rejected {
+                        Some(why) => rejection(Status::invalid_argument(why), Answer::Prewrite),
+                        None => outcome(self.prewrite(*request).await, Answer::Prewrite),
+                    },
                     Command::Import(_) => unsupported("KvImport", |error| Answer::Import(TextRejection { error })),
                     Command::Gc(_) => unsupported("KvGC", |why| Answer::Gc(abort(why))),
                     Command::Coprocessor(_) => unsupported("Coprocessor", |other_error| {
@@ -133,6 +165,12 @@ macro_rules! requests {
                 serve!(service, request, $method, $($how)*).await
             })*
 
+            /// Always uses two phases, because this response cannot carry a commit timestamp.
+            async fn kv_prewrite(&self, request: Request<PrewriteRequest>) -> Reply<PrewriteResponse> {
+                let request = request.into_inner();
+                answer(self, self.ways.by_keys(&request), "KvPrewrite", request, KvService::kv_prewrite).await
+            }
+
             async fn split_region(&self, request: Request<SplitRegionRequest>) -> Reply<SplitRegionResponse> {
                 self.split(request.into_inner()).await
             }
@@ -155,17 +193,12 @@ macro_rules! requests {
         #[tonic::async_trait]
         impl checked::Tikv for Service {
             $(async fn $method(&self, request: Request<Checked<$request>>) -> Reply<$answer> {
-                let chunks = AcceptsChunks::of(&request);
-                let Checked { message, mut rejections } = request.into_inner();
-                let response = match rejections.pop() {
-                    Some((_, why)) => $answer::of_invalid(why).map(Response::new).map_err(|error| status(&error)),
-                    None => Tikv::$method(self, Request::new(message)).await,
-                };
-                match chunks {
-                    Some(chunks) => chunks.split(response?),
-                    None => response,
-                }
+                if_accepted(request, |message| Tikv::$method(self, Request::new(message))).await
             })*
+
+            async fn kv_prewrite(&self, request: Request<Checked<PrewriteRequest>>) -> Reply<FullPrewriteResponse> {
+                if_accepted(request, |message| self.prewrite(message)).await
+            }
 
             async fn split_region(&self, request: Request<Checked<SplitRegionRequest>>) -> Reply<SplitRegionResponse> {
                 let Checked { message, mut rejections } = request.into_inner();
@@ -206,7 +239,6 @@ requests! {
     kv_get(GetRequest) -> GetResponse [as "KvGet" by few] Get;
     kv_batch_get(BatchGetRequest) -> BatchGetResponse [as "KvBatchGet" by size] BatchGet;
     kv_scan(ScanRequest) -> ScanResponse [as "KvScan" by scan] Scan;
-    kv_prewrite(PrewriteRequest) -> PrewriteResponse [as "KvPrewrite" by by_keys] Prewrite;
     kv_commit(CommitRequest) -> CommitResponse [as "KvCommit" by by_keys] Commit;
     kv_batch_rollback(BatchRollbackRequest) -> BatchRollbackResponse [as "KvBatchRollback" by by_keys] BatchRollback;
     kv_pessimistic_lock(PessimisticLockRequest) -> PessimisticLockResponse [with lock] PessimisticLock;

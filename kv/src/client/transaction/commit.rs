@@ -27,7 +27,8 @@ pub struct Committed {
 }
 
 impl<L: Link> Transaction<'_, L> {
-    /// Commits the transaction with two-phase commit.
+    /// Commits the transaction with two-phase commit, or in one phase if [`Transaction::set_one_phase_commit`]
+    /// allows it and the transaction fits into one request.
     ///
     /// # Errors
     /// [`Error::Conflict`], [`Error::Timeout`] or [`Error::Refused`] if the transaction had no effect.
@@ -38,11 +39,19 @@ impl<L: Link> Transaction<'_, L> {
         if keys.is_empty() {
             return Ok(Committed { commit_ts: 0, left: keys, start_ts });
         }
-        let locked = match self.prewrite(&keys).await {
-            Ok(()) => timestamp(self.link).await,
+        let one_phase = if self.tries_one_phase { self.commit_in_one_phase(&keys).await } else { Ok(None) };
+        let locked = match one_phase {
+            Ok(Some(commit_ts)) => return Ok(Committed { commit_ts, left: Vec::new(), start_ts }),
+            Ok(None) => self.prewrite(&keys).await,
+            // A failed request writes no locks, and rollback records would only make other transactions conflict.
+            Err(error) if self.locked.is_empty() => return Err(error),
             Err(error) => Err(error),
         };
         let commit_ts = match locked {
+            Ok(()) => timestamp(self.link).await,
+            Err(error) => Err(error),
+        };
+        let commit_ts = match commit_ts {
             Ok(commit_ts) => commit_ts,
             Err(error) => {
                 self.roll_back(&keys).await;
@@ -75,31 +84,7 @@ impl<L: Link> Transaction<'_, L> {
         let (mut left, mut attempts, lock_ttl) = (keys, 0, self.lock_ttl());
         while let Some(first) = left.first() {
             let count = self.first_group(left).await?;
-            let mutation = |key: &Bytes| {
-                let (op, value) = match self.writes.get(key) {
-                    Some(Some(value)) => (Op::Put, value.clone()),
-                    Some(None) => (Op::Del, Bytes::new()),
-                    None => (Op::Lock, Bytes::new()),
-                };
-                Mutation { op: op.into(), key: key.clone(), value }
-            };
-            let action = |key: &Bytes| {
-                i32::from(if self.locked.contains_key(key) {
-                    PessimisticAction::DoPessimisticCheck
-                } else {
-                    PessimisticAction::DoConstraintCheck
-                })
-            };
-            let pessimistic = if self.for_update_ts == 0 { &[] } else { &left[..count] };
-            let request = PrewriteRequest {
-                mutations: left[..count].iter().map(mutation).collect(),
-                primary_lock: keys[0].clone(),
-                start_version: self.start_ts,
-                lock_ttl,
-                for_update_ts: self.for_update_ts,
-                pessimistic_actions: pessimistic.iter().map(action).collect(),
-                ..PrewriteRequest::default()
-            };
+            let request = self.prewrite_request(&keys[0], &left[..count], lock_ttl);
             let errors = |answer: &mut PrewriteResponse| std::mem::take(&mut answer.errors);
             match send_once(self.link, self.start_ts, first, request, errors).await? {
                 Ok(_) => left = &left[count..],
@@ -107,6 +92,35 @@ impl<L: Link> Transaction<'_, L> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the request that prewrites `keys`.
+    pub(super) fn prewrite_request(&self, primary: &Bytes, keys: &[Bytes], lock_ttl: u64) -> PrewriteRequest {
+        let mutation = |key: &Bytes| {
+            let (op, value) = match self.writes.get(key) {
+                Some(Some(value)) => (Op::Put, value.clone()),
+                Some(None) => (Op::Del, Bytes::new()),
+                None => (Op::Lock, Bytes::new()),
+            };
+            Mutation { op: op.into(), key: key.clone(), value }
+        };
+        let action = |key: &Bytes| {
+            i32::from(if self.locked.contains_key(key) {
+                PessimisticAction::DoPessimisticCheck
+            } else {
+                PessimisticAction::DoConstraintCheck
+            })
+        };
+        let pessimistic = if self.for_update_ts == 0 { &[] } else { keys };
+        PrewriteRequest {
+            mutations: keys.iter().map(mutation).collect(),
+            primary_lock: primary.clone(),
+            start_version: self.start_ts,
+            lock_ttl,
+            for_update_ts: self.for_update_ts,
+            pessimistic_actions: pessimistic.iter().map(action).collect(),
+            ..PrewriteRequest::default()
+        }
     }
 
     /// Commits the primary key, which is the first of `keys`. This is the transaction's commit point. Keys in

@@ -5,6 +5,7 @@
 mod bounds;
 mod latches;
 mod limits;
+mod one_phase;
 mod pessimistic;
 mod txn;
 

@@ -59,7 +59,6 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
         (PrewriteRequest { start_version: 0, ..usual() }, "not a valid start timestamp"),
         (PrewriteRequest { start_version: u64::MAX, ..usual() }, "not a valid start timestamp"),
         (PrewriteRequest { use_async_commit: true, ..usual() }, "use two-phase commit"),
-        (PrewriteRequest { try_one_pc: true, ..usual() }, "use two-phase commit"),
         (PrewriteRequest { for_update_ts: 11, ..usual() }, "pessimistic_actions"),
         (PrewriteRequest { primary_lock: Bytes::new(), ..usual() }, "key"),
         (prewrite(vec![put("")]), "key"),

@@ -10,7 +10,8 @@
 //!
 //! No committed key is missed. A transaction that commits before the snapshot timestamp has locked all its
 //! keys before that timestamp was allocated. The first pass resolves those locks, so each key has a write
-//! record that the second pass finds.
+//! record that the second pass finds. A one-phase commit has no locks, so a store makes the first pass wait
+//! for those that are in progress.
 //!
 //! A transactional scan would not work in every cluster. It fails if `lock` or `write` contains raw pairs, or
 //! if a region boundary is a raw key. Such clusters need backups too.

@@ -132,7 +132,7 @@ requests! {
         7 pessimistic_actions,
         8 txn_size = Ignored("Locks report the size 0, so clients resolve them one by one."),
         9 for_update_ts,
-        10 min_commit_ts = NO_PUSH,
+        10 min_commit_ts = Ignored("Every commit timestamp comes from the scheduler after the prewrite has arrived."),
         11 use_async_commit,
         12 secondaries = NO_ASYNC,
         13 try_one_pc, 14 max_commit_ts,

@@ -9,7 +9,8 @@
 //!      └────────────┴────────────────────► rolled back, without it
 //! ```
 //!
-//! A pessimistic lock may come before the first arrow, and may be removed again without a record.
+//! A pessimistic lock may come before the first arrow, and may be removed again without a record. A one-phase
+//! commit skips the second state.
 //!
 //! All locks of a transaction must have the same outcome. The check also finds missing latches: the second of
 //! two concurrent commands acts on records that the first has since changed.
@@ -42,12 +43,12 @@ struct Records {
 type Ends = BTreeMap<u64, u64>;
 
 /// Replays the applied `log`, and checks that each entry changes the locks, write records and values of
-/// transactions as the Percolator protocol allows.
+/// transactions as the Percolator protocol allows. `one_phase` allows commits without a prewritten lock.
 ///
 /// # Errors
 /// A violation of the rule [`RECORDS`], at the first entry that breaks the protocol. An example is an entry
 /// that removes a prewritten lock without a commit or rollback record.
-pub fn check<'a>(log: impl IntoIterator<Item = &'a Applied>) -> Verdict {
+pub fn check<'a>(log: impl IntoIterator<Item = &'a Applied>, one_phase: bool) -> Verdict {
     let (mut keys, mut ends) = (BTreeMap::<Vec<u8>, Records>::new(), Ends::new());
     for entry in log {
         let broken = |key: &[u8], what: &str| {
@@ -69,7 +70,7 @@ pub fn check<'a>(log: impl IntoIterator<Item = &'a Applied>) -> Verdict {
                 .ok_or_else(|| broken(&key, "the record cannot be decoded"))?;
         }
         for (key, before) in before {
-            keys[&key].check_step_from(&before, &mut ends).map_err(|what| broken(&key, &what))?;
+            keys[&key].check_step_from(&before, &mut ends, one_phase).map_err(|what| broken(&key, &what))?;
         }
     }
     Ok(())
@@ -93,7 +94,7 @@ impl Records {
         Some(())
     }
 
-    fn check_step_from(&self, before: &Records, ends: &mut Ends) -> Result<(), String> {
+    fn check_step_from(&self, before: &Records, ends: &mut Ends, one_phase: bool) -> Result<(), String> {
         let (held, holds) = (before.holder(), self.holder());
         if let Some(start_ts) = holds.filter(|start_ts| self.end_of(*start_ts).is_some()) {
             return Err(format!(
@@ -132,7 +133,9 @@ impl Records {
                      already has one at that timestamp or of that transaction"
                 ));
             }
-            if kind != Kind::Rollback && (held != Some(start_ts) || was_pessimistic || *ts <= start_ts) {
+            let was_prewritten = held == Some(start_ts) && !was_pessimistic;
+            let is_one_phase = one_phase && held.is_none_or(|holder| holder == start_ts);
+            if kind != Kind::Rollback && (!(was_prewritten || is_one_phase) || *ts <= start_ts) {
                 return Err(format!(
                     "transaction {start_ts} is committed at timestamp {ts} without an earlier lock"
                 ));
@@ -206,7 +209,7 @@ mod tests {
             at: 0,
             changes: words.split(',').map(change).collect(),
         };
-        check(&all.split(';').map(entry).collect::<Vec<_>>()).err().map(|violation| violation.seen)
+        check(&all.split(';').map(entry).collect::<Vec<_>>(), false).err().map(|violation| violation.seen)
     }
 
     #[test]

@@ -42,6 +42,9 @@ pub struct Profile {
     pub transactions: bool,
     /// Whether some of the transactions are pessimistic. Not part of the course.
     pub pessimistic: bool,
+    /// Whether the run uses the real server's defaults: one-phase commit, lease reads and hibernation. Not part
+    /// of the course.
+    pub one_phase: bool,
     /// Whether byte limits are tight, the scheduler restarts, and a store may be permanently lost.
     pub harsh: bool,
     /// Whether data directories of stores or the scheduler are lost, or restored from old copies.
@@ -140,6 +143,7 @@ impl Profile {
         restores: false,
         server_defaults: false,
         pessimistic: false,
+        one_phase: false,
     };
     /// All kinds of faults, without log compaction.
     pub const CHAOS: Profile = Profile {
@@ -196,6 +200,11 @@ impl Profile {
     /// Returns this profile with a mix of optimistic and pessimistic transactions.
     pub const fn pessimistic(self) -> Profile {
         Profile { pessimistic: true, ..self.transactions() }
+    }
+
+    /// Returns this profile with transactions that commit in one phase, lease reads and hibernation.
+    pub const fn one_phase(self) -> Profile {
+        Profile { one_phase: true, ..self.transactions() }
     }
 
     /// Returns this profile with tight byte limits, scheduler restarts and, if the scheduler moves regions

@@ -3,6 +3,7 @@
 use harness::rng::{self, Rng};
 use verdict::{Operation, Plan, RegionAct, RegionChange, SplitPlace, Timed, TxnAct};
 
+use super::beyond;
 use super::profile::StoreTest;
 use crate::sim::workloads::money::{KEYS, NOTHING, TXN_KEYS};
 
@@ -50,6 +51,9 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     if test.profile.pessimistic {
         draw_locks(plan, rng);
     }
+    if test.profile.one_phase {
+        draw_one_phase(plan, rng);
+    }
     plan.operations.sort_by_key(|operation| operation.at_us);
 }
 
@@ -77,6 +81,21 @@ fn draw_locks(plan: &mut Plan, rng: &mut Rng) {
             act.locks = if rng.one_in(3) { rng.below(1 << KEYS) & rng.below(1 << KEYS) } else { act.writes };
         }
     }
+}
+
+/// Lets four fifths of the transactions try one-phase commit, and turns on lease reads and hibernation.
+fn draw_one_phase(plan: &mut Plan, rng: &mut Rng) {
+    for timed in &mut plan.operations {
+        if let Operation::Txn(act) = &mut timed.what {
+            act.one_phase = !rng.one_in(5);
+        }
+    }
+    let knobs = &mut plan.knobs;
+    if knobs.store.read_mode < 2 {
+        knobs.store.read_mode = rng.pick(&[2, 3]);
+        beyond::draw_skew(knobs, rng);
+    }
+    knobs.store.beyond.limits.insert("hibernate_ticks".to_owned(), rng.pick(&[5, 20]));
 }
 
 fn draw_act(client: u64, ttl_ms: u64, rng: &mut Rng) -> TxnAct {

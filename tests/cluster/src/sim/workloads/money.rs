@@ -83,6 +83,7 @@ async fn transact(link_slot: &mut SimLink, act: TxnAct, notes: &Notes) -> kv::cl
     let start_ts = txn.start_ts();
     note(&|seen| seen.start_ts = start_ts);
     txn.set_lock_ttl(act.ttl_ms);
+    txn.set_one_phase_commit(act.one_phase);
     for key in keys(act.reads) {
         let found = txn.get(&key).await?;
         note(&|seen| seen.reads.push((key.clone(), found.clone())));
@@ -187,6 +188,7 @@ pub const NOTHING: TxnAct = TxnAct {
     skew_percent: 0,
     collects: false,
     locks: 0,
+    one_phase: false,
 };
 
 /// Returns whether `entry` changes transactional keys, which raw clients never access.
@@ -205,7 +207,8 @@ impl World<'_> {
             return Ok(());
         }
         let log = self.shared().checker.log();
-        records::check(log.iter().filter(|entry| is_of_transactions(entry)))?;
+        let one_phase = self.has_transaction(|act| act.one_phase);
+        records::check(log.iter().filter(|entry| is_of_transactions(entry)), one_phase)?;
         let (mut history, commits) = (Vec::new(), commits(&log));
         for notes in &self.txn_clients.notes {
             let memory = notes.lock().expect("no panic poisons this lock").clone();
@@ -217,11 +220,11 @@ impl World<'_> {
         }
         let audit = history.last().map(|seen| &seen.reads[..]).unwrap_or_default();
         let found = audit.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
-        if self.plan.operations.iter().any(|timed| matches!(timed.what, Operation::Txn(act) if act.appends)) {
+        if self.has_transaction(|act| act.appends) {
             cycles::check(&self.appenders())?;
         }
         isolation::check(&history)?;
-        if self.plan.operations.iter().any(|timed| matches!(timed.what, Operation::Txn(act) if act.pays)) {
+        if self.has_transaction(|act| act.pays) {
             isolation::check_sums(&history, KEYS as usize)?;
         }
         isolation::check_end(&history, &found)?;
@@ -230,6 +233,10 @@ impl World<'_> {
 }
 
 impl World<'_> {
+    fn has_transaction(&self, is_wanted: impl Fn(&TxnAct) -> bool) -> bool {
+        self.plan.operations.iter().any(|timed| matches!(&timed.what, Operation::Txn(act) if is_wanted(act)))
+    }
+
     /// Returns what each transaction read and whether it failed, as the input of the snapshot isolation
     /// checker that searches for dependency cycles.
     fn appenders(&self) -> Vec<Appender> {

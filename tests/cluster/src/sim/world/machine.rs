@@ -76,6 +76,7 @@ fn repeat(side_effect: SideEffect, seam: &Seam, engines: [&SimEngine; 2]) {
         SideEffect::ComeBy(place) => seam.on_fail_point(place),
         SideEffect::AskSplit(region, leader, keys) => seam.ask_split(region, leader, keys),
         SideEffect::Validate(region, peer) => seam.validate_peer(region, peer),
+        SideEffect::AskTimestamp(request) => seam.ask_timestamp(request),
         SideEffect::Command(request) => _ = seam.on_command(request),
         SideEffect::Result(id, result) => seam.on_result(id, result.as_ref().ok_or(Dropped)),
         SideEffect::Answer(attempt, reply) => seam.answer(attempt, reply),

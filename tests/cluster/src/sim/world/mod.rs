@@ -9,6 +9,7 @@
 //! | `seam.rs`, `side_effect.rs`, `reply.rs` | a store's side effects, and their form in the evidence |
 //! | `net.rs`, `transfer.rs` | Raft messages and snapshots in flight |
 //! | `scheduler.rs`, `scheduler_core.rs`, `scheduler_msg.rs` | the scheduler's network, its core and its messages |
+//! | `oracle.rs` | a store's requests for commit timestamps |
 //! | `laws.rs` | the rules on liveness and resources that a run can violate |
 //! | `story.rs` | the event log of a report |
 
@@ -17,6 +18,7 @@ pub mod laws;
 pub(super) mod limits;
 mod machine;
 pub(super) mod net;
+mod oracle;
 pub(super) mod process;
 pub(super) mod reply;
 pub(super) mod scheduler;

@@ -22,6 +22,7 @@ use verdict::Knobs;
 
 use super::event::Duty;
 use super::limits;
+use super::oracle::SimOracle;
 use super::seam::Seam;
 use crate::config::course_config;
 use crate::disk::{Disk, Gate, OpenGate, SimEngine};
@@ -46,6 +47,8 @@ pub struct Running {
     pub router: RaftRouter,
     /// The store's request handlers.
     pub service: KvService,
+    /// The store's source of commit timestamps.
+    pub oracle: Arc<SimOracle>,
     /// The store's clock.
     pub clock: Arc<ManualClock>,
     /// The snapshots that the store is sending, by transfer number.
@@ -143,11 +146,14 @@ impl Running {
         let commands: Box<dyn Commands> =
             if mode.reads_beside { Box::new(store.local_reader()) } else { Box::new(router.clone()) };
         let commands = WatchedCommands { seam: seam.clone(), commands };
-        let service = KvService::new(Arc::new(RaftStorage::new(Arc::new(commands))));
+        let oracle = Arc::new(SimOracle::new(seam.clone()));
+        let service =
+            KvService::new(Arc::new(RaftStorage::new(Arc::new(commands)))).with_oracle(oracle.clone());
         Ok(Box::new(Running {
             store,
             router,
             service,
+            oracle,
             clock,
             sending: BTreeMap::new(),
             receiving: BTreeMap::new(),

@@ -22,6 +22,8 @@ use crate::witness::{Evidence, Tested, call};
 
 /// The time after which a client retries a lost region lookup, in microseconds.
 const AGAIN_US: u64 = 30_000;
+/// The time after which a store's request for a commit timestamp times out, in microseconds.
+const COMMIT_TS_TIMEOUT_US: u64 = 60_000;
 /// The maximum delay of a scheduler message after the faults have ended, in microseconds.
 const CALM_US: u64 = 2_000;
 
@@ -59,6 +61,7 @@ impl Scheduler {
         match self.words.get(slot) {
             SchedulerMsg::SplitIds { to, .. }
             | SchedulerMsg::Gone { to, .. }
+            | SchedulerMsg::CommitTs { to, .. }
             | SchedulerMsg::Instruct { to, .. } => Some(to.store),
             _ => None,
         }
@@ -71,6 +74,10 @@ impl World<'_> {
         let (knobs, noise) = (&self.plan.knobs.store.beyond.regions, self.noise);
         let is_calm = self.acts.healed();
         let Some(scheduler) = &mut self.scheduler else { return };
+        if let SchedulerMsg::AskCommitTs { from: to, request } = word {
+            let slot = scheduler.words.hold(SchedulerMsg::CommitTs { to, request, ts: None });
+            self.queue.push(self.now + COMMIT_TS_TIMEOUT_US, Event::SchedulerMsg { slot });
+        }
         scheduler.draws += 1;
         let draw = 2 * scheduler.draws;
         let most = if is_calm { knobs.scheduler_us.min(CALM_US) } else { knobs.scheduler_us };
@@ -103,6 +110,11 @@ impl World<'_> {
             SchedulerMsg::Gone { to, region_id, peer_id, since } => {
                 self.at_process(to, "handles the scheduler's notice that a peer was removed", |running| {
                     running.router.report_gone(region_id, peer_id, since);
+                })
+            }
+            SchedulerMsg::CommitTs { to, request, ts } => {
+                self.at_process(to, "handles a commit timestamp", |running| {
+                    running.oracle.respond(request, ts)
                 })
             }
             SchedulerMsg::There { client, info } => {

@@ -199,10 +199,10 @@ impl Core {
                 Some(SchedulerMsg::There { client, info: self.find(&key, below) })
             }
             SchedulerMsg::Now { txn_client, wish } => {
-                let time_ms = self.time_ms(now_ms);
-                let stamp = self.cluster.timestamp(1, time_ms).ok()?;
-                let ts = ((stamp.physical as u64) << LOGICAL_BITS) + stamp.logical as u64;
-                Some(SchedulerMsg::Timestamp { txn_client, wish, ts })
+                Some(SchedulerMsg::Timestamp { txn_client, wish, ts: self.timestamp(now_ms)? })
+            }
+            SchedulerMsg::AskCommitTs { from: to, request } => {
+                Some(SchedulerMsg::CommitTs { to, request, ts: Some(self.timestamp(now_ms)?) })
             }
             SchedulerMsg::Find { txn_client, wish, key } => {
                 Some(SchedulerMsg::Found { txn_client, wish, info: self.find(&key, false) })
@@ -212,8 +212,15 @@ impl Core {
             | SchedulerMsg::There { .. }
             | SchedulerMsg::Instruct { .. }
             | SchedulerMsg::Timestamp { .. }
+            | SchedulerMsg::CommitTs { .. }
             | SchedulerMsg::Found { .. } => None,
         }
+    }
+
+    fn timestamp(&mut self, now_ms: u64) -> Option<u64> {
+        let time_ms = self.time_ms(now_ms);
+        let stamp = self.cluster.timestamp(1, time_ms).ok()?;
+        Some(((stamp.physical as u64) << LOGICAL_BITS) + stamp.logical as u64)
     }
 
     /// Returns a split of `region` at `keys`, with ids for the new regions and peers.

@@ -100,6 +100,22 @@ pub enum SchedulerMsg {
         /// A timestamp greater than all earlier ones.
         ts: u64,
     },
+    /// A store's request for the timestamp of a one-phase commit.
+    AskCommitTs {
+        /// The requesting store.
+        from: Process,
+        /// The store's sequence number for this request.
+        request: u64,
+    },
+    /// The response to `AskCommitTs`, or its timeout.
+    CommitTs {
+        /// The store that sent the request.
+        to: Process,
+        /// The store's sequence number for the request.
+        request: u64,
+        /// A timestamp greater than all earlier ones, or `None` for the timeout.
+        ts: Option<u64>,
+    },
     /// A transaction client's lookup of the region that holds a key.
     Find {
         /// The index of the transaction client in the simulation's list of transaction clients.

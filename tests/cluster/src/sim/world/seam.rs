@@ -404,6 +404,12 @@ impl Placement for Seam {
 }
 
 impl Seam {
+    /// Asks the scheduler for a commit timestamp. The response repeats the number `request`.
+    pub fn ask_timestamp(&self, request: u64) {
+        note(|| SideEffect::AskTimestamp(request));
+        self.ask(SchedulerMsg::AskCommitTs { from: self.process(), request });
+    }
+
     fn process(&self) -> Process {
         Process { store: self.store, life: self.life }
     }

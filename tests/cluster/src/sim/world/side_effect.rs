@@ -43,6 +43,8 @@ pub enum SideEffect {
     AskSplit(Arc<Region>, Peer, Vec<Bytes>),
     /// The store asks the scheduler whether a peer is still a member.
     Validate(Arc<Region>, Peer),
+    /// The store asks the scheduler for a commit timestamp.
+    AskTimestamp(u64),
     /// The store receives a command.
     Command(RaftCmdRequest),
     /// The store responds to a command, or drops its callback (`None`).
@@ -62,7 +64,7 @@ answers! { OfCluster, enums:
     SideEffect {
         0 Write(db batch) 1 Sync(db) 2 Grow(bytes) 3 Change 4 File(file event) 5 Send(message) 6 Tell(event) 7 Show(peer)
         8 ComeBy(place) 9 AskSplit(region leader keys) 10 Validate(region peer) 11 Command(request) 12 Result(id result)
-        13 Answer(attempt reply) 14 Serve(slot answer)
+        13 Answer(attempt reply) 14 Serve(slot answer) 15 AskTimestamp(request)
     }
     Db { 0 Raft 1 Kv }
     FileEvent { 0 Opened 1 Closed 2 Deleted }
@@ -82,5 +84,7 @@ answers! { OfCluster, enums:
         10 Found { txn_client wish info }
         11 Where { client key below }
         12 There { client info }
+        13 AskCommitTs { from request }
+        14 CommitTs { to request ts }
     }
 }

@@ -1,0 +1,80 @@
+//! One-phase commit, for a transaction that fits into one request. [`crate::txn::one_phase`] describes the
+//! server side.
+
+use bytes::Bytes;
+use proto::kvrpcpb::*;
+
+use crate::client::Transaction;
+use crate::client::call::PrewriteOrCommit;
+use crate::client::error::{Error, Result};
+use crate::client::link::Link;
+use crate::client::locks::{check_response, send_until_unlocked};
+use crate::client::retry::rest;
+use crate::codec::encode_key;
+
+impl<L: Link> Transaction<'_, L> {
+    /// Tries to commit `keys`, which start with the primary key, in one phase. Returns the commit timestamp,
+    /// or `None` if the transaction has not committed and must use two-phase commit.
+    ///
+    /// # Errors
+    /// As [`Transaction::commit`].
+    pub(super) async fn commit_in_one_phase(&mut self, keys: &[Bytes]) -> Result<Option<u64>> {
+        let mut may_have_effect = false;
+        match self.send_one_phase(keys, &mut may_have_effect).await {
+            // The timestamp 0 means that the store has written locks, which also stop any delayed attempt.
+            Ok(Some(commit_ts)) => Ok((commit_ts > 0).then_some(commit_ts)),
+            // An attempt without a response may have committed, or may still do so.
+            _ if may_have_effect => self.decide(&keys[0]).await.map(Some),
+            // A store of an earlier release rejects the flag. An invalid request is rejected again.
+            Err(Error::Refused(_)) => Ok(None),
+            outcome => outcome,
+        }
+    }
+
+    /// Sends the prewrite until it succeeds, and returns the response's commit timestamp. Returns `None` if the
+    /// keys do not fit into one request, which a split can cause between two attempts.
+    async fn send_one_phase(&mut self, keys: &[Bytes], may_have_effect: &mut bool) -> Result<Option<u64>> {
+        let mut attempts = 0;
+        while self.first_group(keys).await? == keys.len() {
+            let request = self.prewrite_request(&keys[0], keys, self.lock_ttl());
+            let request = PrewriteOrCommit(PrewriteRequest { try_one_pc: true, ..request });
+            let sent = self.link.send(&encode_key(&keys[0]), request).await;
+            *may_have_effect |= sent.as_ref().is_err_and(|lost| lost.may_have_effect);
+            let errors = |response: &mut FullPrewriteResponse| std::mem::take(&mut response.errors);
+            match check_response(self.link, self.start_ts, sent, errors).await? {
+                Ok(response) => return Ok(Some(response.one_pc_commit_ts)),
+                Err(why) => rest(self.link, &mut attempts, why).await?,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the transaction's commit timestamp if it has committed, and otherwise rolls it back on its
+    /// `primary` key, so that a delayed attempt fails.
+    ///
+    /// # Errors
+    /// [`Error::Conflict`] if the transaction is rolled back, or [`Error::Unknown`].
+    async fn decide(&mut self, primary: &Bytes) -> Result<u64> {
+        let (start_ts, unknown) = (self.start_ts, |error: Error| Error::Unknown(error.to_string()));
+        let request = CheckTxnStatusRequest {
+            primary_key: primary.clone(),
+            lock_ts: start_ts,
+            current_ts: u64::MAX,
+            rollback_if_not_exist: true,
+            ..CheckTxnStatusRequest::default()
+        };
+        let errors = |response: &mut CheckTxnStatusResponse| Vec::from_iter(response.error.take());
+        let status = send_until_unlocked(self.link, start_ts, primary, request, errors).await;
+        let commit_ts = status.map_err(unknown)?.commit_version;
+        if commit_ts > 0 {
+            return Ok(commit_ts);
+        }
+        // Garbage collection may have deleted the commit record, but only if the transaction is too old to read.
+        let request = GetRequest { key: primary.clone(), version: start_ts, ..GetRequest::default() };
+        let errors = |response: &mut GetResponse| {
+            Vec::from_iter(response.error.take_if(|error| error.locked.is_none()))
+        };
+        send_until_unlocked(self.link, start_ts, primary, request, errors).await.map_err(unknown)?;
+        Err(Error::Conflict("the commit got no response, so the transaction was rolled back".to_owned()))
+    }
+}

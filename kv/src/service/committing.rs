@@ -1,0 +1,118 @@
+//! The keys that one-phase commits are writing at this moment, and the reads that must wait for them. The list
+//! takes the place of the locks that two-phase commit stores. [`super::one_phase`] explains why it suffices.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, ScanLockRequest, ScanRequest};
+
+use super::KvService;
+use super::message::{Request, Response, settle};
+use super::write::admit_wait;
+use crate::storage::{Callback, KeyRange};
+
+/// The start timestamp of the transaction that is committing each user key. The latches allow only one.
+type Keys = BTreeMap<Bytes, u64>;
+
+/// The keys that are being committed on a store. Clones share the list.
+#[derive(Clone, Default)]
+pub(super) struct Committing(Arc<Mutex<Keys>>);
+
+/// A guard that keeps the keys of one transaction on the list. It must be dropped before their latches.
+pub(super) struct Listed {
+    committing: Committing,
+    keys: Vec<Bytes>,
+}
+
+impl Committing {
+    /// Adds the `keys` of the transaction that started at `start_ts`. The caller holds their latches.
+    pub fn list<'a>(&self, keys: impl Iterator<Item = &'a Bytes>, start_ts: u64) -> Listed {
+        let keys: Vec<Bytes> = keys.cloned().collect();
+        self.lock().extend(keys.iter().map(|key| (key.clone(), start_ts)));
+        Listed { committing: self.clone(), keys }
+    }
+
+    /// Returns the keys that `request` reads and that may be committed at or before `ts`, each with the start
+    /// timestamp of its transaction.
+    pub fn blocking(&self, request: &impl TxnRead, ts: u64) -> Vec<(Bytes, u64)> {
+        let keys = self.lock();
+        let earlier = request.among(&keys).filter(|(_, start_ts)| **start_ts < ts);
+        earlier.map(|(key, start_ts)| (key.clone(), *start_ts)).collect()
+    }
+
+    /// Returns all listed keys, each with the start timestamp of its transaction.
+    pub fn all(&self) -> Vec<(Bytes, u64)> {
+        self.lock().clone().into_iter().collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Keys> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Listed {
+    fn drop(&mut self) {
+        let mut listed = self.committing.lock();
+        for key in &self.keys {
+            listed.remove(key);
+        }
+    }
+}
+
+impl KvService {
+    /// Calls `read` once the commits in `blocking` have ended. It waits in the queue for their latches, which
+    /// limits the memory of waiting reads and lets their clients cancel them.
+    pub(super) fn after_commits<A: Response>(
+        &self,
+        context: &Context,
+        blocking: Vec<(Bytes, u64)>,
+        answer: Callback<A>,
+        read: impl FnOnce(&KvService, Callback<A>) + Send + 'static,
+    ) {
+        if blocking.is_empty() {
+            return read(self, answer);
+        }
+        let service = self.clone();
+        match admit_wait(&*self.storage, context, blocking) {
+            Ok(admitted) => self.queue(admitted, answer, move |_, held, answer| {
+                drop(held);
+                read(&service, answer);
+            }),
+            Err(error) => answer(settle(Err(error))),
+        }
+    }
+}
+
+/// A transactional request that only reads.
+pub(super) trait TxnRead: Request {
+    /// Returns the entries of `keys` whose values the request may read.
+    fn among<'a>(&self, keys: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)>;
+}
+
+impl TxnRead for GetRequest {
+    fn among<'a>(&self, keys: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)> {
+        keys.get_key_value(&self.key).into_iter()
+    }
+}
+
+impl TxnRead for BatchGetRequest {
+    fn among<'a>(&self, keys: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)> {
+        self.keys.iter().filter_map(|key| keys.get_key_value(key))
+    }
+}
+
+impl TxnRead for ScanRequest {
+    fn among<'a>(&self, keys: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)> {
+        let (from, to) = (self.start_key.clone(), self.end_key.clone());
+        let (start, end) = if self.reverse { (to, from) } else { (from, to) };
+        let range = KeyRange { start, end };
+        (!range.is_empty()).then(|| keys.range::<[u8], _>(range.bounds())).into_iter().flatten()
+    }
+}
+
+impl TxnRead for ScanLockRequest {
+    fn among<'a>(&self, _: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)> {
+        std::iter::empty()
+    }
+}

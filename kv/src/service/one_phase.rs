@@ -1,0 +1,135 @@
+//! The steps of a one-phase commit ([`crate::txn::one_phase`]).
+//!
+//! Without locks, nothing in the database tells a reader that a commit is on its way. A reader whose timestamp
+//! is above the commit timestamp could then miss the commit, and see it on its next read. The order of these
+//! steps prevents that:
+//!
+//! 1. Take the latches, and run the prewrite on a snapshot.
+//! 2. List the keys as committing. A read of a listed key waits until step 5 ([`super::committing`]).
+//! 3. Get the commit timestamp from the timestamp oracle.
+//! 4. Write the commit records, in the Raft term of the snapshot.
+//! 5. Remove the keys from the list, and release the latches.
+//!
+//! A read that arrived before step 2 got its timestamp before step 3, so it must not see the commit. The same
+//! holds for every read that an earlier leader has served. A later leader applies the entry of step 4 before
+//! it serves reads, or else that entry is never committed. So no state has to survive a leader change, a
+//! split or a restart.
+//!
+//! TiKV saves the round trip of step 3 by committing just above the highest timestamp that the store has read
+//! at. Such a timestamp may equal the start timestamp of another transaction, whose rollback record belongs at
+//! the same place. Timestamps from the oracle are unique, so the commands of part 4 need no case for that.
+
+use std::sync::Arc;
+
+use proto::kvrpcpb::{FullPrewriteResponse, PrewriteRequest};
+
+use super::message::{Request, settle, settle_txn};
+use super::txn::prewrite;
+use super::txn_requests::TxnWrite;
+use super::{Held, KvService, write_then_answer};
+use crate::storage::{Callback, Modify, Reader, Result};
+use crate::txn;
+use crate::txn::mvcc::MvccReader;
+use crate::txn::one_phase::{self, OwnLocks};
+
+/// A store's source of commit timestamps.
+pub trait TimestampOracle: Send + Sync {
+    /// Passes `done` a timestamp that is greater than every timestamp issued before this call, or `None` if
+    /// the scheduler does not respond. `done` must be called soon, because its caller holds latches.
+    fn timestamp(&self, done: Box<dyn FnOnce(Option<u64>) + Send>);
+}
+
+/// The result of running a prewrite on a snapshot.
+struct Prewritten {
+    response: FullPrewriteResponse,
+    /// The locks and values that two-phase commit would write.
+    modifies: Vec<Modify>,
+    /// The transaction's earlier locks if it may commit in one phase, or else `None`.
+    may_commit: Option<OwnLocks>,
+    /// The Raft term of the snapshot.
+    term: u64,
+}
+
+impl KvService {
+    /// Returns this service, changed so that it commits in one phase with timestamps from `oracle`.
+    pub fn with_oracle(self, oracle: Arc<dyn TimestampOracle>) -> KvService {
+        KvService { oracle: Some(oracle), ..self }
+    }
+
+    /// Runs [`KvService::kv_prewrite`], but commits the transaction at once if the request sets `try_one_pc`.
+    /// The response then has the commit timestamp. The store falls back to an ordinary prewrite if it gets
+    /// no timestamp, or none that the request allows.
+    ///
+    /// A prewrite of a transaction that has already committed succeeds, and changes nothing.
+    pub fn kv_prewrite_or_commit(&self, request: PrewriteRequest, answer: Callback<FullPrewriteResponse>) {
+        let service = self.clone();
+        self.with_latches(request, answer, move |request, held, answer| {
+            let (storage, context) = (service.storage.clone(), request.context());
+            let callback = move |reader: Result<Box<dyn Reader>>| match reader
+                .and_then(|reader| service.run_prewrite(&*reader, &request))
+            {
+                Ok(prewritten) => service.write_prewritten(request, prewritten, held, answer),
+                Err(error) => answer(settle(Err(error))),
+            };
+            storage.async_snapshot(&context, Box::new(callback));
+        });
+    }
+
+    fn run_prewrite(&self, snapshot: &dyn Reader, request: &PrewriteRequest) -> Result<Prewritten> {
+        let reader = MvccReader::new(snapshot);
+        let checked = self.safe_point.check(request.start_version).map_err(txn::Error::Storage);
+        let (response, modifies) = match checked.and_then(|()| prewrite(reader, request)) {
+            Ok((response, modifies)) => (response.into(), modifies),
+            Err(error) => (settle(settle_txn(Err(error)))?, Vec::new()),
+        };
+        let mut prewritten = Prewritten { response, modifies, may_commit: None, term: snapshot.term() };
+        if prewritten.response.errors.is_empty() {
+            if request.try_one_pc && prewritten.response.region_error.is_none() {
+                let own_locks = one_phase::own_locks(reader, request)?;
+                prewritten.may_commit = (own_locks != OwnLocks::Prewritten).then_some(own_locks);
+            }
+        } else if let Some(commit_ts) = one_phase::committed_at(reader, request)? {
+            // After a split, a client repeats the prewrite in several requests without `try_one_pc`. It then
+            // expects no timestamp, and goes on to a commit, which finds nothing left to do.
+            prewritten.response = committed(if request.try_one_pc { commit_ts } else { 0 });
+        }
+        Ok(prewritten)
+    }
+
+    fn write_prewritten(
+        self,
+        request: PrewriteRequest,
+        prewritten: Prewritten,
+        held: Held,
+        answer: Callback<FullPrewriteResponse>,
+    ) {
+        let Prewritten { response, modifies, may_commit, term } = prewritten;
+        let (storage, context) = (self.storage, request.context());
+        let Some((oracle, own_locks)) = self.oracle.zip(may_commit) else {
+            return write_then_answer(&*storage, &context, term, (response, modifies), held, answer);
+        };
+        let listed = self.committing.list(request.keys(), request.start_version);
+        oracle.timestamp(Box::new(move |commit_ts| {
+            let outcome = match commit_ts.filter(|commit_ts| allows(&request, *commit_ts)) {
+                Some(ts) => {
+                    one_phase::commit(modifies, own_locks, ts).map(|records| (committed(ts), records))
+                }
+                None => Ok((response, modifies)),
+            };
+            match outcome {
+                Ok(outcome) => write_then_answer(&*storage, &context, term, outcome, (listed, held), answer),
+                Err(error) => answer(settle(Err(error))),
+            }
+        }));
+    }
+}
+
+/// Returns whether the transaction of `request` may commit at `commit_ts`.
+fn allows(request: &PrewriteRequest, commit_ts: u64) -> bool {
+    let is_too_late = request.max_commit_ts != 0 && commit_ts > request.max_commit_ts;
+    commit_ts > request.start_version.max(request.for_update_ts) && !is_too_late
+}
+
+fn committed(one_pc_commit_ts: u64) -> FullPrewriteResponse {
+    FullPrewriteResponse { one_pc_commit_ts, ..FullPrewriteResponse::default() }
+}

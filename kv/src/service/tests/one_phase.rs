@@ -1,0 +1,244 @@
+//! Tests one-phase commit, with an oracle and a storage that respond when the test tells them to. The simulation
+//! `soak::one_phase` covers leader changes, splits and crashes.
+
+use proto::kvrpcpb::prewrite_request::PessimisticAction;
+use proto::kvrpcpb::*;
+
+use super::txn::{ask, commit, everything, prewrite, put, service};
+use super::*;
+use crate::codec::encode_key;
+use crate::service::TimestampOracle;
+use crate::txn::mvcc::{Kind, Lock};
+use crate::txn::one_phase::OwnLocks;
+
+type Done = Box<dyn FnOnce(Option<u64>) + Send>;
+
+/// An oracle that keeps each request until the test responds to it.
+#[derive(Default)]
+struct SlowOracle(Mutex<VecDeque<Done>>);
+
+impl TimestampOracle for SlowOracle {
+    fn timestamp(&self, done: Done) {
+        self.0.lock().unwrap().push_back(done);
+    }
+}
+
+impl SlowOracle {
+    fn respond(&self, ts: Option<u64>) {
+        let done = self.0.lock().unwrap().pop_front().expect("a commit waits for its timestamp");
+        done(ts);
+    }
+}
+
+/// An oracle that always gives the same response.
+struct FixedOracle(Option<u64>);
+
+impl TimestampOracle for FixedOracle {
+    fn timestamp(&self, done: Done) {
+        done(self.0);
+    }
+}
+
+fn service_at(commit_ts: Option<u64>) -> (KvService, MemEngine) {
+    let (service, engine) = service();
+    (service.with_oracle(Arc::new(FixedOracle(commit_ts))), engine)
+}
+
+/// Returns the request of a transaction that started at 10.
+fn one_phase(mutations: Vec<Mutation>) -> PrewriteRequest {
+    PrewriteRequest { try_one_pc: true, ..prewrite(mutations) }
+}
+
+/// Sends `request`, and returns its commit timestamp, or `None` if it fails.
+fn outcome(service: &KvService, request: PrewriteRequest) -> Option<u64> {
+    let response = ask(service, KvService::kv_prewrite_or_commit, request).unwrap();
+    response.errors.is_empty().then_some(response.one_pc_commit_ts)
+}
+
+fn lock(service: &KvService, key: &'static str, for_update_ts: u64) {
+    let request = PessimisticLockRequest {
+        mutations: vec![KeyToLock { key: key.into(), ..Default::default() }],
+        primary_lock: "k".into(),
+        start_version: 10,
+        for_update_ts,
+        ..Default::default()
+    };
+    assert_eq!(ask(service, KvService::kv_pessimistic_lock, request).unwrap().errors, []);
+}
+
+fn pessimistic(request: PrewriteRequest, for_update_ts: u64) -> PrewriteRequest {
+    let pessimistic_actions = vec![PessimisticAction::DoPessimisticCheck.into(); request.mutations.len()];
+    PrewriteRequest { for_update_ts, pessimistic_actions, ..request }
+}
+
+#[test]
+fn one_phase_stores_the_same_records_as_two() {
+    let with = |op: Op, key| Mutation { op: op.into(), ..put(key) };
+    let mutations = vec![
+        with(Op::CheckNotExists, "absent"),
+        put("k"),
+        Mutation { value: vec![7; 300].into(), ..put("long") },
+        with(Op::Del, "deleted"),
+        with(Op::Lock, "locked"),
+        with(Op::Insert, "new"),
+    ];
+    let (one, in_one) = service_at(Some(20));
+    let (two, in_two) = service();
+    ask(&two, KvService::kv_prewrite, prewrite(mutations.clone())).unwrap();
+    let keys = mutations[1..].iter().map(|mutation| mutation.key.clone()).collect();
+    ask(&two, KvService::kv_commit, commit(keys, 10, 20)).unwrap();
+
+    assert_eq!(outcome(&one, one_phase(mutations.clone())), Some(20));
+    assert_eq!(everything(&in_one), everything(&in_two));
+
+    let later = one.with_oracle(Arc::new(FixedOracle(Some(30))));
+    assert_eq!(outcome(&later, one_phase(mutations.clone())), Some(20), "a retry");
+    assert_eq!(outcome(&later, prewrite(mutations.clone())), Some(0), "a retry after a split");
+    later.set_safe_point(15);
+    assert_eq!(outcome(&later, one_phase(mutations)), Some(20), "a retry of an old transaction");
+    assert_eq!(everything(&in_one), everything(&in_two));
+}
+
+#[test]
+fn a_pessimistic_transaction_releases_its_locks_and_can_retry() {
+    let (service, engine) = service_at(Some(20));
+    lock(&service, "k", 15);
+    for _ in 0..2 {
+        assert_eq!(outcome(&service, pessimistic(one_phase(vec![put("k")]), 15)), Some(20));
+        assert_eq!(everything(&engine).iter().map(|(cf, ..)| *cf).collect::<Vec<_>>(), [Cf::Write]);
+    }
+}
+
+#[test]
+fn a_conflict_or_a_rollback_prevents_the_commit() {
+    let (service, engine) = service_at(Some(20));
+    assert_eq!(
+        outcome(&service, PrewriteRequest { start_version: 9, ..one_phase(vec![put("a")]) }),
+        Some(20)
+    );
+    let rollback = BatchRollbackRequest { start_version: 10, keys: vec!["b".into()], context: None };
+    ask(&service, KvService::kv_batch_rollback, rollback).unwrap();
+    let before = everything(&engine);
+    for key in ["a", "b"] {
+        assert_eq!(outcome(&service, one_phase(vec![put(key), put("k")])), None, "{key}");
+    }
+    service.set_safe_point(10);
+    assert_eq!(outcome(&service, one_phase(vec![put("k")])), None, "too old");
+    assert_eq!(everything(&engine), before);
+}
+
+#[test]
+fn the_store_falls_back_to_locks() {
+    let usual = || one_phase(vec![put("k")]);
+    let (prewritten, locked) = (service_at(Some(20)), service_at(Some(20)));
+    ask(&prewritten.0, KvService::kv_prewrite, usual()).unwrap();
+    lock(&locked.0, "k", 20);
+    for (why, (service, engine), request) in [
+        ("not asked for", service_at(Some(20)), prewrite(vec![put("k")])),
+        ("no oracle", service(), usual()),
+        ("no timestamp", service_at(None), usual()),
+        ("not after the start", service_at(Some(10)), usual()),
+        ("not after for_update_ts", locked, pessimistic(usual(), 20)),
+        ("too late", service_at(Some(20)), PrewriteRequest { max_commit_ts: 19, ..usual() }),
+        ("already prewritten", prewritten, usual()),
+    ] {
+        assert_eq!(outcome(&service, request), Some(0), "{why}");
+        assert_eq!(everything(&engine).iter().map(|(cf, ..)| *cf).collect::<Vec<_>>(), [Cf::Lock], "{why}");
+    }
+}
+
+/// Starts a read at `version`, and returns the slot that gets the number of values that it finds.
+fn read(service: &KvService, kind: &str, version: u64) -> Slot<usize> {
+    let (done, slot) = answer();
+    let scan = |start: &'static str, end: &'static str, reverse| {
+        let (start_key, end_key) = (start.into(), end.into());
+        ScanRequest { start_key, end_key, reverse, version, limit: 9, ..Default::default() }
+    };
+    let request = match kind {
+        "get" => {
+            let request = GetRequest { key: "k".into(), version, ..Default::default() };
+            service.kv_get(request, Box::new(|got| done(got.map(|got| usize::from(!got.not_found)))));
+            return slot;
+        }
+        "batch get" => {
+            let request = BatchGetRequest { keys: vec!["a".into(), "k".into()], version, context: None };
+            service.kv_batch_get(request, Box::new(|got| done(got.map(|got| got.pairs.len()))));
+            return slot;
+        }
+        "scan" => scan("k", "", false),
+        "reverse scan" => scan("l", "k", true),
+        "unbounded reverse scan" => scan("", "", true),
+        "scan below" => scan("", "k", false),
+        "reverse scan below" => scan("k", "", true),
+        _ => scan("l", "a", false),
+    };
+    service.kv_scan(request, Box::new(|got| done(got.map(|got| got.pairs.len()))));
+    slot
+}
+
+#[test]
+fn reads_wait_from_before_the_timestamp_until_after_the_write() {
+    for (kind, version, must_wait) in [
+        ("get", 30, true),
+        ("batch get", 30, true),
+        ("scan", 30, true),
+        ("reverse scan", 30, true),
+        ("unbounded reverse scan", 30, true),
+        ("get", 9, false),
+        ("scan below", 30, false),
+        ("reverse scan below", 30, false),
+        ("empty scan", 30, false),
+    ] {
+        let (storage, oracle) = (Slow::new(7).0, Arc::new(SlowOracle::default()));
+        let service = KvService::new(Arc::new(storage.clone())).with_oracle(oracle.clone());
+        let (done, committed) = answer();
+        service.kv_prewrite_or_commit(one_phase(vec![put("k")]), done);
+        storage.serve(7);
+
+        let readers = service.by_way_of(storage.storage.clone());
+        let early = read(&readers, kind, version);
+        oracle.respond(Some(20));
+        let late = read(&readers, kind, version);
+        storage.serve(7);
+
+        assert_eq!(taken(&committed).unwrap().one_pc_commit_ts, 20);
+        assert_eq!([taken(&early), taken(&late)], [Ok(must_wait.into()), Ok(must_wait.into())], "{kind}");
+        assert!(service.latches().is_empty());
+        assert_eq!(service.committing.all(), []);
+    }
+}
+
+#[test]
+fn the_lock_scan_of_a_backup_waits() {
+    let oracle = Arc::new(SlowOracle::default());
+    let service = service().0.with_oracle(oracle.clone());
+    service.kv_prewrite_or_commit(one_phase(vec![put("k")]), answer().0);
+    let (done, scanned) = answer();
+    service.raw_scan(RawScanRequest { cf: "lock".into(), limit: 1, ..Default::default() }, done);
+    assert!(scanned.lock().unwrap().is_none());
+    oracle.respond(Some(20));
+    assert_eq!(taken(&scanned).unwrap().kvs, []);
+}
+
+#[test]
+fn a_nearly_full_store_can_tell_that_the_commit_adds_data() {
+    let lock =
+        Lock { primary: "k".into(), ts: 10, ttl_ms: 1, kind: Kind::Put, short_value: Some("v".into()) };
+    let prewritten = vec![Modify::Put { cf: Cf::Lock, key: encode_key(b"k").into(), value: lock.encode() }];
+    for own_locks in [OwnLocks::None, OwnLocks::Pessimistic] {
+        let modifies = crate::txn::one_phase::commit(prewritten.clone(), own_locks, 20).unwrap();
+        assert!(!Modify::add_no_data(&modifies), "{own_locks:?}");
+    }
+}
+
+#[test]
+fn a_read_does_not_wait_on_a_deposed_leader() {
+    let (storage, oracle) = (Slow::new(7).0, Arc::new(SlowOracle::default()));
+    let service = KvService::new(Arc::new(storage.clone())).with_oracle(oracle);
+    service.kv_prewrite_or_commit(one_phase(vec![put("k")]), answer().0);
+    storage.serve(7);
+    let not_leader = errorpb::Error { not_leader: Some(errorpb::NotLeader::default()), ..Default::default() };
+    *storage.elsewhere.lock().unwrap() = Some(not_leader.clone().into());
+    let get = GetRequest { key: "k".into(), version: 30, ..Default::default() };
+    assert_eq!(ask(&service, KvService::kv_get, get).unwrap().region_error, Some(not_leader));
+}
