@@ -6,6 +6,7 @@ mod bounds;
 mod latches;
 mod limits;
 mod one_phase;
+mod one_phase_client;
 mod pessimistic;
 mod txn;
 
