@@ -42,8 +42,7 @@ pub struct Profile {
     pub transactions: bool,
     /// Whether some of the transactions are pessimistic. Not part of the course.
     pub pessimistic: bool,
-    /// Whether the run uses the real server's defaults: one-phase commit, lease reads and hibernation. Not part
-    /// of the course.
+    /// Whether most transactions try one-phase commit. Not part of the course.
     pub one_phase: bool,
     /// Whether byte limits are tight, the scheduler restarts, and a store may be permanently lost.
     pub harsh: bool,
@@ -202,7 +201,7 @@ impl Profile {
         Profile { pessimistic: true, ..self.transactions() }
     }
 
-    /// Returns this profile with transactions that commit in one phase, lease reads and hibernation.
+    /// Returns this profile with transactions that try one-phase commit.
     pub const fn one_phase(self) -> Profile {
         Profile { one_phase: true, ..self.transactions() }
     }

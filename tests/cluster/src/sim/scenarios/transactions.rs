@@ -3,7 +3,6 @@
 use harness::rng::{self, Rng};
 use verdict::{Operation, Plan, RegionAct, RegionChange, SplitPlace, Timed, TxnAct};
 
-use super::beyond;
 use super::profile::StoreTest;
 use crate::sim::workloads::money::{KEYS, NOTHING, TXN_KEYS};
 
@@ -83,19 +82,13 @@ fn draw_locks(plan: &mut Plan, rng: &mut Rng) {
     }
 }
 
-/// Lets four fifths of the transactions try one-phase commit, and turns on lease reads and hibernation.
+/// Lets four fifths of the transactions try one-phase commit.
 fn draw_one_phase(plan: &mut Plan, rng: &mut Rng) {
     for timed in &mut plan.operations {
         if let Operation::Txn(act) = &mut timed.what {
             act.one_phase = !rng.one_in(5);
         }
     }
-    let knobs = &mut plan.knobs;
-    if knobs.store.read_mode < 2 {
-        knobs.store.read_mode = rng.pick(&[2, 3]);
-        beyond::draw_skew(knobs, rng);
-    }
-    knobs.store.beyond.limits.insert("hibernate_ticks".to_owned(), rng.pick(&[5, 20]));
 }
 
 fn draw_act(client: u64, ttl_ms: u64, rng: &mut Rng) -> TxnAct {
