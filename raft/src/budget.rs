@@ -32,9 +32,9 @@ impl Held {
     /// Adds the sizes of `entries` to the total. Each entry is recorded separately under its log index, which
     /// must be set, so that `free_to` can later subtract the entries up to any index.
     pub fn add_each(&mut self, entries: &[Entry]) {
-        for entry in entries {
-            self.add(entry.index, data_bytes(std::slice::from_ref(entry)));
-        }
+        self.entries
+            .extend(entries.iter().map(|entry| (entry.index, data_bytes(std::slice::from_ref(entry)))));
+        self.bytes += data_bytes(entries);
     }
 
     /// Stops counting the entries up to and including `index`, and subtracts their size from the total.

@@ -461,8 +461,12 @@ impl<S: Storage> Raft<S> {
         Some(self.role.leader()?.progress.get(&peer)?.status())
     }
 
-    /// Asserts the invariants of [`Raft`], of the log, and of each progress.
+    /// Asserts the invariants of [`Raft`], of the log, and of each progress. Does nothing in release builds.
     pub fn check(&self) {
+        // A release build omits the assertions below, but would still run the loop over the followers.
+        if !cfg!(debug_assertions) {
+            return;
+        }
         self.log.check();
         let id = self.config.id;
         match &self.role {
