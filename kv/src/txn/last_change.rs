@@ -52,12 +52,8 @@ pub fn add_pointers(reader: MvccReader<'_>, modifies: &mut [Modify]) -> Result<(
             let write = Write::decode(value.clone())?;
             let (key, ts) = split_version(key).ok_or_else(|| not_of_a_transaction(key))?;
             if write.kind == Kind::Rollback
+                && !is_locked_by_other(reader, key, ts)?
                 && let Some(pointer) = new_pointer(reader, key, ts)?
-                && reader
-                    .get_cf(Cf::Lock, key)?
-                    .map(Lock::decode)
-                    .transpose()?
-                    .is_none_or(|lock| lock.ts == ts)
             {
                 *value = Write { short_value: Some(pointer), ..write }.encode();
             }
@@ -133,6 +129,10 @@ fn last_change_ts(reader: &dyn Reader, key: &[u8], ts: u64) -> Result<u64> {
     let change = from_last_change(reader, &version_of(key, ts), &version_of(key, 0))?.next().transpose()?;
     let Some((version, _)) = change else { return Ok(0) };
     Ok(split_version(&version).ok_or_else(|| not_of_a_transaction(&version))?.1)
+}
+
+fn is_locked_by_other(reader: &dyn Reader, key: &[u8], start_ts: u64) -> Result<bool> {
+    Ok(reader.get_cf(Cf::Lock, key)?.map(Lock::decode).transpose()?.is_some_and(|lock| lock.ts != start_ts))
 }
 
 fn is_change(write: &Write) -> bool {

@@ -21,9 +21,11 @@ use bytes::Bytes;
 use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::*;
 
-use super::mvcc::{Kind, Lock, MvccTxn, SHORT_VALUE_BYTES_MAX};
+use super::mvcc::{Kind, Lock, MvccTxn, SHORT_VALUE_BYTES_MAX, Write};
 use super::time::physical_ms;
 use super::{Error, Result, commands, last_change};
+use crate::codec::encode_version;
+use crate::engine::Cf;
 use crate::storage;
 
 /// Takes pessimistic locks on all keys of `request`, or on none of them. If other transactions hold locks on
@@ -117,8 +119,8 @@ fn next_lock(
 /// A commit record of the transaction needs no such search. It is newer than the `for_update_ts` of every
 /// delayed request, which therefore fails with a write conflict.
 fn is_rolled_back(txn: &MvccTxn<'_>, key: &[u8]) -> Result<bool> {
-    let record = txn.reader.writes(key, txn.start_ts)?.next().transpose()?;
-    Ok(record.is_some_and(|(_, write)| write.start_ts == txn.start_ts))
+    let record = txn.reader.raw().get_cf(Cf::Write, &encode_version(key, txn.start_ts))?;
+    Ok(record.map(Write::decode).transpose()?.is_some_and(|write| write.start_ts == txn.start_ts))
 }
 
 fn newest_value(txn: &MvccTxn<'_>, key: &[u8]) -> Result<Option<Bytes>> {

@@ -100,7 +100,10 @@ impl cluster::Client for Client {
             let mut txn = Transaction::begin(self).await?;
             pairs.iter().cloned().for_each(|(key, value)| txn.put(key, value));
             match txn.commit().await {
-                Ok(committed) => return Ok(committed.tidy(self).await),
+                Ok(committed) => {
+                    committed.tidy(self).await;
+                    return Ok(());
+                }
                 // Another transaction committed first, so this one loses the write conflict.
                 Err(Error::Conflict(_)) => {}
                 Err(error) => return Err(error.into()),

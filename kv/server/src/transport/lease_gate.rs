@@ -17,6 +17,9 @@ use tonic::Request;
 /// A lease timestamp that lies in the future, and that Raft therefore ignores.
 const IGNORED_STAMP: [u8; 4] = u32::MAX.to_be_bytes();
 
+/// The lengths of a heartbeat's context with lease reads: the timestamp alone, or with the number of a read.
+const CONTEXT_BYTES: [usize; 2] = [4, 12];
+
 /// Decides whether the heartbeat responses on a stream may extend this store's leases.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LeaseGate {
@@ -48,11 +51,15 @@ impl LeaseGate {
 /// Keeps `message` from extending a lease, if it is the response to one of Raft's heartbeats. With lease
 /// reads, the context of such a response starts with the lease timestamp. The rest of the context, which
 /// confirms reads, stays as it is.
+///
+/// A student's own Raft core may use another layout, which this function must not damage. It therefore changes
+/// only a context that has one of the lengths in [`CONTEXT_BYTES`].
 pub(crate) fn withhold_lease(message: &mut Message) {
     if message.msg_type() == MessageType::MsgHeartbeatResponse
         && !is_probe_context(&message.context)
-        && let Some(rest) = message.context.get(IGNORED_STAMP.len()..)
+        && CONTEXT_BYTES.contains(&message.context.len())
     {
+        let rest = &message.context[IGNORED_STAMP.len()..];
         message.context = [&IGNORED_STAMP, rest].concat().into();
     }
 }
@@ -80,6 +87,16 @@ mod tests {
         }
         let index = RaftStoreConfig { read_mode: ReadMode::Index, ..RaftStoreConfig::default() };
         assert_eq!(LeaseGate::new(&index).problem_of(&stream(None)), None);
+    }
+
+    #[test]
+    fn only_a_context_with_a_lease_timestamp_is_changed() {
+        for (length, changed) in [(0, 0), (4, 4), (8, 0), (12, 4)] {
+            let msg_type = MessageType::MsgHeartbeatResponse.into();
+            let mut response = Message { msg_type, context: vec![0; length].into(), ..Message::default() };
+            withhold_lease(&mut response);
+            assert_eq!(response.context, [vec![0xff; changed], vec![0; length - changed]].concat());
+        }
     }
 
     #[test]

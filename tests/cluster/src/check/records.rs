@@ -127,6 +127,11 @@ impl Records {
         }
         for (ts, write) in self.writes.iter().filter(|(ts, write)| before.writes.get(ts) != Some(write)) {
             let Write { start_ts, kind, .. } = *write;
+            // A repeated rollback may write its record again, with or without a pointer to the last change.
+            let is_same = |old: &Write| (old.kind, old.start_ts) == (kind, start_ts);
+            if kind == Kind::Rollback && before.writes.get(ts).is_some_and(is_same) {
+                continue;
+            }
             if before.writes.contains_key(ts) || before.end_of(start_ts).is_some() {
                 return Err(format!(
                     "a write record of transaction {start_ts} is added at timestamp {ts}, but the key \

@@ -18,7 +18,7 @@ use crate::witness::call;
 
 pub(super) const BY_INDEX: Promise = Promise::new(
     "2b-store.md#ready",
-    "the reads that a Ready confirms are served; with `ReadMode::Index`, which real stores use, reads do \
+    "the reads that a Ready confirms are served; with `ReadMode::Index` or `ReadMode::Lease`, reads do \
      not go through the log",
     "a store that served reads only through the log would pass the other tests, but serve no read in \
      production",
