@@ -167,8 +167,8 @@ async fn a_backup_ignores_pessimistic_locks_and_a_restore_removes_expired_ones()
     // A client locks one key that the backup has and one that it lacks, and then dies.
     let mut abandoned = Transaction::begin(&mut target.client).await.unwrap();
     abandoned.set_lock_ttl(500);
-    abandoned.get_for_update(b"not in the backup").await.unwrap();
     abandoned.get_for_update(&data[10].0).await.unwrap();
+    abandoned.get_for_update(b"not in the backup").await.unwrap();
     drop(abandoned);
     target.ctl("restore", dir.path(), &[]).succeeds();
     assert_eq!(target.raw_pairs("lock", b"", b"").await, []);
