@@ -36,7 +36,7 @@ help-staff:
 	@echo '  make bench-kv             compares our store with etcd; FLAGS=--help'
 	@echo '  make bench-txn            compares our transactions with those of etcd'
 	@echo '  make bench-scheduler      the throughput and memory use of a scheduler'
-	@echo '  make bench-regions        the cost of one region and of ten thousand; QUICK=1 stops at a thousand'
+	@echo '  make bench-regions        the cost of 10,000 regions; QUICK=1: 1,000'
 	@echo '  make limits               tests memory limits, full disks and outages;'
 	@echo '                            ONLY=scan,sigterm SCALE=0.1 DATA=dir REGIONS=30'
 	@echo '  make kill9                kills stores a hundred times under load;'
