@@ -215,7 +215,7 @@ pub struct Metrics {
     pub txn: TxnCounters,
 }
 
-/// Counters of the locks and write conflicts that transactions have met, and of their commits.
+/// Counters of the locks and write conflicts that transactions have met.
 #[derive(Debug, Default)]
 pub struct TxnCounters {
     /// The number of times that a request found a key locked by a transaction other than its own.
@@ -226,8 +226,6 @@ pub struct TxnCounters {
     pub expired: Counter,
     /// Successful `ResolveLock` requests.
     pub resolved: Counter,
-    /// Transactions that were committed in one phase.
-    pub one_phase: Counter,
 }
 
 impl Default for Metrics {
@@ -285,7 +283,6 @@ impl Metrics {
             ("txn_conflicts_total", "Keys that had a write conflict.", &self.txn.conflicts),
             ("txn_expired_total", "Transactions rolled back because their TTL expired.", &self.txn.expired),
             ("txn_resolved_total", "Successful requests to resolve locks.", &self.txn.resolved),
-            ("txn_one_phase_total", "Transactions committed in one phase.", &self.txn.one_phase),
         ] {
             scrape.counter(&format!("tinykv_{name}"), help, &[], counter.get() as f64);
         }

@@ -309,6 +309,7 @@ impl Parts {
         };
         let service =
             Service::new(ways, backend.streams(), backend.control(), self.metrics.clone(), timeout, commands);
+        let service = service.with_commit_counter(self.board.one_phase_commits.clone());
         let service = TikvServer::new(service.with_admission(admission))
             .max_decoding_message_size(self.config.server.request_bytes_max)
             .max_encoding_message_size(usize::MAX)

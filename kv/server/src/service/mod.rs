@@ -70,7 +70,7 @@ use std::time::Duration;
 
 use self::lock_waits::LockWaits;
 use crate::control::Control;
-use crate::metrics::Metrics;
+use crate::metrics::{Counter, Metrics};
 use crate::stopping::Stopping;
 
 /// The implementation of the gRPC service `Tikv`. It serves clients and, in a cluster, other stores. Cheap to
@@ -85,6 +85,7 @@ pub struct Service {
     commands: CommandStreams,
     admission: Option<Arc<Admission>>,
     lock_waits: Arc<LockWaits>,
+    one_phase_commits: Arc<Counter>,
 }
 
 /// The settings of all `BatchCommands` streams.
@@ -111,12 +112,27 @@ impl Service {
     ) -> Service {
         let lock_waits = Arc::new(LockWaits::new(control.as_ref().map(|control| control.pd())));
         let ways = Arc::new(ways);
-        Service { ways, streams, control, metrics, timeout, commands, admission: None, lock_waits }
+        Service {
+            ways,
+            streams,
+            control,
+            metrics,
+            timeout,
+            commands,
+            admission: None,
+            lock_waits,
+            one_phase_commits: Arc::default(),
+        }
     }
 
     /// Returns this service, changed so that every request must pass the checks in `admission` before it is
     /// executed.
     pub(crate) fn with_admission(self, admission: Admission) -> Service {
         Service { admission: Some(Arc::new(admission)), ..self }
+    }
+
+    /// Returns this service, changed so that it counts its one-phase commits in `counter`.
+    pub(crate) fn with_commit_counter(self, counter: Arc<Counter>) -> Service {
+        Service { one_phase_commits: counter, ..self }
     }
 }

@@ -54,7 +54,7 @@ impl Service {
         let (way, start_ts) = (self.ways.by_keys(&request), request.start_version);
         let response = answer(self, way, "KvPrewrite", request, KvService::kv_prewrite_or_commit).await?;
         if response.get_ref().one_pc_commit_ts > 0 {
-            self.metrics.txn.one_phase.add(1);
+            self.one_phase_commits.add(1);
             self.lock_waits.wake(start_ts);
         }
         Ok(response)

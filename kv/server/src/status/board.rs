@@ -87,6 +87,8 @@ pub struct Board {
     leads: Notify,
     store_heartbeat: Notify,
     leader_changes: Counter,
+    /// The transactions that this store has committed in one phase.
+    pub(crate) one_phase_commits: Arc<Counter>,
     /// The metrics of the compactions of raftdb, the database that holds the Raft logs.
     pub(crate) raft_compactions: Arc<CompactionMetrics>,
     pub(crate) kv_compactions: Arc<CompactionMetrics>,
@@ -111,6 +113,7 @@ impl Default for Board {
             leads: Notify::new(),
             store_heartbeat: Notify::new(),
             leader_changes: Counter::default(),
+            one_phase_commits: Arc::default(),
             raft_compactions: Arc::default(),
             kv_compactions: Arc::default(),
             merges: Arc::default(),

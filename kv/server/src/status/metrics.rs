@@ -14,6 +14,13 @@ pub fn render(status: &Status) -> String {
         let help = "Time since the scheduler last responded to a heartbeat of this store.";
         scrape.gauge("tinykv_heartbeat_age_seconds", help, &[], age.as_secs_f64());
     }
+    let one_phase_commits = status.board.one_phase_commits.get() as f64;
+    scrape.counter(
+        "tinykv_txn_one_phase_total",
+        "Transactions committed in one phase.",
+        &[],
+        one_phase_commits,
+    );
     add_regions(&mut scrape, &status.board);
     add_disk(&mut scrape, &status.disk, &status.board);
     status.board.raft_compactions.add_to(&mut scrape, "raft");
