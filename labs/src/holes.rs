@@ -11,8 +11,8 @@ use anyhow::{Context, Result, ensure};
 use crate::manifest::{Hole, Part};
 use crate::syntax::Crates;
 
-/// Returns the HTML comment that marks where a chapter gets its generated table of the functions that
-/// students must write in `part`.
+/// Returns the HTML comment that serves as a placeholder in a book chapter. It is later replaced with a table
+/// of the functions that students must write in `part`.
 pub fn mark(part: &str) -> String {
     format!("<!-- generated: holes {part} -->")
 }

@@ -14,8 +14,8 @@ use crate::submission::{Assembly, Base, Effect, Note, Rules, handout};
 
 /// The folder in which the student's code is compiled the way that the grader would compile it.
 const BUILD_FOLDER: &str = "target/submission";
-/// The maximum number of compile errors to show when a student's code fails to compile after the changes that
-/// the grader would discard have been removed.
+/// The maximum number of compile errors to show from a trial build of the student's code. That build leaves
+/// out the student's changes that the grader would discard.
 const ERRORS_MAX: usize = 3;
 
 /// A student's tree, together with the original files that the student received (the handout).

@@ -10,7 +10,8 @@ use labs::manifest::Part;
 
 use common::{course, hostile};
 
-/// An observer that writes down the calls that it receives.
+/// An observer of a grading run that records a description of each call to it, so that a test can check their
+/// order.
 #[derive(Default)]
 struct Calls(Mutex<Vec<String>>);
 
@@ -34,8 +35,9 @@ impl Watch for Calls {
     }
 }
 
-/// Runs the tests whose names contain `filter` in the parts `ids`. Returns the calls that the observer
-/// received, and the names of the returned results, both separated by commas.
+/// Grades the course parts `ids`, running only the tests whose names contain `filter`. Returns two
+/// comma-separated lists: the calls that the grading run made to its observer, and the names of the tests in
+/// the results.
 fn run(ids: &[&str], filter: &str) -> (String, String) {
     let course = course();
     let parts: Vec<_> = ids.iter().map(|&id| Part { id: id.into(), ..course.parts[0].clone() }).collect();

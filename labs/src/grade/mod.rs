@@ -108,7 +108,8 @@ pub(crate) fn build_suites<'a>(
     Ok(Ok(programs))
 }
 
-/// Runs one part after another, and gives each at most `time` for its tests.
+/// Runs the tests of the course parts, one part after another. The tests of each part may take at most `time`
+/// in total.
 fn run_timed(
     parts: &[(&Part, Program)],
     time: Duration,

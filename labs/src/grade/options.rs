@@ -57,8 +57,9 @@ pub struct Options {
     pub starter: Vec<String>,
     /// Command prefix that starts the compiler. If empty, the compiler runs without a sandbox or limits.
     pub builder: Vec<String>,
-    /// Time limit for all tests of one part together. With `None`, only the limits of the single tests apply.
-    /// With a limit, the parts are tested one after another, instead of the unit tests of all parts first.
+    /// The time limit for all tests of one course part together. If it is set, the parts are tested one after
+    /// another. If it is `None`, only each test's own limit applies, and the unit tests of all parts run
+    /// before any other test.
     pub part_time: Option<Duration>,
     /// Trusted test executables that were built without student code, by suite. They verify passed tests by
     /// replaying the recorded responses of the student's code.
@@ -134,8 +135,8 @@ impl Options {
         self.plan.is_some() || self.seed.is_some()
     }
 
-    /// Returns whether the test filter selects this test. With `exact`, the filter must be the test's name
-    /// and not just a part of it.
+    /// Returns whether the options select the test `info`. If `exact` is set, the name filter must equal the
+    /// test's name. Otherwise, the name only has to contain the filter.
     pub(super) fn wants(&self, info: &TestInfo, exact: bool) -> bool {
         if self.plan.as_ref().is_some_and(|plan| plan.test != info.name) || !self.kinds.contains(&info.kind) {
             return false;

@@ -1,7 +1,8 @@
-//! Runs the tests of one or more parts from a single queue.
+//! Runs the tests of one or more course parts from a single queue.
 //!
 //! The unit tests of all parts come first, because they take milliseconds and their failures are the easiest
-//! to understand. A single queue also keeps all CPUs busy while the last test of a part finishes.
+//! to understand. A single queue also keeps all CPUs busy: the next part's tests can start while the last
+//! test of a part is still running.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -16,15 +17,15 @@ use super::worker::Program;
 use super::{Options, Status, TestResult, Watch, confirm};
 use crate::manifest::{Course, Part};
 
-/// The results of one part.
+/// The test results of one course part.
 pub struct PartResults {
-    /// The total number of tests in the part, including those that were not selected.
+    /// The total number of tests in the course part, including those that this grading run did not select.
     pub available: usize,
     /// The results of the selected tests, in the part's test order.
     pub results: Vec<TestResult>,
 }
 
-/// A test in the queue.
+/// A test in the queue of tests to run, with its course part and the runner that executes it.
 struct Queued<'a> {
     part: &'a Part,
     runner: &'a Runner<'a>,
@@ -33,8 +34,8 @@ struct Queued<'a> {
     info: TestInfo,
 }
 
-/// Runs the selected tests of `parts`, each of which is given with its test executable. Returns the results
-/// of each part, in the order of `parts`.
+/// Runs the tests that `options` select. `parts` lists the course parts to test, each with the executable
+/// that contains its tests. Returns the results of each part, in the order of `parts`.
 pub fn run_parts(
     parts: &[(&Part, Program)],
     course: &Course,
@@ -118,8 +119,8 @@ fn run_queue(queue: &[Queued<'_>], options: &Options, watch: &dyn Watch) -> Resu
     })
 }
 
-/// Passes the results in `arrivals`, which are numbered by their position in `queue`, to `watch`. Returns
-/// them in the order of the queue.
+/// Receives test results from `arrivals` as the tests finish, and reports them to the observer `watch`. Each
+/// result comes with its test's position in `queue`. Returns the results in the order of the queue.
 fn report(
     queue: &[Queued<'_>],
     arrivals: Receiver<(usize, Result<TestResult>)>,
@@ -149,7 +150,8 @@ fn report(
     Ok(done)
 }
 
-/// Calls [`Watch::begin`] if a sequence of tests of one part starts at position `start` of `queue`.
+/// Tells the observer `watch` that the tests of another course part begin at position `start` of `queue`
+/// ([`Watch::begin`]). Does nothing if the previous test belongs to the same part, or if the queue has ended.
 fn begin_section(queue: &[Queued<'_>], start: usize, watch: &dyn Watch) {
     let Some(Queued { part, .. }) = queue.get(start) else { return };
     let is_of_part = |test: &&Queued<'_>| test.part.id == part.id;

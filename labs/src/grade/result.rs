@@ -137,7 +137,8 @@ impl TestResult {
         format!("make {} TEST={name}", self.target())
     }
 
-    /// Returns whether the test failed or crashed. A test that reached an unwritten function did neither.
+    /// Returns whether the test failed or crashed. Returns `false` if it stopped at a function that the
+    /// student has not written yet.
     pub fn has_failed(&self) -> bool {
         matches!(self.status, Status::Failed | Status::Crashed)
     }

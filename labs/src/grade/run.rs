@@ -35,8 +35,8 @@ pub struct Runner<'a> {
     began: Instant,
 }
 
-/// What one test process reported about a test, or the merged reports of several processes that each ran some
-/// of its seeds.
+/// The results that a test process reported for one test. If the test's seeds were split among several
+/// processes, their results are merged.
 #[derive(Debug, Default)]
 pub(super) struct WorkerReport {
     pub verdict: Option<Verdict>,
@@ -75,7 +75,8 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Returns a runner for another test executable. Both share one limit on concurrent processes.
+    /// Returns a copy of this runner that runs the tests of another executable, `program`. The two runners
+    /// share one limit on the number of concurrent test processes.
     pub(super) fn with_program(&self, program: Program) -> Runner<'a> {
         Runner { program, permits: self.permits.clone(), ..*self }
     }
@@ -215,8 +216,8 @@ impl<'a> Runner<'a> {
         self.work(&self.program, info, share, &Job::Run(run), stop, passed)
     }
 
-    /// Starts a test process and runs one job in it. The time limit is the test's own, multiplied by the
-    /// given factor.
+    /// Starts a test process and runs one job in it. The time limit is the test's own limit multiplied by
+    /// `share`.
     pub(super) fn work(
         &self,
         program: &Program,

@@ -20,8 +20,8 @@ pub struct Untouched {
 /// The functions of one part that the student must write but has not edited yet.
 #[derive(Clone, Debug, Default)]
 struct OpenPart {
-    /// If the student has not started this part: one of its unwritten functions, which the report names as an
-    /// example.
+    /// One of the part's unwritten functions, which the report names as an example. It is set only if the
+    /// student has not started this part.
     all: Option<Missing>,
     /// The unwritten functions that have a placeholder body instead of `todo!`, so that calling them does not
     /// panic.

@@ -159,8 +159,8 @@ fn listen(stream: UnixStream, key: Key, job: &Job, news: &Sender<News>) {
     }
 }
 
-/// Waits until the test process finishes or exceeds a limit. `Ending::Died` with an empty reason means that
-/// the process has exited, and that its exit status gives the reason.
+/// Waits until the test process finishes or exceeds a limit. If the process exits without finishing its job,
+/// returns `Ending::Died` with an empty reason. The caller must then derive the reason from the exit status.
 fn watch(
     news: &Receiver<News>,
     limits: Limits,

@@ -20,7 +20,9 @@ use crate::manifest::Part;
 const SILENCE: Duration = Duration::from_secs(8);
 /// The interval at which the progress line is redrawn on a terminal.
 const BEAT: Duration = Duration::from_millis(250);
-/// The time for which a failed test's line may wait for earlier tests before the failure is announced.
+/// How long a test failure may remain unreported. Results are printed in test order, so a result waits for
+/// all earlier tests. If a failure has waited this long, a short notice about it is printed ahead of its
+/// turn.
 const HOLD_MAX: Duration = Duration::from_millis(500);
 /// Minimum number of free columns for printing a test's description on the same line as its name.
 const BESIDE: usize = 36;
@@ -35,12 +37,13 @@ struct State {
     live: bool,
     /// Whether a progress line is currently displayed below the scorecard.
     shown: bool,
-    /// When the last line about the running tests was printed. It is used to print a progress line after a
-    /// long silence.
+    /// When a line about the running tests was last printed. If the output is not a terminal, another
+    /// progress line is printed once `SILENCE` has passed since then.
     said: Instant,
     /// The running tests, each with its number of finished seeds and its total number of seeds.
     running: Vec<(String, u64, u64)>,
-    /// The failed tests whose lines wait for earlier tests, each with the time at which it finished.
+    /// The failed tests whose results cannot be printed yet, because earlier tests are still running. Each
+    /// entry is the test's name and the time at which it finished.
     held: Vec<(String, Instant)>,
 }
 

@@ -56,7 +56,7 @@ pub fn paint(style: Style, text: impl std::fmt::Display) -> String {
     format!("{style}{text}{style:#}")
 }
 
-/// Returns a test's name without the prefix that names its part.
+/// Returns a test's name without its course part, such as `one_vote_per_term` for `2aa::one_vote_per_term`.
 pub fn short(test: &str) -> &str {
     test.split_once("::").map_or(test, |(_, name)| name)
 }

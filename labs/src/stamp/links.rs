@@ -11,7 +11,7 @@ use super::edit::Edit;
 use super::tree::left_out;
 
 /// Fails if a doc comment in `text` links to one of the `dropped` items, which student trees do not contain.
-/// A comment that the edits in `gone` remove is not checked.
+/// `gone` lists the edits that remove code from `text`. Doc comments in that removed code are not checked.
 pub fn check_docs(file: &Path, text: &str, gone: &[Edit], dropped: &[&str]) -> Result<()> {
     let mut docs = Docs(Vec::new());
     docs.visit_file(&syn::parse_file(text)?);

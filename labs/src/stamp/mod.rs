@@ -49,8 +49,8 @@ pub struct Settings {
     /// Files, and folders with a slash at the end, that students do not get.
     #[serde(default)]
     pub leave_out: Vec<String>,
-    /// The ids of all parts. Generating a student tree fails if one has no file in `labs/parts`, because its
-    /// solution would then not be removed.
+    /// The ids of all course parts. Generating a student tree fails if a listed part has no file in
+    /// `labs/parts`. Without this check, a missing file would leave that part's solution in the student tree.
     #[serde(default)]
     pub parts: Vec<String>,
 }
@@ -121,14 +121,15 @@ impl Stamper {
         })
     }
 
-    /// Gives the Cargo packages of all generated trees the version suffix `label`. Trees that replace each
-    /// other in one folder then reuse the build results of their common code.
+    /// Gives the Cargo packages of all generated student trees the same version suffix, `label`. If several
+    /// trees are generated into one folder in turn, cargo can then reuse its build results for the code that
+    /// they have in common.
     pub fn in_one_place(self, label: &str) -> Stamper {
         Stamper { label: Some(label.into()), ..self }
     }
 
-    /// Includes `folder`, which students normally do not get, in the generated trees, except for the paths in
-    /// `without`.
+    /// Adds `folder`, which students normally do not get, to the generated student trees. The paths in
+    /// `without` are still left out.
     pub fn with(mut self, folder: &str, without: &[&str]) -> Stamper {
         self.settings.leave_out.retain(|left_out| left_out != folder);
         self.settings.leave_out.extend(without.iter().map(|left_out| (*left_out).to_owned()));

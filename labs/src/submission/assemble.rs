@@ -69,9 +69,9 @@ impl Rules {
         })
     }
 
-    /// Returns a copy of these rules whose course files have the layout of the student's older release, so
-    /// that the student's additions can be merged into them. In the files to be merged, code that the course
-    /// has since moved is moved back, and renamed types get their old names.
+    /// Returns a copy of these rules in which the course's files are arranged as in the older release that
+    /// the student received. The student's additions can then be merged into them. In each file to be merged,
+    /// code that the course has since moved is moved back, and renamed types get their old names.
     fn in_layout_of(&self, submitted: &Sources, base: &Base<'_>) -> Rules {
         let is_open_level = self.mark().is_open_level();
         let original = |file: &Path| Some(base.files.get(file)?.bytes.as_slice());
@@ -96,7 +96,8 @@ impl Rules {
     }
 }
 
-/// The state of one [`Rules::assemble`].
+/// The working state of one call to [`Rules::assemble`], which combines a student's files with the course's
+/// into the source tree to grade.
 struct Assembler<'a> {
     rules: &'a Rules,
     base: &'a Base<'a>,

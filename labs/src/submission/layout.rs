@@ -81,7 +81,8 @@ pub(super) fn move_back(files: &mut Files, old: &Path, new: &Path) -> Option<()>
     Some(())
 }
 
-/// Gives the types in `file` the names that they have in `older`, an earlier version of its text.
+/// Undoes the course's renames of types in `file`. `older` is the text of that file in an earlier release,
+/// and each type gets back the name that it has there.
 pub(super) fn rename_back(files: &mut Files, file: &Path, older: &str) -> Option<()> {
     let mentions = |text: &str, name: &str| words(text).any(|word| word == name);
     let mut text = read(files, file)?;

@@ -115,8 +115,8 @@ fn evaluate(condition: &Meta) -> Option<bool> {
     }
 }
 
-/// Returns the modules in other files that `tokens` declare. Each is a path without an extension below
-/// `folder`.
+/// Returns the modules that `tokens` declare with `mod name;`, whose code is in other files. Each is returned
+/// as a file path below `folder`, without an extension.
 pub fn declared(tokens: TokenStream, folder: &Path) -> Vec<PathBuf> {
     let tokens: Vec<TokenTree> = tokens.into_iter().collect();
     let mut modules = Vec::new();

@@ -59,7 +59,8 @@ impl Sealable {
     }
 }
 
-/// Collects the lines and the name of each function, outer functions first.
+/// A syntax visitor that collects each function's line range and name. An outer function comes before the
+/// functions nested in it.
 struct Functions(Vec<(RangeInclusive<usize>, String)>);
 
 impl Functions {

@@ -45,9 +45,9 @@ pub fn check(root: &Path) -> Result<u8> {
     Ok(u8::from(!complaints.is_empty()))
 }
 
-/// Reports source files that neither contain a function that students write, nor are in a `restore` list of
-/// files that the grader resets. A submission could change such a file, and with it the code that the tests
-/// rely on.
+/// Reports source files that `labs/parts` does not account for. Each file must either contain a function that
+/// students write, or be in a `restore` list, which makes the grader use the course's version. A submission
+/// could change any other file, and with it the code that the tests rely on.
 fn ownerless(root: &Path, stamper: &Stamper) -> Result<Vec<String>> {
     let mut owned = BTreeSet::new();
     for part in &stamper.course().parts {

@@ -20,8 +20,8 @@ use labs::stamp::Stamper;
 /// The Markdown file with the table of which tests catch each planted bug. The book includes it.
 pub const FILE: &str = "labs/bugs/matrix.md";
 
-/// The minimum detection rate for a planted bug that no unit test catches: of [`BASES`] gradings with
-/// different base seeds, at least this many must catch it.
+/// The number of gradings, out of [`BASES`], that must catch a planted bug. Each grading uses a different
+/// base seed. This requirement applies only to bugs that no unit test catches.
 const NEEDED: u64 = 99;
 const BASES: u64 = 100;
 /// The number of seeds per simulation for a bug that a unit test already catches. Running all seeds for such

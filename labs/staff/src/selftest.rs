@@ -78,8 +78,9 @@ pub fn bugs(root: &Path, shard: Shard) -> Result<u8> {
 }
 
 /// Runs the tests once for each injection (a planted bug, or a function left unimplemented), in parallel.
-/// Calls `tell` with the first test that fails, if any. Unit tests run first, because they are quick and
-/// catch most bugs. Returns the number of injections and the number that no test caught.
+/// Unit tests run first, because they are quick and catch most bugs. For each injection, calls `tell` with
+/// the first test that fails, if any. Returns the number of injections, and the number of those that no test
+/// caught.
 fn notice(
     stamper: &Stamper,
     switchable: &SwitchableBuild,
@@ -212,7 +213,7 @@ pub struct Checkpoints<'a> {
     /// The id of a course part. If set, only one version of the starter code is checked: the one for students
     /// who begin at this part, with all earlier parts solved.
     pub only: Option<&'a str>,
-    /// Check only the trees in this shard.
+    /// The share of the student trees to check, when the work is divided between several machines.
     pub shard: Shard,
     /// The number of seeds for each simulation, or `None` for the default.
     pub seeds: Option<u64>,

@@ -5,8 +5,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Error, Result, ensure};
 
-/// Shard `i` of `n`, written `i/n`. It has every item whose index equals `i` modulo `n`, so shards may be
-/// numbered from 0 or from 1. `today/n` is a different shard each day.
+/// One machine's share of a long check, written `i/n`. It contains every work item whose index equals `i`
+/// modulo `n`, so shards may be numbered from 0 or from 1. With `today/n`, the date selects `i`, so that each
+/// day checks a different share.
 #[derive(Clone, Copy, Debug)]
 pub struct Shard {
     remainder: usize,

@@ -21,7 +21,8 @@ const SIZES: [u64; 3] = [3, 5, 7];
 /// The follower lags that are measured, as numbers of missed entries.
 const LAGS: [u64; 4] = [100, 1_000, 10_000, 100_000];
 
-/// One panel of the chart: the cost per entry against one parameter, for each Raft library that is compared.
+/// One panel of the benchmark's chart. It shows how each Raft library's time per log entry depends on one
+/// parameter, such as the length of the log.
 pub struct Panel {
     /// The panel's title.
     pub title: &'static str,

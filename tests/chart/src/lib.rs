@@ -9,24 +9,28 @@ use std::path::Path;
 
 /// The width of the chart. Like all lengths here, it is in pixels.
 const WIDTH: u32 = 320;
-/// The width of the column with the names of the groups.
+/// The width in pixels of the chart's left column, which holds a label for each group of bars.
 const LABELS: u32 = 84;
-/// The length of the longest bar of a panel. The rest of the width is left for its value.
+/// The length in pixels of the longest bar in a panel. The space to its right is reserved for printing the
+/// bar's value.
 const BAR_MAX: u32 = 178;
 /// The height of a line of text or a bar, including the space below it.
 const ROW: u32 = 15;
-/// The colours of the series. They repeat if there are more series.
+/// The colours of the bars, one for each entry in the legend. If the legend has more entries, the colours
+/// repeat.
 const COLOURS: [&str; 5] = ["#2a7de1", "#e08a1e", "#8a8f98", "#2f9e6e", "#c45ab3"];
 
 /// A bar chart.
 pub struct Chart {
     /// The measured quantity and its unit, such as `Operations per second`.
     pub title: String,
-    /// The bars. Panels, groups and series are drawn in the order in which they first appear here.
+    /// All bars of the chart. Each bar names its panel, its group and its legend entry (series). Panels,
+    /// groups and series are drawn in the order in which this list first names them.
     pub bars: Vec<Bar>,
 }
 
-/// One measurement.
+/// One bar of the chart: a measured value, and the labels that determine where and in which colour it is
+/// drawn.
 pub struct Bar {
     /// The heading of the bar's panel, such as `put`. The bars of a panel share a scale.
     pub panel: String,
@@ -72,10 +76,10 @@ impl Chart {
 
 /// A chart that is being drawn from top to bottom.
 struct Canvas<'a> {
-    /// The names of all series, in the order of their colours.
+    /// The names in the chart's legend. A name's position in this list selects the colour of its bars.
     series: Vec<&'a str>,
     elements: String,
-    /// The top of the next row.
+    /// The y coordinate, in pixels, of the top of the next row to draw.
     y: u32,
 }
 
@@ -107,7 +111,8 @@ impl Canvas<'_> {
         }
     }
 
-    /// Draws a rectangle in the current row, in the colour of `series`.
+    /// Draws a rectangle that starts at `x` in the current row of the chart. It gets the colour of the legend
+    /// entry `series`.
     fn rectangle(&mut self, x: u32, width: u32, series: &str) {
         let number = self.series.iter().take_while(|name| **name != series).count();
         let (y, height, colour) = (self.y + 2, ROW - 3, COLOURS[number % COLOURS.len()]);
@@ -115,14 +120,16 @@ impl Canvas<'_> {
             &format!("<rect x=\"{x}\" y=\"{y}\" width=\"{width}\" height=\"{height}\" fill=\"{colour}\"/>\n");
     }
 
-    /// Writes `text` in the current row.
+    /// Draws `text` at `x` in the current row of the chart, as an SVG text element with the extra
+    /// `attributes`.
     fn text(&mut self, x: u32, attributes: &str, text: &str) {
         let baseline = self.y + ROW - 3;
         self.elements += &format!("<text x=\"{x}\" y=\"{baseline}\"{attributes}>{}</text>\n", escape(text));
     }
 }
 
-/// Splits `bars` into lists with the same `key`, in the order in which the keys first appear.
+/// Groups `bars` by the value that `key` returns for them. The groups are in the order in which their keys
+/// first appear.
 fn split<'a>(
     bars: impl IntoIterator<Item = &'a Bar>,
     key: impl Fn(&'a Bar) -> &'a str,

@@ -2,10 +2,13 @@
 
 use kv::config::{RaftStoreConfig, ReadMode};
 
-/// Returns the default store configuration without two safeguards that the course does not describe: periodic
-/// consistency checks, and the check that peers are responsive before a membership change or a leader
-/// transfer. If a test enables consistency checks, they run without a rate limit. Hibernation and lease reads
-/// are off unless a test enables them.
+/// Returns the store configuration for testing student code. It is the default configuration, with these
+/// features turned off unless a test enables them:
+///
+/// - Periodic consistency checks, which the course does not describe. If enabled, they have no rate limit.
+/// - The check that peers are responsive before a membership change or a leader transfer, which the course
+///   does not describe either.
+/// - Hibernation and lease reads.
 pub fn course_config() -> RaftStoreConfig {
     RaftStoreConfig {
         consistency_check_ticks: 0,

@@ -1,4 +1,5 @@
-//! Requests at the edge of what the store supports: large pages, TTLs, async commit and 1PC.
+//! Tests requests at the limits of what a store supports: scans with very large responses, raw keys with a
+//! TTL, async commit, and one-phase commit (1PC).
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use crate::support::{Result, check};
 /// The test cases for large scans, as (number of values, bytes per value). In each case, one scan response
 /// must hold all the values.
 const PAGES: [(u32, usize); 2] = [(300, 40_000), (10_240, 4096)];
-/// A time that exceeds the client's lock TTL.
+/// How long the test waits after its commits before it reads, so that any locks left behind have expired.
 const AFTER_LOCK_TTL: Duration = Duration::from_secs(5);
 
 fn key(page: u32, number: u32) -> String {
@@ -20,7 +21,8 @@ fn fails_with<T>(result: tikv_client::Result<T>, word: &str) -> bool {
     result.is_err_and(|error| format!("{error:?}").contains(word))
 }
 
-/// Runs the raw scenarios.
+/// Tests the raw (non-transactional) API: requests that use a TTL must fail, and very large scans and batch
+/// gets must succeed.
 pub async fn raw(client: &RawClient) -> Result<()> {
     let pairs = [("ttl".to_owned(), "value".to_owned())];
     check(
@@ -46,7 +48,8 @@ pub async fn raw(client: &RawClient) -> Result<()> {
     check("a batch get of 40,000 keys", client.batch_get(keys).await?.len(), 300)
 }
 
-/// Runs the transactional scenarios.
+/// Tests the transactional API: async commit, one-phase commit, very large scans, and deleting a key range
+/// with `unsafe_destroy_range`.
 pub async fn txn(client: &TransactionClient) -> Result<()> {
     offers(client).await?;
     for (count, bytes) in PAGES {
@@ -70,8 +73,9 @@ async fn count_keys(client: &TransactionClient, page: u32) -> Result<usize> {
     Ok(snapshot.scan(key(page, 0)..key(page, page), u32::MAX).await?.count())
 }
 
-/// Checks that a transaction that asks for async commit or 1PC is durable exactly if its commit succeeds, and
-/// that 1PC succeeds.
+/// Tests transactions that ask for async commit, for one-phase commit (1PC), or for both. Those that ask for
+/// 1PC must commit, and their writes must be readable later. Those that ask only for async commit must fail,
+/// and must have no effect.
 async fn offers(client: &TransactionClient) -> Result<()> {
     let mut outcomes = Vec::new();
     for (kind, options) in [
@@ -87,7 +91,7 @@ async fn offers(client: &TransactionClient) -> Result<()> {
             let (key, mut txn) = (format!("{kind} {offer}"), client.begin_with_options(options).await?);
             txn.put(key.clone(), "value").await?;
             let has_committed = txn.commit().await.is_ok();
-            check(&format!("{key} commits only with 1PC"), has_committed, offer.ends_with("1PC"))?;
+            check(&format!("{key}: commits only if 1PC is on"), has_committed, offer.ends_with("1PC"))?;
             outcomes.push((key, has_committed));
         }
     }

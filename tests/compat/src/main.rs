@@ -1,10 +1,11 @@
-//! Tests a cluster with the published `tikv-client` crate.
+//! Tests a cluster with the published `tikv-client` crate. The command-line argument selects the tests:
 //!
-//! - Without an argument: raw put, get, batches, scan, delete and compare-and-swap, first in one region, then
-//!   in several, during splits and leader transfers.
-//! - `txn`: the same with optimistic and pessimistic transactions. It needs its own cluster, since raw and
-//!   transactional data cannot share one.
-//! - `raw-amid-kills`, `txn-amid-kills`: only puts or transfers, while the parent process kills stores.
+//! - No argument: raw put, get, batches, scan, delete and compare-and-swap. They run first in one region, and
+//!   then in several regions during splits and leader transfers.
+//! - `txn`: optimistic and pessimistic transactions, also first in one region and then in several. These
+//!   tests need their own cluster, since raw and transactional data cannot share one.
+//! - `raw-amid-kills`, `txn-amid-kills`: only raw puts, or only bank transfers, while the parent process
+//!   kills stores.
 //! - `rejected`: checks that a cluster with TLS rejects clients without a valid certificate. It needs
 //!   `with-tls.sh`.
 //!

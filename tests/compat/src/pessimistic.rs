@@ -1,4 +1,5 @@
-//! The client's default transactions, which are pessimistic: waiting, deadlocks and a contended counter.
+//! Tests pessimistic transactions, which are the default in `tikv-client`. The tests cover inserts, deadlock
+//! detection, and many transactions that wait for the lock on one counter.
 
 use std::time::{Duration, Instant};
 
@@ -6,11 +7,11 @@ use tikv_client::{CheckLevel, Transaction, TransactionClient, TransactionOptions
 
 use crate::support::{Result, check, ctl};
 
-/// The number of tasks that increment the counter, and the increments of each.
+/// The number of concurrent tasks that increment the shared counter. Each does so `INCREMENTS` times.
 const TASKS: u64 = 8;
 const INCREMENTS: u64 = 25;
 
-/// Runs all pessimistic scenarios.
+/// Runs all tests of pessimistic transactions against the cluster that `client` is connected to.
 pub async fn run(client: &TransactionClient) -> Result<()> {
     ctl(&["region", "split", "--txn", "lock-m"])?;
     insert(client).await?;
@@ -37,7 +38,8 @@ async fn insert(client: &TransactionClient) -> Result<()> {
     Ok(txn.rollback().await?)
 }
 
-/// Two transactions each lock one key, and then the other's key, which is in another region.
+/// Tests that a deadlock across two regions is detected. Two transactions each lock one key, and then request
+/// the other's key. One must be aborted, and the other must commit.
 async fn deadlock(client: &TransactionClient) -> Result<()> {
     let (mut one, mut other) = (begin(client).await?, begin(client).await?);
     one.put("lock-a".to_owned(), "one").await?;
@@ -80,5 +82,5 @@ async fn counter(client: &TransactionClient) -> Result<()> {
     }
     tasks.join_all().await.into_iter().collect::<tikv_client::Result<()>>()?;
     let count = begin(client).await?.get("lock-counter".to_owned()).await?.map(|ones| ones.len() as u64);
-    check("a contended counter, without a failed commit", count, Some(TASKS * INCREMENTS))
+    check("concurrent increments of one counter all commit and count", count, Some(TASKS * INCREMENTS))
 }

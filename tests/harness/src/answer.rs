@@ -9,8 +9,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// A serializable return value of the code under test. `S` is a marker type of the test package. It lets that
-/// package implement the trait for types of other crates, with [`answers!`](crate::answers).
+/// A return value of the code under test that can be serialized, so that another process can replay it.
+///
+/// `S` is a marker type that a test package defines. Rust's orphan rule requires such a local type before the
+/// package can implement this trait for other crates' types, which it does with [`answers!`](crate::answers).
 pub trait Answer<S>: Sized {
     /// Appends the encoded value to `out`.
     fn write(&self, out: &mut Vec<u8>);

@@ -11,8 +11,9 @@ const EVENTS: u64 = 3_000_000;
 /// Number of most frequent message types that the failure text lists when a run sends too many messages.
 const KINDS_TOLD: usize = 4;
 
-/// Returns a failure text if a simulation run has handled more events than its limit. If `liveness` checks
-/// are disabled, the limit is doubled rather than removed, so that the run still ends.
+/// Returns a failure text if a simulation run has handled more events than its limit. If `liveness` is
+/// `false`, the run's liveness checks are disabled. The limit is then doubled rather than removed, so that
+/// the run still ends.
 pub fn over_events(events: u64, now_us: u64, liveness: bool) -> Option<String> {
     let most = if liveness { EVENTS } else { 2 * EVENTS };
     (events > most).then(|| {
@@ -101,8 +102,9 @@ mod tests {
         assert_eq!(messages.spend(1_000_000, 1, ("Pong", 2, 1)), None);
     }
 
-    /// Regression test: seed 15717 of `2ac::ready_of_three` wrongly reported a message storm for
-    /// `one-entry-per-append`, a correct alternative solution.
+    /// Tests that rejected appends count as a message storm only if the follower makes no progress. Seed
+    /// 15717 of `2ac::ready_of_three` once reported a storm for a correct alternative solution,
+    /// `one-entry-per-append`.
     #[test]
     fn refusals_are_a_storm_only_if_they_lead_nowhere() {
         for gets_further in [false, true] {

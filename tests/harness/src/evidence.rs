@@ -122,8 +122,8 @@ pub fn answer<T>(
     }
 }
 
-/// A guard that, if it is dropped during unwinding, adds to the recording that the call to the code under
-/// test panicked.
+/// A guard that is held during a call to the code under test. If the call panics, dropping the guard notes
+/// the panic in the recording, so that a replay can panic at the same point.
 struct NotedPanic;
 
 impl Drop for NotedPanic {

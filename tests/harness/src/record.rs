@@ -27,9 +27,11 @@ pub struct Recorder {
     /// The run's ticks, deliveries, crashes and other steps, in order. They can be replayed one by one to
     /// repeat the run.
     pub steps: Vec<Step>,
-    /// Position in `steps` of the step in progress.
+    /// The position in `steps` of the step (such as a tick or a message delivery) that is currently
+    /// executing.
     begun: usize,
-    /// For each event, the position of the step that produced it.
+    /// For each recorded event, the position in `steps` of the step (such as a tick or a message delivery)
+    /// that produced it.
     made_by: Vec<usize>,
 }
 
@@ -107,8 +109,9 @@ impl Recorder {
         past
     }
 
-    /// Returns the recorded steps that causally precede the last event at peer `node`. If `bare` is set, a
-    /// tick that started a campaign becomes a `Campaign` step, and other ticks are omitted.
+    /// Returns the recorded steps, such as ticks and deliveries, that causally precede the last event at peer
+    /// `node`. If `bare` is set, the result has no ticks: a tick that started a campaign is replaced with a
+    /// `Campaign` step, and the other ticks are omitted.
     pub fn steps_that_matter(&self, node: u64, bare: bool) -> Vec<Step> {
         let mut matters = vec![false; self.steps.len() + 1];
         let mut weighs = vec![false; self.steps.len() + 1];

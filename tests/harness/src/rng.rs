@@ -57,7 +57,9 @@ pub enum Stream {
 pub struct Noise(pub u64);
 
 impl Noise {
-    /// Returns 64 random bits. The same arguments always give the same result.
+    /// Returns 64 random bits, computed as a hash of this seed and the arguments. `stream` is the purpose of
+    /// the value, `entity` identifies what it is for (such as a peer or a link), and `counter` distinguishes
+    /// successive values. The same arguments always give the same result.
     pub fn draw(self, stream: Stream, entity: u64, counter: u64) -> u64 {
         let key = mix(self.0 ^ (stream as u64).wrapping_mul(0xD6E8_FEB8_6659_FD93));
         let key = mix(key ^ entity.wrapping_mul(0xA24B_AED4_963E_E407));
@@ -104,8 +106,8 @@ pub fn fold_bytes(digest: u64, bytes: &[u8]) -> u64 {
     fold(digest, u64::from_le_bytes(tail))
 }
 
-/// Hashes a name, such as a test's, into a number. Passing that number as the `entity` of a random draw gives
-/// each name its own random values.
+/// Hashes a name, such as a test's, into a number. The number is used as an extra input to the RNG
+/// (`entity`), so that each name gets its own random values from the same seed.
 pub fn name(text: &str) -> u64 {
     mix(fold_bytes(0x51, text.as_bytes()))
 }

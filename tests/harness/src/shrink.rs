@@ -22,9 +22,9 @@ use crate::simulation::{Played, Simulation, Wrong};
 /// Number of different seeds for random delays and losses with which each simplified version of a failing run
 /// is tried.
 const NOISES: u64 = 3;
-/// Limits the first stage of shrinking a failing run, which removes peers, faults and operations, to
-/// `1 / PLAN_SHARE` of the events that the shrinker may simulate. The second stage converts the run into a
-/// list of single steps and removes steps.
+/// The divisor that splits the shrinker's budget of simulated events between its two stages. The first stage,
+/// which removes peers, faults and operations from a failing run, may use `1 / PLAN_SHARE` of the budget. The
+/// second stage converts the run into a list of single steps and removes steps.
 const PLAN_SHARE: u64 = 4;
 /// The cost of setting up and tearing down one simulation run, expressed as a number of events. It counts
 /// towards the limit on the events that the shrinker may simulate.

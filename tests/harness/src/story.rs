@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 /// Maximum number of lines kept. The oldest lines are dropped first.
 const LONGEST: usize = 400;
-/// Number of final lines of a unit test's event log that are shown even if their events changed nothing,
-/// because the lack of a reaction may be the bug.
+/// The number of lines at the end of a unit test's event log in which a failure report also shows events that
+/// changed nothing. Such events are normally hidden, but at the end the lack of a reaction may be the bug.
 const TAIL: usize = 3;
 
 /// One line of the event log.

@@ -25,8 +25,8 @@ pub struct Suites {
     pub parts: &'static [(&'static str, u32)],
     /// The tests of all parts of the course, in order.
     pub tests: &'static [&'static [Test]],
-    /// Wall-clock timeout, in milliseconds, of a worker process that runs a search test, a range of a
-    /// simulation's seeds, or a test with real threads and disks.
+    /// The wall-clock timeout of a process that runs a slow test, in milliseconds. It applies to an
+    /// exhaustive search, to a range of a simulation's seeds, and to a test with real threads and disks.
     pub limit_ms: u64,
 }
 
@@ -107,8 +107,8 @@ pub const fn simulated(
     Test { part, name, points, about, handout, body: Body::Simulation(simulation, seeds) }
 }
 
-/// Declares a graded test that explores different orders of events by running `search`. `search` has a name
-/// of its own, which must equal `<part>::<name>`, such as `2aa::election_walks`.
+/// Declares a graded test that explores different orders of events by running `search`. The name that
+/// `search` reports must be the test's full name, `<part>::<name>`, such as `2aa::election_walks`.
 pub const fn searched(
     part: &'static str,
     name: &'static str,

@@ -44,7 +44,8 @@ pub struct TxnAct {
     /// stands for key number `n`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub locks: u64,
-    /// Whether the transaction commits in one phase if all its keys are in one region.
+    /// Whether the transaction tries one-phase commit, which is possible only if all its keys are in one
+    /// region.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub one_phase: bool,
 }

@@ -7,9 +7,11 @@ use super::{Runner, Verdict};
 use crate::grade::TestResult;
 
 impl Runner<'_> {
-    /// Runs the seeds that were skipped after the first failure, and awards points in proportion to the seeds
-    /// that pass. Awards nothing if fewer than half pass or a process dies: such a bug is not rare, and
-    /// running all remaining seeds could take long.
+    /// Awards partial credit for a simulation that has failed with some seed. Runs the seeds that were
+    /// skipped after that failure, and awards points in proportion to the seeds that pass.
+    ///
+    /// Awards nothing if a test process dies, or if fewer than half of the seeds pass. Such a bug is not
+    /// rare, and running all remaining seeds could take long.
     pub(super) fn share(&self, info: &TestInfo, result: &mut TestResult) -> Result<()> {
         let is_asked_for = info
             .name

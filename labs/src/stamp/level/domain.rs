@@ -39,7 +39,8 @@ pub struct Passage {
     pub start: String,
 }
 
-/// Top-level folders whose code only reads the students' crates as text, and never calls them.
+/// The top-level folders that are ignored when deciding which items of the students' crates are in use. The
+/// code in these folders reads those crates only as text, and never calls them.
 const READERS: [&str; 2] = ["labs", "docs"];
 
 /// The crates in which students write code, and how much of each file they write.

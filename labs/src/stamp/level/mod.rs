@@ -149,9 +149,11 @@ impl OpenLevel {
         Ok(parts)
     }
 
-    /// Adds to `said` the names that the reference solutions of the `guided` parts use. Items with these
-    /// names stay in the student tree, because students of those parts write only function bodies and still
-    /// get the helpers. Also checks that all items listed in `labs/levels/open.toml` exist.
+    /// Keeps the helpers of the `guided` parts in the student tree. In those parts, students write only
+    /// function bodies, and so need the reference solution's helpers. This function adds the names that those
+    /// solutions use to `said`, the set of names whose items are kept.
+    ///
+    /// Also checks that all items listed in `labs/levels/open.toml` exist.
     fn keep_for(&self, guided: &[&Part], crates: &Crates, said: &mut BTreeMap<String, Names>) -> Result<()> {
         for hole in guided.iter().flat_map(|part| &part.holes) {
             let own = hole.path.split("::").next().unwrap_or_default();

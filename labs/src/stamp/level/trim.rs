@@ -58,8 +58,8 @@ enum Change {
     Replace(String),
 }
 
-/// Returns the text edits for a struct that stays in the student tree but loses some of its fields. Only the
-/// first paragraph of its doc comment is kept in that case, because the others describe the reference
+/// Returns the text edits for a struct that stays in the student tree but loses some of its fields. The edits
+/// also shorten its doc comment to the first paragraph, because later paragraphs describe the reference
 /// implementation.
 fn fields(text: &str, item: &syn::ItemStruct, of_file: &[(&Item, bool)]) -> Vec<(Range<usize>, Change)> {
     let syn::Fields::Named(named) = &item.fields else { return Vec::new() };

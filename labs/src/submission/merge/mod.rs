@@ -97,8 +97,8 @@ impl<'a> Versions<'a> {
     }
 }
 
-/// Returns the `nodes` that have the same key as `like`, such as `fn tick`. There are several for `impl`
-/// blocks of the same type.
+/// Returns those of `nodes` that have the same kind and name as `like`, such as `fn tick`. There can be
+/// several, for example if a type has more than one `impl` block.
 fn named<'a>(nodes: impl IntoIterator<Item = &'a Node>, like: &Node) -> Vec<&'a Node> {
     nodes.into_iter().filter(|node| node.key == like.key).collect()
 }
@@ -265,8 +265,9 @@ impl Merger<'_> {
         true
     }
 
-    /// Returns the visibility of `node`, such as `pub(crate)`, as it is written in version number `version`
-    /// of the file.
+    /// Returns the visibility of `node` as written in the source, such as `pub(crate)`. `version` selects the
+    /// file that `node` is from: 0 as handed out, 1 as the student submitted it, and 2 as the course has it
+    /// now.
     fn visibility(&self, version: usize, node: &Node) -> &str {
         self.texts[version].get(node.visibility.clone()).unwrap_or_default()
     }

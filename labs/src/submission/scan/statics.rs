@@ -25,7 +25,8 @@ const MUTABLE: [&str; 11] = [
     "dyn",
 ];
 
-/// Knows which types of the graded crates can be changed through a shared reference.
+/// An index that tells which types in the graded crates have interior mutability. It is used to detect
+/// mutable `static` variables in student code.
 #[derive(Debug, Default)]
 pub struct MutableTypes<'a> {
     modules: &'a [String],
@@ -41,7 +42,9 @@ impl<'a> MutableTypes<'a> {
         MutableTypes { modules, definitions: OnceCell::new() }
     }
 
-    /// Returns whether the `static` keyword at `n` declares a value that cannot change.
+    /// Returns whether the `static` keyword at token index `n` declares an immutable value: it is not
+    /// `static mut`, and its type has no interior mutability. A type that contains a macro call counts as
+    /// mutable.
     pub(super) fn is_immutable_static(&self, tokens: &Tokens, n: usize) -> bool {
         // In `static mut NAME`, the colon comes one token later.
         if !tokens.is(n + 2, ":") {
@@ -93,7 +96,8 @@ impl Definitions {
         }
     }
 
-    /// Records `Old as New` if the token at `n` of a `use` declaration is, or contains, such a pair.
+    /// Records the renaming imports (`Old as New`) at token index `n` of a `use` declaration. If that token
+    /// is a group in braces, records those inside it.
     fn add_renames(&mut self, tokens: &Tokens, n: usize) {
         if tokens.name(n + 1) == "as" {
             self.define(tokens.name(n + 2), vec![tokens.name(n)]);

@@ -19,7 +19,7 @@ impl Tokens {
         }
     }
 
-    /// Returns whether the tokens from `n` on are the punctuation characters of `signs`.
+    /// Returns whether the tokens starting at index `n` are the punctuation `signs`, such as `::`.
     pub fn is(&self, n: usize, signs: &str) -> bool {
         let is_sign = |(n, sign)| matches!(self.0.get(n), Some(TokenTree::Punct(p)) if p.as_char() == sign);
         (n..).zip(signs.chars()).all(is_sign)
@@ -41,7 +41,8 @@ impl Tokens {
         self.0[n].span().start().line
     }
 
-    /// Returns whether the group at `n` holds the arguments or the definition of a macro.
+    /// Returns whether the bracketed group at token index `n` holds the arguments of a macro call or the body
+    /// of a macro definition.
     pub fn is_macro_body(&self, n: usize) -> bool {
         let is_keyword = |name: String| ["", "if", "while", "return", "match", "in"].contains(&name.as_str());
         n >= 2 && self.follows(n, "!") && !is_keyword(self.name(n - 2))

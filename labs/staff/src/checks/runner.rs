@@ -32,7 +32,7 @@ impl Step {
 
 /// The result of running a step.
 pub struct Outcome {
-    /// The command of `make test` or `make test-full` that was run.
+    /// The step that was run: one of the named shell commands of `make test` or `make test-full`.
     pub step: Step,
     /// Whether the step's command exited with status 0.
     pub passed: bool,

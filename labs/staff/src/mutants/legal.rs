@@ -35,8 +35,8 @@ pub const FOLDER: &str = "labs/mutants";
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct List {
-    /// Mutants that no test may fail, because they behave like the reference solution or are another correct
-    /// implementation.
+    /// Mutants that must pass all tests, because they behave like the reference solution or are another
+    /// correct implementation.
     #[serde(default, rename = "mutant")]
     pub mutants: Vec<Legal>,
     /// Lines whose mutants must be caught by the tests of a later part instead of this one.

@@ -81,15 +81,21 @@ impl Wanted {
         self.is_whole() && self.part.is_none() && self.shard.is_all()
     }
 
-    /// Returns whether the options select all mutants of the chosen parts and shard.
+    /// Returns whether the options leave the mutants unfiltered, apart from choosing course parts and a
+    /// shard.
     fn is_whole(&self) -> bool {
         self.only.is_empty() && !self.survivors && !self.known && !self.coverage
     }
 }
 
-/// Tests the selected mutants, and prints those that no test fails (the survivors). Writes the results table
-/// if all mutants were selected. Returns status 1 if a survivor is not listed as correct in `labs/mutants`,
-/// if a function that students write has code that no test reaches, or if `labs/mutants` has a wrong entry.
+/// Tests the selected mutants, and prints those that pass all tests (the survivors). Writes the results table
+/// if all mutants were selected.
+///
+/// Returns exit status 1 in any of these cases:
+///
+/// - A survivor is not listed as correct in `labs/mutants`.
+/// - A function that students write has code that no test reaches.
+/// - `labs/mutants` has a wrong entry.
 pub fn run(root: &Path, wanted: &Wanted) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let all = mutant::all(root, &stamper)?;
@@ -251,9 +257,11 @@ impl<'a> Trial<'a> {
         self.judge(mutant).is_ok_and(|judge| judge.is_needed(fates.get(mutant)))
     }
 
-    /// Reports a mutant with an unexpected result: a test failed it although `labs/mutants` lists it as
-    /// correct, or it passed all tests without being listed. The latter is printed as an entry to add to that
-    /// list.
+    /// Returns a message if the result of `mutant` is unexpected. There are two such cases:
+    ///
+    /// - A test caught the mutant, although `labs/mutants` lists it as correct code.
+    /// - The mutant passed all tests, but is not listed there. The message then contains an entry to add to
+    ///   the list.
     fn complaint(&self, fates: &Fates, mutant: &Mutant) -> Option<String> {
         let killed = fates.get(mutant).and_then(|fate| fate.killed.as_ref());
         match (self.legal.get(&mutant.key()), killed) {

@@ -24,8 +24,8 @@ pub struct Mutant {
     pub operator: &'static str,
     /// The whole mutated body.
     pub body: String,
-    /// The lines of the reference's body that the mutant changes, extended by preceding lines until the text
-    /// occurs only once in the body.
+    /// The original lines of the function that the mutant changes. If that text occurs more than once in the
+    /// function, preceding lines are included until it is unique.
     pub find: String,
     /// The text that replaces `find` in the mutated body.
     pub replace: String,

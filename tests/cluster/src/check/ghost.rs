@@ -30,8 +30,8 @@ pub struct Committed {
     pub commit_term: Term,
     /// The entry's command, or `None` if it has none or cannot be decoded.
     pub request: Option<RaftCmdRequest>,
-    /// Whether the entry's command takes effect. It does if it is valid for the region as the region is when
-    /// the entry is applied.
+    /// Whether the entry's command takes effect. A command takes effect only if it is valid for the region's
+    /// state at the moment when the entry is applied.
     pub is_effective: bool,
 }
 

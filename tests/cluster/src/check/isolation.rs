@@ -28,8 +28,9 @@ pub struct Seen {
     pub reads: Vec<(Bytes, Option<Bytes>)>,
     /// The transaction's writes. `None` is a deletion.
     pub writes: BTreeMap<Bytes, Option<Bytes>>,
-    /// The keys on which the transaction took pessimistic locks, each with the timestamp at which it did so
-    /// and the value that it found. For such a key, that timestamp takes the place of the start timestamp.
+    /// The keys on which the transaction took pessimistic locks. Each maps to the timestamp of the lock and
+    /// the value that the transaction read under it. When the checker looks for write conflicts on such a
+    /// key, it uses the lock's timestamp instead of the transaction's start timestamp.
     pub locked: BTreeMap<Bytes, (u64, Option<Bytes>)>,
 }
 
@@ -135,7 +136,8 @@ fn check_first_wins(key: &Bytes, versions: &[Version<'_>]) -> Verdict {
     Ok(())
 }
 
-/// Checks that no other transaction has written `key` between its pessimistic lock and the commit of `seen`.
+/// Checks that a pessimistic lock kept other writers out. The transaction `seen` locked `key` at `locked_ts`,
+/// so no other transaction may have committed a write of `key` between then and the commit of `seen`.
 fn check_stays_locked(seen: &Seen, key: &Bytes, locked_ts: u64, versions: &[Version<'_>]) -> Verdict {
     let Some((other, ..)) = versions.iter().find(|(ts, ..)| (locked_ts + 1..seen.commit_ts).contains(ts))
     else {

@@ -9,8 +9,8 @@
 //!      └────────────┴────────────────────► rolled back, without it
 //! ```
 //!
-//! A pessimistic lock may come before the first arrow, and may be removed again without a record. A one-phase
-//! commit skips the second state.
+//! A transaction may take a pessimistic lock before it prewrites a key, and may release that lock without a
+//! commit or rollback record. A one-phase commit skips the state "locked, with its value".
 //!
 //! All locks of a transaction must have the same outcome. The check also finds missing latches: the second of
 //! two concurrent commands acts on records that the first has since changed.
@@ -43,7 +43,8 @@ struct Records {
 type Ends = BTreeMap<u64, u64>;
 
 /// Replays the applied `log`, and checks that each entry changes the locks, write records and values of
-/// transactions as the Percolator protocol allows. `one_phase` allows commits without a prewritten lock.
+/// transactions as the Percolator protocol allows. If `one_phase` is set, a transaction may also commit a key
+/// without prewriting it first (one-phase commit).
 ///
 /// # Errors
 /// A violation of the rule [`RECORDS`], at the first entry that breaks the protocol. An example is an entry

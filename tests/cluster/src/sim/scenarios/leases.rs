@@ -52,8 +52,9 @@ pub fn tell(plan: &mut Plan, rng: &mut Rng) {
     }
 }
 
-/// Turns on lease reads and hibernation in `plan`, with clocks that drift as far as leases allow. The raw
-/// clients pause from time to time, so that even their regions hibernate.
+/// Turns on lease reads and the hibernation of idle regions for the run that `plan` describes. The stores'
+/// clocks drift as far as leases allow. The clients of the raw (non-transactional) API pause periodically, so
+/// that the regions they use become idle and hibernate too.
 pub fn with_hibernation(plan: &mut Plan, rng: &mut Rng) {
     let knobs = &mut plan.knobs;
     knobs.store.read_mode = rng.pick(&[2, 3, 3]);

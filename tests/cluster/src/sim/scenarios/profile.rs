@@ -40,16 +40,18 @@ pub struct Profile {
     /// Whether some clients run transactions. If so, `regions` must not be `Regions::One`: transactions get
     /// their timestamps from the scheduler, and a run with one fixed region has no scheduler.
     pub transactions: bool,
-    /// Whether some of the transactions are pessimistic. Not part of the course.
+    /// Whether some of the transactions are pessimistic. Students do not implement such transactions in the
+    /// course.
     pub pessimistic: bool,
-    /// Whether most transactions try one-phase commit. Not part of the course.
+    /// Whether most transactions try one-phase commit, a feature that students do not implement in the
+    /// course.
     pub one_phase: bool,
     /// Whether byte limits are tight, the scheduler restarts, and a store may be permanently lost.
     pub harsh: bool,
     /// Whether data directories of stores or the scheduler are lost, or restored from old copies.
     pub restores: bool,
-    /// Whether every run has lease reads and hibernation, like a server with default settings. Not part of
-    /// the course.
+    /// Whether every run enables lease reads and the hibernation of idle regions, as a real server does by
+    /// default. Graded tests do not set this.
     pub server_defaults: bool,
 }
 
@@ -196,12 +198,14 @@ impl Profile {
         Profile { transactions: true, ..self }
     }
 
-    /// Returns this profile with a mix of optimistic and pessimistic transactions.
+    /// Returns these test settings, changed so that clients run a mix of optimistic and pessimistic
+    /// transactions.
     pub const fn pessimistic(self) -> Profile {
         Profile { pessimistic: true, ..self.transactions() }
     }
 
-    /// Returns this profile with transactions that try one-phase commit.
+    /// Returns these test settings, changed so that clients run transactions, most of which try one-phase
+    /// commit.
     pub const fn one_phase(self) -> Profile {
         Profile { one_phase: true, ..self.transactions() }
     }
@@ -212,7 +216,8 @@ impl Profile {
         Profile { harsh: true, ..self }
     }
 
-    /// Returns this profile with lease reads and hibernation in every run.
+    /// Returns these test settings, changed so that every run enables lease reads and the hibernation of idle
+    /// regions.
     pub const fn server_defaults(self) -> Profile {
         Profile { server_defaults: true, ..self }
     }

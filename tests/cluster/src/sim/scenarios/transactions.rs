@@ -69,8 +69,9 @@ fn draw_habits(plan: &mut Plan, rng: &mut Rng) {
     }
 }
 
-/// Makes two thirds of the transactions pessimistic. Most lock exactly the keys that they write. The others
-/// lock random keys, so that they also write keys that they have not locked, and the reverse.
+/// Makes about two thirds of the transactions in `plan` pessimistic. Most of these lock exactly the keys that
+/// they write. The rest lock random keys, so they may write a key without locking it, or lock a key without
+/// writing it.
 fn draw_locks(plan: &mut Plan, rng: &mut Rng) {
     for timed in &mut plan.operations {
         if let Operation::Txn(act) = &mut timed.what
@@ -82,7 +83,7 @@ fn draw_locks(plan: &mut Plan, rng: &mut Rng) {
     }
 }
 
-/// Lets four fifths of the transactions try one-phase commit.
+/// Makes about four fifths of the transactions in `plan` try one-phase commit.
 fn draw_one_phase(plan: &mut Plan, rng: &mut Rng) {
     for timed in &mut plan.operations {
         if let Operation::Txn(act) = &mut timed.what {

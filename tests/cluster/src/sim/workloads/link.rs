@@ -66,7 +66,8 @@ pub struct LinkSlot {
     pub skew_percent: i8,
     /// The number of responses that the client has received.
     pub answers: u64,
-    /// Whether the client follows the shipped policy, which `routing.rs` describes.
+    /// Whether the client routes and retries requests as the real gRPC client does. If not, it uses the fixed
+    /// policy of graded tests. `routing.rs` lists the differences.
     is_shipped: bool,
 }
 
@@ -76,7 +77,9 @@ pub struct LinkSlot {
 pub struct SimLink(Arc<Mutex<LinkSlot>>);
 
 impl SimLink {
-    /// Creates the link of a client that follows the shipped policy if `is_shipped`, and else the graded one.
+    /// Creates a transaction client's simulated connection to the cluster. If `is_shipped` is set, the client
+    /// routes and retries requests as the real gRPC client does. Otherwise it uses the fixed policy of graded
+    /// tests.
     pub fn new(is_shipped: bool) -> SimLink {
         SimLink(Arc::new(Mutex::new(LinkSlot { is_shipped, ..LinkSlot::default() })))
     }

@@ -58,7 +58,8 @@ pub struct Memory {
     pub seen: Seen,
     /// The outcome that the client saw.
     pub told: Told,
-    /// The key whose write record decides the outcome. It is chosen just before the commit.
+    /// The transaction's primary key, whose write record decides whether the transaction has committed. It is
+    /// chosen just before the commit.
     pub primary: Bytes,
 }
 
@@ -139,8 +140,9 @@ async fn transact(link_slot: &mut SimLink, act: TxnAct, notes: &Notes) -> kv::cl
     Ok(commit_ts)
 }
 
-/// Takes the pessimistic locks of `act`, and returns the values that they have read. Clients lock in different
-/// orders, so that deadlocks occur. The simulation has no deadlock detector, so these end when a lock expires.
+/// Takes a pessimistic lock on each key in `act.locks`, and returns the value read from each key. Half of the
+/// clients lock their keys in reverse order, to provoke deadlocks. The simulation has no deadlock detector,
+/// so a deadlock ends when one of its locks expires.
 async fn lock_keys(
     txn: &mut Transaction<'_, SimLink>,
     act: TxnAct,

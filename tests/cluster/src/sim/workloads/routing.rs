@@ -4,15 +4,16 @@
 //! which is that of the real gRPC client. All others use the *graded* policy. It must never change, because
 //! the seeds of graded tests and regression tests would then produce different runs.
 //!
-//! | case | shipped policy | graded policy |
+//! | aspect | shipped policy | graded policy |
 //! |---|---|---|
 //! | [`CachePolicy`] | `AskScheduler` | `ProbePeers` |
-//! | the delay before a retry | is [`kv::client::backoff`] | is random |
-//! | several locks of one transaction | are resolved together | are resolved one by one |
-//! | after a busy store, a timeout, or an unknown outcome (except of a raw read), the region | is evicted from the cache | stays cached |
-//! | the regions listed in an epoch error | are cached | are cached by half of the clients |
-//! | a request whose log entry is too large | is not retried | is retried |
-//! | a request that meets a full disk or another rare region error | is known to have had no effect | may have taken effect |
+//! | delay before a retry | [`kv::client::backoff`] | random |
+//! | resolving several locks of one transaction | together | one by one |
+//! | cached region after a busy error | evicted | kept |
+//! | cached region after a timeout or an unknown outcome | evicted | kept, except after a raw read with an unknown outcome |
+//! | regions listed in an epoch error | cached | cached by half of the clients |
+//! | request whose log entry is too large | not retried | retried |
+//! | request that gets a rare region error, such as a full disk | known to have had no effect | may have taken effect |
 
 use kv::client::{CachePolicy, Failure, RegionCache, Route};
 use proto::errorpb;

@@ -1,4 +1,5 @@
-//! A simulated store's requests for the commit timestamps of one-phase commits.
+//! The timestamp oracle of a simulated store. For a one-phase commit, the store itself must get a commit
+//! timestamp from the scheduler, and this module sends those requests.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +11,8 @@ use super::seam::Seam;
 
 type Done = Box<dyn FnOnce(Option<u64>) + Send>;
 
-/// Sends a store's requests for timestamps to the simulated scheduler, and keeps their callbacks.
+/// A store's timestamp oracle in the simulation. It sends each timestamp request to the simulated scheduler,
+/// and keeps the request's callback until the response arrives or the request times out.
 pub struct SimOracle {
     seam: Seam,
     requests: AtomicU64,
@@ -18,12 +20,14 @@ pub struct SimOracle {
 }
 
 impl SimOracle {
-    /// Creates the oracle of the store that `seam` connects to the simulation.
+    /// Creates the timestamp oracle of one store. It sends its requests through `seam`, that store's
+    /// connection to the simulation.
     pub fn new(seam: Seam) -> SimOracle {
         SimOracle { seam, requests: AtomicU64::new(0), waiting: Mutex::default() }
     }
 
-    /// Ends `request` with a timestamp, or with `None` if it has timed out. Only the first call counts.
+    /// Completes the timestamp request with the number `request`, by passing `ts` to its callback. `ts` is
+    /// `None` if the request has timed out. Does nothing if the request is already complete.
     pub fn respond(&self, request: u64, ts: Option<u64>) {
         let done = self.waiting().remove(&request);
         if let Some(done) = done {

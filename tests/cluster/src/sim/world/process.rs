@@ -47,7 +47,8 @@ pub struct Running {
     pub router: RaftRouter,
     /// The store's request handlers.
     pub service: KvService,
-    /// The store's source of commit timestamps.
+    /// The timestamp oracle through which the store asks the scheduler for the timestamps of one-phase
+    /// commits.
     pub oracle: Arc<SimOracle>,
     /// The store's clock.
     pub clock: Arc<ManualClock>,

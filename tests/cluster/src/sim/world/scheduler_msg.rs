@@ -107,13 +107,15 @@ pub enum SchedulerMsg {
         /// The store's sequence number for this request.
         request: u64,
     },
-    /// The response to `AskCommitTs`, or its timeout.
+    /// The result of a store's request for a commit timestamp (`AskCommitTs`): either the scheduler's
+    /// response, or a notice that the request has timed out.
     CommitTs {
         /// The store that sent the request.
         to: Process,
         /// The store's sequence number for the request.
         request: u64,
-        /// A timestamp greater than all earlier ones, or `None` for the timeout.
+        /// The commit timestamp, which is greater than all timestamps issued before. `None` if the request
+        /// has timed out.
         ts: Option<u64>,
     },
     /// A transaction client's lookup of the region that holds a key.

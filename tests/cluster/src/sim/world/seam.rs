@@ -404,7 +404,8 @@ impl Placement for Seam {
 }
 
 impl Seam {
-    /// Asks the scheduler for a commit timestamp. The response repeats the number `request`.
+    /// Asks the simulated scheduler for the timestamp of a one-phase commit. `request` is a sequence number
+    /// that the response carries too, so that the store can match the two.
     pub fn ask_timestamp(&self, request: u64) {
         note(|| SideEffect::AskTimestamp(request));
         self.ask(SchedulerMsg::AskCommitTs { from: self.process(), request });

@@ -43,7 +43,8 @@ pub enum SideEffect {
     AskSplit(Arc<Region>, Peer, Vec<Bytes>),
     /// The store asks the scheduler whether a peer is still a member.
     Validate(Arc<Region>, Peer),
-    /// The store asks the scheduler for a commit timestamp.
+    /// The store asks the scheduler for the timestamp of a one-phase commit. The value is the request's
+    /// sequence number.
     AskTimestamp(u64),
     /// The store receives a command.
     Command(RaftCmdRequest),

@@ -1,7 +1,6 @@
 //! Measures the bytes that a store holds besides its data, in outgoing messages, mailboxes, its log and
 //! snapshot files, and checks them against the run's budget.
 //!
-//! The measurement is deterministic: it uses the lengths of messages and entries, not allocator statistics.
 //! The measurement is deterministic: it uses the lengths of messages and entries, not allocator statistics. A
 //! committed entry is not counted while it waits on disk to be sent to the apply FSM. That backlog is limited
 //! only by the store's minimum of free disk space (`disk_reserve_bytes`).
