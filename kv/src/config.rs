@@ -309,14 +309,15 @@ impl RaftStoreConfig {
         self.vote_delay_ms().saturating_mul(900)
     }
 
-    /// Returns the time for which this store's peers grant no vote after a message from a leader, in
-    /// milliseconds. It is the election timeout minus one tick, because the next tick can come at any moment.
-    /// The leases of leaders on other stores depend on it.
+    /// Returns the time in milliseconds for which this store's peers are certain to grant no vote after a
+    /// message from a leader. It is the election timeout minus one tick, because the first tick may come
+    /// right after the message. The leases of leaders on other stores rely on this delay.
     pub fn vote_delay_ms(&self) -> u64 {
         u64::from(self.raft_election_timeout_ticks.saturating_sub(1)).saturating_mul(self.raft_base_tick_ms)
     }
 
-    /// Returns whether the election timeout is long enough for a lease to last from one heartbeat to the next.
+    /// Returns whether the election timeout is long enough for a lease to last from one heartbeat to the
+    /// next.
     pub fn allows_lease(&self) -> bool {
         u64::from(self.raft_election_timeout_ticks) >= self.election_ticks_for_lease()
     }

@@ -1,8 +1,8 @@
 //! Detects deadlocks among transactions that wait for each other's locks.
 //!
-//! The locks may be on different stores, so the scheduler keeps the one graph of a cluster. A standalone store
-//! keeps its own. The graph is not persisted: every wait is short, and is reported again when its client
-//! retries.
+//! The locks may be on different stores, so the scheduler keeps a single wait-for graph for the whole
+//! cluster. A standalone store keeps its own. The graph is not persisted, because every wait is short, and is
+//! reported again when its client retries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -17,14 +17,15 @@ const WAITS_MAX: usize = 65_536;
 /// The wait-for graph. Transactions are named by their start timestamps.
 #[derive(Debug, Default)]
 pub struct WaitGraph {
-    /// The time at which each wait ends, by waiting transaction and lock holder.
+    /// The edges of the graph. The key is (waiting transaction, lock holder), and the value is the time at
+    /// which that wait expires.
     waits: BTreeMap<(u64, u64), Instant>,
 }
 
 impl WaitGraph {
-    /// Records that `waiter` waits for a lock of `holder` for `duration`, and returns `false`. If `holder` is
-    /// itself waiting for `waiter`, directly or through others, records nothing and returns `true`. A duration
-    /// of zero ends the wait.
+    /// Records that the transaction `waiter` waits up to `duration` for a lock of `holder`, and returns
+    /// whether that is a deadlock. It is one if `holder` already waits for `waiter`, directly or through
+    /// other transactions. The wait is then not recorded. A duration of zero ends an earlier wait.
     pub fn wait(&mut self, waiter: u64, holder: u64, duration: Duration, now: Instant) -> bool {
         self.waits.retain(|wait, until| *until > now && *wait != (waiter, holder));
         if duration.is_zero() {

@@ -1,4 +1,4 @@
-//! Tells the parts of a store how much disk space its databases need for their merges.
+//! Estimates the free disk space that a store's databases need to merge their table files (LSM compaction).
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 

@@ -232,8 +232,9 @@ impl Node {
     }
 }
 
-/// Returns the options with which the raftstore runs. Hibernation is off in a cluster that may have stores of
-/// TinyKV's first release (`has_first_release`), because they close the stream of a hibernate request.
+/// Returns the options with which the raftstore runs. `has_first_release` means that some stores of the
+/// cluster may still run TinyKV's first release. Hibernation is then turned off, because such a store closes
+/// a Raft stream on which it receives a hibernate request.
 fn raftstore_config(config: &Config, has_first_release: bool) -> RaftStoreConfig {
     let mut raftstore =
         RaftStoreConfig { disk_reserve_bytes: config.server.reserve_bytes, ..config.raftstore.clone() };
@@ -436,8 +437,9 @@ struct Ticks {
 }
 
 impl Ticks {
-    /// Starts the tick thread. It is not a Tokio task, because a busy runtime would delay ticks and cause
-    /// needless elections. Missed ticks are not made up for, and few ticks queue up while the raftstore stalls.
+    /// Starts the thread that sends ticks to the raftstore. It is not a Tokio task, because a busy runtime
+    /// would delay ticks and cause needless elections. Missed ticks are skipped instead of being sent late.
+    /// If the raftstore stalls, at most `raft_heartbeat_ticks` ticks queue up for each peer.
     fn start(router: RaftRouter, config: &RaftStoreConfig) -> Result<Ticks> {
         let length = Duration::from_millis(config.raft_base_tick_ms);
         let queued_max = config.raft_heartbeat_ticks as usize;

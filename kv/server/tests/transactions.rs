@@ -50,7 +50,8 @@ async fn a_transaction_is_seen_whole_or_not_at_all() {
     cluster.stop().await;
 }
 
-/// Tests a batch get that has few enough keys to start on a worker thread, but too many bytes to finish there.
+/// Tests a batch get with few keys but large values. The store first tries it on a Tokio worker thread, finds
+/// the response too large, and must repeat it on a blocking thread.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_get_of_a_few_large_values_returns_them_all() {
     let cluster = Cluster::start(1).await;

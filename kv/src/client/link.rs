@@ -26,8 +26,9 @@ pub trait Link: Send {
     /// should give up.
     fn rest(&mut self, attempts: u32) -> impl Future<Output = bool> + Send;
 
-    /// Returns whether the client resolves the locks of one transaction together, instead of one by one. Only
-    /// the graded simulations turn this off, because their runs must not change between releases.
+    /// Returns whether the client resolves all locks of one transaction together, instead of one by one. Only
+    /// the course's graded simulations turn this off, because a seed must produce the same run in every
+    /// release.
     fn resolves_locks_together(&self) -> bool {
         true
     }

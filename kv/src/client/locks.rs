@@ -1,7 +1,8 @@
 //! Commits or rolls back the locks that other transactions have left behind: those that block a request, and
 //! those that are old enough to block garbage collection.
 //!
-//! All locks of one transaction that a response reports share one status check, and one request per region.
+//! If a response reports several locks of one transaction, the client checks that transaction's status only
+//! once, and resolves the locks with one request per region.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +51,8 @@ pub(super) async fn send_once<C: Call>(
     check_response(link, start_ts, sent, take_errors).await
 }
 
-/// Does the work of [`send_once`] that follows the sending, whose result is `sent`.
+/// Examines `sent`, the result of sending a request, and tries to resolve the locks that blocked the request.
+/// Returns `Ok(Err(reason))` if the request should be retried, and `Err` if the transaction must end.
 pub(super) async fn check_response<A>(
     link: &mut impl Link,
     start_ts: u64,
@@ -75,8 +77,9 @@ pub(super) async fn check_response<A>(
     Ok(errors.last().map(describe).map_or(Ok(answer), Err))
 }
 
-/// Groups the locks that one status check decides, and sorts each group by key. The locks of a group have the
-/// same transaction and primary key, and either all or none of them are pessimistic.
+/// Groups `locks` so that one check of a transaction's status decides the outcome of a whole group. The locks
+/// of a group have the same transaction and primary key, and either all or none of them are pessimistic. Each
+/// group is sorted by key.
 fn by_transaction(link: &impl Link, mut locks: Vec<LockInfo>) -> Vec<Vec<LockInfo>> {
     if !link.resolves_locks_together() {
         return locks.into_iter().map(|lock| vec![lock]).collect();
@@ -175,8 +178,9 @@ pub async fn resolve_lock(link: &mut impl Link, lock: &LockInfo, caller_ts: u64)
     Ok(resolve_all(link, vec![lock.clone()], caller_ts).await?.is_empty())
 }
 
-/// Resolves `locks` like [`resolve_lock`], with one request per transaction and region unless that would be too
-/// large. Returns the locks of live transactions, which are left in place.
+/// Commits or rolls back those of `locks` whose transactions have finished or expired. Returns the other
+/// locks, which are left in place. The locks of one transaction in one region are resolved with a single
+/// request, unless that request would be too large.
 ///
 /// # Errors
 /// [`Error::Timeout`] if the cluster does not respond.

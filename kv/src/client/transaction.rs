@@ -28,8 +28,8 @@ const SCAN_LIMIT: usize = 1_024;
 /// A transaction with snapshot isolation. It reads the data as of its start timestamp, plus its own writes.
 /// Its writes become visible to others atomically when it commits.
 ///
-/// It is optimistic: the commit fails if another transaction has written one of the same keys since the start.
-/// [`Transaction::get_for_update`] avoids that for a key by locking it early.
+/// It is optimistic: the commit fails if another transaction has written one of the same keys since the
+/// start. [`Transaction::get_for_update`] avoids that for a key by locking it early.
 pub struct Transaction<'a, L> {
     link: &'a mut L,
     start_ts: u64,
@@ -37,7 +37,8 @@ pub struct Transaction<'a, L> {
     lock_ttl_ms: u64,
     /// The buffered writes: the new value of each key, or `None` for a deletion.
     writes: BTreeMap<Bytes, Option<Bytes>>,
-    /// The keys on which the transaction holds pessimistic locks, each with the value that it had then.
+    /// The keys on which the transaction holds pessimistic locks, each with the value that the key had when
+    /// it was locked.
     locked: BTreeMap<Bytes, Option<Bytes>>,
     /// The transaction's primary key, which is the first key that it locked pessimistically. If this is
     /// `None`, the smallest key that the transaction writes becomes the primary key.
@@ -212,7 +213,8 @@ impl<'a, L: Link> Transaction<'a, L> {
         Ok(group(keys, &end, more))
     }
 
-    /// Returns the key that would decide the outcome of a commit now, or `None` if there is nothing to commit.
+    /// Returns the key that would be the primary key if the transaction committed now, or `None` if there is
+    /// nothing to commit.
     pub fn primary_key(&self) -> Option<&Bytes> {
         self.primary.as_ref().or(self.writes.keys().next())
     }

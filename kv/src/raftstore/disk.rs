@@ -66,7 +66,7 @@ pub fn reserve_with_merges(reserve_bytes: u64, merge_bytes: u64) -> u64 {
 pub struct Disk {
     /// The snapshot directory, through which the free space is queried. `None` means unlimited space.
     files: Option<Arc<dyn SnapFiles>>,
-    /// The engines for whose merges space is kept free.
+    /// The storage engines for whose next merges of table files (LSM compactions) disk space is kept free.
     engines: Option<Engines>,
     reserve_bytes: u64,
     usage: AtomicI32,
@@ -96,7 +96,8 @@ impl Disk {
         disk
     }
 
-    /// Makes the monitor also keep enough space free for the merges of `engines`.
+    /// Makes this monitor also keep enough disk space free for `engines` to merge their table files (LSM
+    /// compaction).
     #[must_use]
     pub fn with_engines(self, engines: Engines) -> Disk {
         let disk = Disk { engines: Some(engines), ..self };

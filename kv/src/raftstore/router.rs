@@ -81,7 +81,8 @@ impl RaftRouter {
         self.tick_store();
     }
 
-    /// Like [`RaftRouter::tick`], but skips each peer that has `queued_max` unhandled ticks.
+    /// Sends a tick like [`RaftRouter::tick`], but skips each peer that already has `queued_max` unhandled
+    /// ticks.
     ///
     /// A store that stalls, for example in a slow fsync, would otherwise handle a whole election timeout of
     /// ticks at once, with no time for responses in between. All its leaders would then step down, and the

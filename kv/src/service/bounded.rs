@@ -15,14 +15,15 @@ use super::budget::Charge;
 use crate::engine::{self, Cf, Iter};
 use crate::storage::{Error, Reader, Result};
 
-/// The size in bytes below which a key or value is copied for a response. It is several times the size of the
-/// engine's blocks.
+/// The size in bytes below which a key or value is copied into a response, so that it does not keep a whole
+/// block of the storage engine in memory. The limit is several times the size of a block.
 const COPY_BELOW_BYTES: usize = 16 << 10;
 
-/// Returns `bytes` in a form that keeps little other memory allocated.
+/// Returns a copy of `bytes` if it is short, and otherwise `bytes` itself.
 ///
-/// The engine returns keys and values as slices of its blocks. A short one would keep its whole block in
-/// memory, with any large value that follows it, and the budget does not count that.
+/// The engine returns keys and values as slices of its blocks. Without the copy, a short slice would keep its
+/// whole block in memory, including any large value in that block. The memory budget for responses does not
+/// count such blocks.
 pub(super) fn detach(bytes: Bytes) -> Bytes {
     if bytes.len() < COPY_BELOW_BYTES { Bytes::copy_from_slice(&bytes) } else { bytes }
 }

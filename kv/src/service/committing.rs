@@ -1,5 +1,6 @@
-//! The keys that one-phase commits are writing at this moment, and the reads that must wait for them. The list
-//! takes the place of the locks that two-phase commit stores. [`super::one_phase`] explains why it suffices.
+//! Tracks the keys that one-phase commits are currently writing, and makes reads of those keys wait. This
+//! in-memory list replaces the locks that two-phase commit stores in the database. [`super::one_phase`]
+//! explains why that is safe.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,36 +13,40 @@ use super::message::{Request, Response, settle};
 use super::write::admit_wait;
 use crate::storage::{Callback, KeyRange};
 
-/// The start timestamp of the transaction that is committing each user key. The latches allow only one.
+/// A map from each user key that is being committed in one phase to its transaction's start timestamp. A key
+/// has only one such transaction at a time, because the commit holds the key's latch.
 type Keys = BTreeMap<Bytes, u64>;
 
-/// The keys that are being committed on a store. Clones share the list.
+/// The list of the keys that one-phase commits are currently writing on a store. Clones share the list.
 #[derive(Clone, Default)]
 pub(super) struct Committing(Arc<Mutex<Keys>>);
 
-/// A guard that keeps the keys of one transaction on the list. It must be dropped before their latches.
+/// A guard that keeps one transaction's keys on the list of keys that are being committed. It must be dropped
+/// before the latches of those keys are released.
 pub(super) struct Listed {
     committing: Committing,
     keys: Vec<Bytes>,
 }
 
 impl Committing {
-    /// Adds the `keys` of the transaction that started at `start_ts`. The caller holds their latches.
+    /// Lists `keys` as being committed by the transaction that started at `start_ts`, until the returned
+    /// guard is dropped. The caller must hold the latches of the keys.
     pub fn list<'a>(&self, keys: impl Iterator<Item = &'a Bytes>, start_ts: u64) -> Listed {
         let keys: Vec<Bytes> = keys.cloned().collect();
         self.lock().extend(keys.iter().map(|key| (key.clone(), start_ts)));
         Listed { committing: self.clone(), keys }
     }
 
-    /// Returns the keys that `request` reads and that may be committed at or before `ts`, each with the start
-    /// timestamp of its transaction.
+    /// Returns the keys for which `request`, a read at the timestamp `ts`, must wait. These are the keys that
+    /// it reads and that a transaction which started before `ts` is committing. Each comes with that
+    /// transaction's start timestamp.
     pub fn blocking(&self, request: &impl TxnRead, ts: u64) -> Vec<(Bytes, u64)> {
         let keys = self.lock();
         let earlier = request.among(&keys).filter(|(_, start_ts)| **start_ts < ts);
         earlier.map(|(key, start_ts)| (key.clone(), *start_ts)).collect()
     }
 
-    /// Returns all listed keys, each with the start timestamp of its transaction.
+    /// Returns all keys that are being committed, each with the start timestamp of its transaction.
     pub fn all(&self) -> Vec<(Bytes, u64)> {
         self.lock().clone().into_iter().collect()
     }
@@ -61,8 +66,9 @@ impl Drop for Listed {
 }
 
 impl KvService {
-    /// Calls `read` once the commits in `blocking` have ended. It waits in the queue for their latches, which
-    /// limits the memory of waiting reads and lets their clients cancel them.
+    /// Calls `read` once the one-phase commits of the keys in `blocking` have ended. The read waits by
+    /// queueing for latches that those commits hold. It uses the latch queue because that queue already
+    /// limits the memory of waiting requests, and lets clients cancel them.
     pub(super) fn after_commits<A: Response>(
         &self,
         context: &Context,
@@ -86,7 +92,7 @@ impl KvService {
 
 /// A transactional request that only reads.
 pub(super) trait TxnRead: Request {
-    /// Returns the entries of `keys` whose values the request may read.
+    /// Returns those entries of `keys`, the keys that are being committed, that this request may read.
     fn among<'a>(&self, keys: &'a Keys) -> impl Iterator<Item = (&'a Bytes, &'a u64)>;
 }
 

@@ -19,8 +19,9 @@ pub(super) fn deletions(cf: Cf, mut start: Bytes, end: Bytes, max: PieceMax) -> 
     })
 }
 
-/// Returns a function that yields the next batch of deletions for the transactional keys in `start..end`.
-/// Long values go last, so that no remaining record refers to a deleted value.
+/// Returns a function that yields, batch by batch, the deletions of all locks and versions of the
+/// transactional keys in `start..end`. The values in the column family `default` are deleted last, so that no
+/// remaining lock or write record refers to a deleted value.
 pub(super) fn all_versions(start: &[u8], end: &[u8], max: PieceMax) -> Find {
     let encode = |key: &[u8]| if key.is_empty() { Bytes::new() } else { encode_key(key).into() };
     let mut left = Vec::from(

@@ -1,8 +1,8 @@
 //! The steps of a one-phase commit ([`crate::txn::one_phase`]).
 //!
-//! Without locks, nothing in the database tells a reader that a commit is on its way. A reader whose timestamp
-//! is above the commit timestamp could then miss the commit, and see it on its next read. The order of these
-//! steps prevents that:
+//! A one-phase commit writes no locks, so nothing in the database tells a reader that it is in progress. A
+//! reader whose timestamp is above the commit timestamp could then miss the commit in one read, and see it in
+//! the next. The order of these steps prevents that:
 //!
 //! 1. Take the latches, and run the prewrite on a snapshot.
 //! 2. List the keys as committing. A read of a listed key waits until step 5 ([`super::committing`]).
@@ -10,14 +10,16 @@
 //! 4. Write the commit records, in the Raft term of the snapshot.
 //! 5. Remove the keys from the list, and release the latches.
 //!
-//! A read that arrived before step 2 got its timestamp before step 3, so it must not see the commit. The same
-//! holds for every read that an earlier leader has served. A later leader applies the entry of step 4 before
-//! it serves reads, or else that entry is never committed. So no state has to survive a leader change, a
+//! A read that arrived before step 2 got its timestamp before step 3. Its timestamp is therefore below the
+//! commit timestamp, and it is correct that it does not see the commit. That also applies to every read that
+//! an earlier leader has served. A later leader applies the log entry of step 4 before it serves reads,
+//! unless that entry is never committed. So the list of keys does not have to survive a leader change, a
 //! split or a restart.
 //!
-//! TiKV saves the round trip of step 3 by committing just above the highest timestamp that the store has read
-//! at. Such a timestamp may equal the start timestamp of another transaction, whose rollback record belongs at
-//! the same place. Timestamps from the oracle are unique, so the commands of part 4 need no case for that.
+//! TiKV saves the round trip of step 3 by committing just above the highest timestamp at which the store has
+//! served a read. Such a commit timestamp may equal the start timestamp of another transaction. The commit
+//! record would then have the same key as that transaction's rollback record. Timestamps from the oracle are
+//! unique, so the commands that students write in part 4 need not handle this collision.
 
 use std::sync::Arc;
 
@@ -44,7 +46,8 @@ struct Prewritten {
     response: FullPrewriteResponse,
     /// The locks and values that two-phase commit would write.
     modifies: Vec<Modify>,
-    /// The transaction's earlier locks if it may commit in one phase, or else `None`.
+    /// The locks that the transaction already holds on the request's keys, or `None` if it must not commit in
+    /// one phase.
     may_commit: Option<OwnLocks>,
     /// The Raft term of the snapshot.
     term: u64,
@@ -57,8 +60,8 @@ impl KvService {
     }
 
     /// Runs [`KvService::kv_prewrite`], but commits the transaction at once if the request sets `try_one_pc`.
-    /// The response then has the commit timestamp. The store falls back to an ordinary prewrite if it gets
-    /// no timestamp, or none that the request allows.
+    /// The response then has the commit timestamp. The store falls back to an ordinary prewrite if the oracle
+    /// returns no timestamp, or one outside the request's bounds, such as `max_commit_ts`.
     ///
     /// A prewrite of a transaction that has already committed succeeds, and changes nothing.
     pub fn kv_prewrite_or_commit(&self, request: PrewriteRequest, answer: Callback<FullPrewriteResponse>) {

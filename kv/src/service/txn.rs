@@ -28,8 +28,8 @@ use crate::txn::last_change::{ValueReader, add_pointers};
 use crate::txn::mvcc::{Direction, Lock, MvccReader, MvccTxn};
 use crate::txn::{commands, pessimistic};
 
-/// Maximum number of locks that one batch of a region-wide request examines. Other requests queue
-/// behind the batch.
+/// The maximum number of locks that a request which scans all locks of a region, such as `ResolveLock`,
+/// examines in one batch. The limit is needed because other requests wait while a batch runs.
 const LOOKS_MAX: usize = 16_384;
 
 impl KvService {
@@ -118,7 +118,8 @@ impl KvService {
         self.txn_write(request, commit, answer);
     }
 
-    /// Locks keys before the prewrite, without waiting for other locks. See [`pessimistic::lock`].
+    /// Takes pessimistic locks on the request's keys. If another transaction holds a lock on one of them,
+    /// reports that lock instead of waiting. See [`pessimistic::lock`].
     pub fn kv_pessimistic_lock(
         &self,
         request: PessimisticLockRequest,
@@ -151,9 +152,9 @@ impl KvService {
         self.in_batches(context, checked, |max| each_lock(release, max), answer);
     }
 
-    /// Deletes all locks and versions of the keys from `start_key` (inclusive) to `end_key` (exclusive) that
-    /// are in the region. The deletion is not atomic and ignores snapshots, so no transaction may use the
-    /// range any more.
+    /// Deletes all locks and versions of the region's keys from `start_key` (inclusive) to `end_key`
+    /// (exclusive). The deletion is not atomic, and also removes versions that running transactions could
+    /// still read. So the caller must ensure that no transaction uses the range any more.
     pub fn kv_delete_range(&self, request: DeleteRangeRequest, answer: Callback<DeleteRangeResponse>) {
         let (context, start, end) = (request.context(), request.start_key, request.end_key);
         if request.notify_only || (!end.is_empty() && start >= end) {
@@ -201,8 +202,9 @@ impl KvService {
         self.in_batches(request.context(), check_resolve(&request), |max| each_lock(resolve, max), answer);
     }
 
-    /// Writes the batches that `batches` yields, while no other transactional write runs in the region.
-    /// `checked` is the result of validating the request.
+    /// Serves a request that changes many keys of a region in several write batches, while no other
+    /// transactional write runs in that region. `batches` takes the size limit of a batch, and returns the
+    /// function that computes each next batch. `checked` is the result of validating the request.
     fn in_batches<A: Response>(
         &self,
         context: Context,
@@ -242,7 +244,8 @@ impl KvService {
         });
     }
 
-    /// Runs `command` under the latches of the request's keys, and writes what it buffers.
+    /// Runs `command` while holding the latches of the request's keys, and then writes the changes that
+    /// `command` has collected in its `MvccTxn`.
     fn txn_write<Q: TxnWrite, A: TxnResponse>(
         &self,
         request: Q,

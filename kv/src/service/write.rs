@@ -104,11 +104,14 @@ pub(super) fn admit_region(storage: &dyn Storage, context: &Context) -> Result<A
     Ok(Admitted { wanted: Wanted::Range(Cf::Lock, region), bytes: CHANGE_BYTES, modifies: Vec::new() })
 }
 
-/// Runs the admission checks for a read that waits for one-phase commits. `committing` has their user keys,
-/// each with its transaction's start timestamp. The read asks for one latch of each transaction in its region.
+/// Prepares a read for waiting until some one-phase commits have ended, and returns the latches that it must
+/// queue for. `committing` lists the keys of those commits, each with its transaction's start timestamp. A
+/// commit holds all its latches until it ends, so one latch per transaction suffices. Keys outside the read's
+/// region are ignored.
 ///
 /// # Errors
-/// The errors of [`Storage::writable_range`]. On a deposed leader, the commits might not end for a long time.
+/// The errors of [`Storage::writable_range`], for example if this peer is no longer the leader. The read must
+/// not wait in that case, because the commits might not end for a long time.
 pub(super) fn admit_wait(
     storage: &dyn Storage,
     context: &Context,

@@ -1,23 +1,26 @@
-//! Pointers that let a read skip a long run of lock and rollback records.
+//! Pointers that let a read skip a long run of lock and rollback records in the column family `write`.
 //!
-//! These records do not change a key's value, so a read has to look past them for the *last change*, the newest
-//! put or delete. A key that is often locked and rarely written collects thousands of them. After every
-//! `RUN_MAX` such records, the next one therefore stores the commit timestamp of the last change, and a read
-//! seeks there:
+//! These records do not change a key's value, so a read has to look past them for the *last change*, the
+//! newest put or delete. A key that is often locked and rarely written collects thousands of them. So after
+//! `RUN_MAX` such records in a row, the next one stores a *pointer*: the commit timestamp of the last change.
+//! A read that meets a pointer seeks directly to that version:
 //!
 //! ```text
 //!   lock@990  lock@980  lock@970  lock@960 … rollback@20  put@7
 //!                          └───────────────────────────────▲
 //! ```
 //!
-//! A pointer must stay true: no put or delete may later be committed between it and its target.
+//! A pointer must stay correct, so no put or delete may later be committed between its record and its target:
 //!
-//! - A lock record gets its pointer from the lock, which keeps other writers out from the prewrite on.
+//! - A lock record's pointer is computed by the prewrite, and is stored in the lock until the commit. The
+//!   lock keeps other writers out during that time.
 //! - A rollback record gets a pointer only if no other transaction has locked the key. A transaction that
-//!   locks the key afterwards takes its commit timestamp later, so it commits above the record.
+//!   locks the key afterwards takes its commit timestamp later, so its commit is newer than the rollback
+//!   record.
 //!
-//! The pointer is stored as the record's short value, which has no other use in these records. The commands of
-//! part 4 need no special case for it, and neither do stores of earlier releases.
+//! The pointer is stored in the record's `short_value` field, which has no other use in these records. So
+//! neither the commands that students write in part 4 nor stores of earlier releases need to know about
+//! pointers.
 
 use bytes::Bytes;
 
@@ -26,13 +29,16 @@ use crate::codec::{encode_key, split_version};
 use crate::engine::{Cf, Iter};
 use crate::storage::{Modify, Reader, Result};
 
-/// The number of consecutive lock and rollback records without a pointer after which the next one gets one.
+/// The maximum number of consecutive lock and rollback records of a key without a pointer to the key's last
+/// put or delete. The next such record gets a pointer, so that reads can skip the others.
 const RUN_MAX: usize = 64;
-/// The first byte of a short value that holds a pointer. The commit timestamp follows it.
+/// The marker byte that starts a record's `short_value` if it holds a pointer to the key's last put or
+/// delete. The commit timestamp of that put or delete follows the marker.
 const POINTER: u8 = b'c';
 
-/// Adds a pointer to those locks and rollback records in `modifies` that would make a run too long. `reader` is
-/// the snapshot from which the changes were computed, and the caller holds the latches of their keys.
+/// Adds a pointer to the key's last put or delete to each lock or rollback record in `modifies` that needs
+/// one. A record needs one if it follows `RUN_MAX` lock and rollback records that have none. `reader` must be
+/// the snapshot from which `modifies` was computed, and the caller must hold the latches of their keys.
 ///
 /// # Errors
 /// The errors of the reader.
@@ -70,8 +76,9 @@ pub fn newest(reader: MvccReader<'_>, key: &[u8]) -> Result<u64> {
     last_change_ts(reader.raw(), &encode_key(key), u64::MAX)
 }
 
-/// A reader for requests that need only values. An iterator over the write records of one key starts at the
-/// last change, and omits the lock and rollback records above it.
+/// A reader that speeds up requests which need only values. When it iterates over the write records of one
+/// key, it starts at the newest put or delete in the range. It skips the newer lock and rollback records,
+/// which do not change the value.
 pub struct ValueReader(pub Box<dyn Reader>);
 
 impl Reader for ValueReader {
@@ -93,7 +100,8 @@ impl Reader for ValueReader {
     }
 }
 
-/// Returns the write records in `start..end`, which are versions of one key, from the first put or delete on.
+/// Returns an iterator over the write records in `start..end`, which must be versions of one key. It starts
+/// at the newest put or delete, and follows pointers to skip the lock and rollback records before it.
 fn from_last_change<'a>(reader: &'a dyn Reader, start: &[u8], end: &[u8]) -> Result<Iter<'a>> {
     let mut records = reader.scan_cf(Cf::Write, start, end)?;
     while let Some((version, record)) = records.next().transpose()? {
@@ -110,7 +118,9 @@ fn from_last_change<'a>(reader: &'a dyn Reader, start: &[u8], end: &[u8]) -> Res
     Ok(Box::new(std::iter::empty()))
 }
 
-/// Returns the pointer for a new record of the encoded `key` at `ts`, or `None` if the run below it is short.
+/// Returns the pointer to the last put or delete that a new lock or rollback record of the encoded `key` at
+/// `ts` should store. Returns `None` if no pointer is needed, because one of the `RUN_MAX` previous records
+/// is a put, is a delete or has a pointer, or because the key has fewer records.
 fn new_pointer(reader: &dyn Reader, key: &[u8], ts: u64) -> Result<Option<Bytes>> {
     let mut records = reader.scan_cf(Cf::Write, &version_of(key, ts), &version_of(key, 0))?;
     for _ in 0..RUN_MAX {
@@ -123,8 +133,8 @@ fn new_pointer(reader: &dyn Reader, key: &[u8], ts: u64) -> Result<Option<Bytes>
     Ok(Some([&[POINTER][..], &target.to_be_bytes()].concat().into()))
 }
 
-/// Returns the commit timestamp of the last change of the encoded `key` at or before `ts`, or 0 if there is
-/// none.
+/// Returns the commit timestamp of the newest put or delete of the encoded `key` at or before `ts`, or 0 if
+/// there is none.
 fn last_change_ts(reader: &dyn Reader, key: &[u8], ts: u64) -> Result<u64> {
     let change = from_last_change(reader, &version_of(key, ts), &version_of(key, 0))?.next().transpose()?;
     let Some((version, _)) = change else { return Ok(0) };
@@ -139,7 +149,8 @@ fn is_change(write: &Write) -> bool {
     matches!(write.kind, Kind::Put | Kind::Delete)
 }
 
-/// Returns the timestamp to which the lock or rollback record `write` points, if it has a pointer.
+/// Returns the commit timestamp of the put or delete to which the lock or rollback record `write` points, or
+/// `None` if the record has no pointer.
 fn target_of(write: &Write) -> Option<u64> {
     Some(u64::from_be_bytes(write.short_value.as_ref()?.strip_prefix(&[POINTER])?.try_into().ok()?))
 }

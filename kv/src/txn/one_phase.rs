@@ -35,7 +35,8 @@ pub fn committed_at(reader: MvccReader<'_>, request: &PrewriteRequest) -> Result
     Ok(record.filter(|(_, write)| write.kind != Kind::Rollback).map(|(commit_ts, _)| commit_ts))
 }
 
-/// The locks that a transaction holds on the keys of its prewrite, before that prewrite runs.
+/// The kind of locks that a transaction already holds on the keys of a prewrite request, before that request
+/// runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OwnLocks {
     /// The transaction holds no lock.

@@ -9,10 +9,11 @@
 //!      └──────rollback───────┘
 //! ```
 //!
-//! Each lock request has a new timestamp, `for_update_ts`. It succeeds if nobody has written the key since
-//! then, and can return the key's newest value. Nobody else can write the key afterwards, so the prewrite
-//! only checks that the lock is still there. Readers ignore a pessimistic lock, because its transaction takes
-//! its commit timestamp only after the prewrite.
+//! Each lock request carries a new timestamp, `for_update_ts`. The request succeeds if the key has not been
+//! written since that timestamp, and can return the key's newest value. No other transaction can write the
+//! key afterwards, so the prewrite only checks that the lock is still there. Readers ignore a pessimistic
+//! lock. That is safe because its transaction takes its commit timestamp only after the prewrite, and so
+//! commits after the timestamp of any such reader.
 //!
 //! These commands are built on those of [`super::commands`], and are pure functions like them. Waiting and
 //! deadlock detection need a clock, so the server adds them (`kv/server/src/service/lock_waits.rs`).
@@ -29,8 +30,8 @@ use crate::engine::Cf;
 use crate::storage;
 
 /// Takes pessimistic locks on all keys of `request`, or on none of them. If other transactions hold locks on
-/// some keys, the response lists these locks as its errors. `reserve` is called with the size of each value or
-/// error before it is added to the response.
+/// some keys, the response lists these locks as its errors. `reserve` is called with the size of each value
+/// or error before it is added to the response.
 ///
 /// # Errors
 /// The caller discards the writes in `txn` after any error.
@@ -79,8 +80,9 @@ pub fn lock(
     Ok(response)
 }
 
-/// Checks that `key` may be locked, and returns the lock to write. Returns `None` if `own`, the transaction's
-/// existing lock, is at least as recent as the request.
+/// Checks that `request` may lock `key`, and returns the pessimistic lock to write. `own` is the lock that
+/// the transaction already holds on the key, if any. Returns `None` if that lock needs no update, because its
+/// `for_update_ts` is at least the request's.
 fn next_lock(
     txn: &MvccTxn<'_>,
     request: &PessimisticLockRequest,
@@ -113,11 +115,11 @@ fn next_lock(
     Ok(Some(Lock::pessimistic(request.primary_lock.clone(), start_ts, ttl_ms, for_update_ts)))
 }
 
-/// Returns whether `key` has this transaction's rollback record. Unlike `current_write`, it does not step over
-/// the versions that were committed while the transaction waited for the key.
+/// Returns whether `key` has this transaction's rollback record. This is a single lookup, whereas
+/// `current_write` would step over all versions that were committed while the transaction waited for the key.
 ///
-/// A commit record of the transaction needs no such search. It is newer than the `for_update_ts` of every
-/// delayed request, which therefore fails with a write conflict.
+/// The caller need not also look for the transaction's commit record. A commit record is newer than the
+/// `for_update_ts` of all the transaction's lock requests, so a delayed one fails with a write conflict.
 fn is_rolled_back(txn: &MvccTxn<'_>, key: &[u8]) -> Result<bool> {
     let record = txn.reader.raw().get_cf(Cf::Write, &encode_version(key, txn.start_ts))?;
     Ok(record.map(Write::decode).transpose()?.is_some_and(|write| write.start_ts == txn.start_ts))
@@ -127,8 +129,8 @@ fn newest_value(txn: &MvccTxn<'_>, key: &[u8]) -> Result<Option<Bytes>> {
     Ok(txn.reader.get_value(key, last_change::newest(txn.reader, key)?)?)
 }
 
-/// Prewrites all mutations of a pessimistic transaction, or none of them. The keys that the transaction has not
-/// locked go to [`commands::prewrite`], which checks them for conflicts and lists their errors.
+/// Prewrites all mutations of a pessimistic transaction, or none of them. The keys that the transaction has
+/// not locked go to [`commands::prewrite`], which checks them for conflicts and lists their errors.
 ///
 /// # Errors
 /// The caller discards the writes in `txn` after any error.
@@ -194,8 +196,8 @@ fn upgrade(txn: &mut MvccTxn<'_>, request: &PrewriteRequest, mutation: &Mutation
     Ok(())
 }
 
-/// Releases the transaction's pessimistic locks on the keys of `request`. Unlike [`commands::batch_rollback`],
-/// it leaves no rollback record, so the transaction may lock the keys again.
+/// Releases the transaction's pessimistic locks on the keys of `request`. Unlike
+/// [`commands::batch_rollback`], it leaves no rollback record, so the transaction may lock the keys again.
 ///
 /// # Errors
 /// The errors of the reader.
@@ -226,7 +228,8 @@ pub fn release(txn: &mut MvccTxn<'_>, key: &[u8], lock: &Lock, for_update_ts: u6
 /// transaction back.
 ///
 /// Instead, the response tells the client that it may remove just that lock. It does so with the action
-/// `TtlExpirePessimisticRollback` or `LockNotExistDoNothing`. The Go client does not cache these two results.
+/// `TtlExpirePessimisticRollback` or `LockNotExistDoNothing`. TiKV's Go client does not cache these two
+/// results as the transaction's final status.
 ///
 /// # Errors
 /// - A key error with `primary_mismatch` if the key's lock names another primary, and `verify_is_primary` is

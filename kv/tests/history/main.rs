@@ -1,5 +1,6 @@
-//! Tests that the cost of a request depends on its result, and not on the history of the keys. The tests count
-//! the work of a model of the engine, so they do not depend on the speed of the machine.
+//! Tests that the cost of a request depends on the size of its result, and not on how often the keys were
+//! written, locked or deleted before. The tests count the operations of a model of the storage engine, so
+//! they do not depend on the speed of the machine.
 
 #![allow(clippy::unwrap_used)]
 

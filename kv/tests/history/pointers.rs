@@ -1,4 +1,5 @@
-//! Tests that a read which skips lock and rollback records ([`kv::txn::last_change`]) misses no change.
+//! Tests that a read which follows pointers to skip lock and rollback records ([`kv::txn::last_change`])
+//! never misses a put or a delete.
 
 use bytes::Bytes;
 use kv::service::ServiceLimits;
@@ -45,7 +46,8 @@ fn a_commit_below_rollback_records_is_found() {
     assert!(exists(&store, &keys[0], store.now));
 }
 
-/// Checks the stored bytes, which all later releases must keep reading.
+/// Checks the bytes with which a record stores its pointer to the key's last put or delete. All later
+/// releases must be able to read this format.
 #[test]
 fn a_pointer_is_stored_as_a_short_value() {
     for (op, expected) in [

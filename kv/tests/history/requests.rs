@@ -1,5 +1,5 @@
-//! Runs every kind of request after every kind of history, and compares its work with that after a history
-//! that is ten times as long.
+//! Tests that a request's work does not grow with the history of earlier transactions. Runs every kind of
+//! request after a short and after a ten times longer history of every kind, and compares the work.
 
 use bytes::Bytes;
 use kv::codec::encode_key;
@@ -11,16 +11,19 @@ use proto::kvrpcpb::*;
 
 use crate::store::{Store, keys};
 
-/// The lengths of the two histories. Every 65th lock or rollback record has a pointer to the key's value, and
-/// both histories end 40 records after one.
+/// The lengths of the short and the long history of writes. Every 65th lock or rollback record stores a
+/// pointer that lets a read skip the older ones. Both lengths are 40 more than a multiple of 65, so that a
+/// read steps over the same number of records before it meets a pointer.
 const LENGTHS: [usize; 2] = [65 + 40, 16 * 65 + 40];
 
-/// The keys that the requests read. The histories of other keys are in `a…` and `z…`.
+/// Returns the three keys that the tested requests read. They start with `m`, so that they lie between the
+/// other keys that the tests write, which start with `a` or `z`.
 fn result() -> Vec<Bytes> {
     keys("m", 3)
 }
 
-/// A function that writes a history of the given length. Returns the timestamp at which to read.
+/// A function that fills a store with earlier transactions (a history) of the given length. It returns the
+/// timestamp at which the test then reads.
 type History = fn(&mut Store, usize) -> u64;
 
 fn repeat(store: &mut Store, op: Op, keys: &[Bytes], times: usize) -> u64 {
@@ -146,7 +149,8 @@ const REQUESTS: [(&str, Request); 15] = [
     }),
 ];
 
-/// Returns a store with the result's keys and `history`, and the timestamp at which to read it.
+/// Returns a store that holds the keys which the requests read, and the earlier transactions that `history`
+/// writes for `length`. Also returns the timestamp at which to read.
 fn store_with(history: History, length: usize) -> (Store, u64) {
     let mut store = Store::new(ServiceLimits::default());
     store.transact(Op::Put, &result());

@@ -1,4 +1,5 @@
-//! Counts the writes, which are Raft log entries in a cluster, that resolve the locks of a dead transaction.
+//! Tests how many writes it takes to resolve the locks of a transaction whose client has died. In a cluster,
+//! each write is a Raft log entry.
 
 use std::pin::pin;
 use std::task::{self, Poll, Waker};
@@ -15,7 +16,8 @@ use crate::store::{Store, keys};
 /// The first key of the second region.
 const SPLIT_KEY: &[u8] = b"z";
 
-/// A client's link to a store, which it takes for two regions.
+/// A client's link to a single store, which pretends that the keys are divided into two regions at
+/// `SPLIT_KEY`.
 struct TwoRegions(Store);
 
 impl Link for TwoRegions {

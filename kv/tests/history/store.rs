@@ -1,4 +1,5 @@
-//! The service on a model of an LSM tree that is never compacted, and counts the work that it does.
+//! A test store that runs the key-value service on a model of an LSM tree. The model is never compacted, and
+//! counts the lookups, seeks and iterator steps that requests cause.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -12,7 +13,7 @@ use kv::service::{KvService, ServiceLimits};
 use kv::storage::{Callback, KeyRange, Modify, Reader, Result, Storage};
 use proto::kvrpcpb::*;
 
-/// All entries of one key in the tree.
+/// The entries that the modelled LSM tree holds for one key: one for each write or deletion.
 #[derive(Clone, Default)]
 struct Entries {
     /// The newest value, or `None` if the newest entry is a tombstone.
@@ -21,8 +22,8 @@ struct Entries {
     count: usize,
 }
 
-/// A snapshot of the tree. As in the real engine, a lookup or a seek goes straight to its key, but an iterator
-/// steps over every entry on its way, including tombstones and overwritten values.
+/// A snapshot of the modelled LSM tree. As in the real engine, a lookup or a seek goes straight to its key,
+/// but an iterator steps over every entry on its way, including tombstones and overwritten values.
 #[derive(Clone, Default)]
 struct Tree {
     cfs: [Arc<BTreeMap<Bytes, Entries>>; Cf::ALL.len()],
@@ -86,7 +87,7 @@ impl Storage for Model {
 pub struct Store {
     pub service: KvService,
     model: Arc<Model>,
-    /// The latest timestamp.
+    /// The latest timestamp that this store's oracle has issued.
     pub now: u64,
 }
 
@@ -96,14 +97,16 @@ impl Store {
         Store { service: KvService::with_limits(model.clone(), limits), model, now: 0 }
     }
 
-    /// Returns an independent copy of this store, with the default limits and with its counts at 0.
+    /// Returns an independent copy of this store's data, with the default limits. Its counters of reads and
+    /// writes start at 0.
     pub fn fork(&self) -> Store {
         let fork = Store { now: self.now, ..Store::new(ServiceLimits::default()) };
         fork.model.tree.lock().unwrap().cfs = self.model.tree.lock().unwrap().cfs.clone();
         fork
     }
 
-    /// Returns the number of lookups, seeks and entries stepped over since the previous call.
+    /// Returns the engine's read work since the previous call: the total number of lookups, seeks, and
+    /// entries that iterators have stepped over.
     pub fn take_visits(&self) -> usize {
         self.model.tree.lock().unwrap().visits.swap(0, Ordering::Relaxed)
     }
@@ -144,7 +147,8 @@ impl Store {
         assert_eq!(self.send(request).error, None);
     }
 
-    /// Runs a transaction that performs `op` on `keys`. With `Op::Rollback`, it is a put that is rolled back.
+    /// Runs a whole transaction that performs `op` on `keys`. For `Op::Rollback`, the transaction prewrites
+    /// puts and is then rolled back.
     pub fn transact(&mut self, op: Op, keys: &[Bytes]) {
         if op == Op::Rollback {
             let (start_version, keys) = (self.prewrite(Op::Put, keys), keys.to_vec());

@@ -1,7 +1,8 @@
-//! The codec of a store's responses. It allocates each response's buffer once, at its final size.
+//! The protobuf codec with which a store encodes its gRPC responses. It allocates each response's buffer
+//! once, at its final size.
 //!
-//! With tonic's own codec, the buffer doubles as it fills. A large response then needs several times its size,
-//! which the store's memory budget does not count.
+//! With tonic's own codec, the buffer doubles as it fills. A large response then needs several times its
+//! size, which the store's memory budget does not count.
 
 use std::marker::PhantomData;
 

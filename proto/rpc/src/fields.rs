@@ -1,8 +1,10 @@
-//! Checks the fields of kvproto's requests that our `.proto` files leave out.
+//! Checks requests for fields that TiKV's protocol (kvproto) defines, but that TinyKV's `.proto` files leave
+//! out.
 //!
-//! A protobuf decoder skips the fields that it does not know. If a client sets a TTL in such a field, it is
-//! told that the write has succeeded, and the key never expires. A store therefore decodes each request as a
-//! [`Checked`] message, which also looks at the encoded fields. [`REQUESTS`] says what to do with each one.
+//! A protobuf decoder skips the fields that it does not know. Without this check, a client that sets a TTL in
+//! such a field would be told that its write has succeeded, but the key would never expire. A store therefore
+//! decodes each request as a [`Checked`] message, which also examines the encoded fields. [`REQUESTS`] says
+//! for each field whether it is supported, ignored or rejected.
 
 mod table;
 
@@ -22,12 +24,13 @@ pub trait Request: Message + Default {
     fn rejections(encoded: &[u8]) -> Vec<(usize, String)>;
 }
 
-/// A decoded request, with the result of checking its fields.
+/// A decoded request, together with the result of checking it for fields that TinyKV does not support.
 #[derive(Debug, Default)]
 pub struct Checked<T> {
     /// The request.
     pub message: T,
-    /// The result of [`Request::rejections`].
+    /// The index and the error message of each request in `message` that sets an unsupported field. The index
+    /// is 0 unless `message` is a batch. See [`Request::rejections`].
     pub rejections: Vec<(usize, String)>,
 }
 
@@ -81,7 +84,8 @@ impl Request for BatchCommandsRequest {
 }
 
 impl Fields {
-    /// Returns the reason for rejecting the `encoded` message, if there is one.
+    /// Returns an error message if the protobuf bytes `encoded` set a field that a store must reject, and
+    /// otherwise `None`.
     pub fn rejection(&self, encoded: &[u8]) -> Option<String> {
         let message = self.message;
         // A list of zeros, such as one TTL for each key, counts as zero.

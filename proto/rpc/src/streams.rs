@@ -11,8 +11,9 @@ use tonic::Request;
 pub const CLUSTER_ID: &str = "tinykv-cluster-id";
 /// The metadata key for the version of the protocol, in decimal.
 pub const PROTOCOL: &str = "tinykv-protocol";
-/// The metadata key for the time in which the sender's peers grant no vote after a message from a leader, in
-/// decimal milliseconds. It is optional, and only `Raft` streams have it.
+/// The gRPC metadata key under which a store announces for how long its peers grant no vote after a message
+/// from a leader. The value is a decimal number of milliseconds. The key is optional, and is sent only on
+/// `Raft` streams.
 pub const VOTE_DELAY_MS: &str = "tinykv-vote-delay-ms";
 /// The protocol that this release speaks, and the highest that it accepts. It rises when a store of the
 /// previous release could misinterpret a message; additions that such a store safely ignores do not count.

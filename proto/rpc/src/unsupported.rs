@@ -1,4 +1,4 @@
-//! The errors for the RPCs of TiKV, PD and etcd that are not served.
+//! The errors that TinyKV returns for those RPCs of TiKV, PD and etcd that it does not implement.
 
 use tonic::Status;
 use tonic::codegen::http;
@@ -17,15 +17,17 @@ const FEATURES: [(&[&str], &str); 9] = [
     (&["/etcdserverpb."], "etcd's API, apart from reading the GC safe point and listing the schedulers"),
 ];
 
-/// Returns the status for a call of `path`, such as `/tikvpb.Tikv/Coprocessor`, which is not served.
+/// Returns the `Unimplemented` status for a call of the unsupported RPC `path`, such as
+/// `/tikvpb.Tikv/Coprocessor`. Its message names the missing feature.
 pub fn status(path: &str) -> Status {
     let feature = FEATURES.iter().find(|(words, _)| words.iter().any(|word| path.contains(word)));
     let feature = feature.map_or("this part of TiKV's protocol", |(_, feature)| feature);
     Status::unimplemented(format!("cannot serve {path}: TinyKV does not support {feature}"))
 }
 
-/// Returns `response`, the response to a gRPC call of `path`. If it only says that the method or the service is
-/// unknown, returns one that names the missing feature instead.
+/// Improves the error for a call of an unsupported RPC. If `response`, the response to a gRPC call of `path`,
+/// only says that the method or service is unknown, returns a response that names the missing feature.
+/// Otherwise returns `response` unchanged.
 pub fn explain<B: Default>(path: &str, response: http::Response<B>) -> http::Response<B> {
     let is_bare = |status: Status| status.code() == tonic::Code::Unimplemented && status.message().is_empty();
     let is_unknown = response.status() == http::StatusCode::NOT_FOUND

@@ -13,8 +13,8 @@ use crate::clock::now_ms;
 /// The maximum number of running operators, and of ended operators, in one response.
 const TOLD_MAX: usize = 100;
 
-/// The version that the scheduler reports for every store. Clients choose their requests by it, so it is a
-/// version of TiKV and not of TinyKV.
+/// The version that the scheduler reports for every store. It is a version number of TiKV and not of TinyKV,
+/// because TiKV's clients use it to decide which requests a store supports.
 pub(crate) const STORE_VERSION: &str = "6.5.0";
 
 /// Lists the running and the recently ended operators.

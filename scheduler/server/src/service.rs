@@ -58,7 +58,7 @@ struct Inner {
     /// Whether the system clock lagged behind the scheduler's timestamps at the last check. It is remembered
     /// so that only the start and the end of a lag are logged.
     is_clock_behind: AtomicBool,
-    /// The transactions that wait for locks on the stores.
+    /// The deadlock detector's graph of which transactions wait for each other's locks, across all stores.
     waits: Mutex<WaitGraph>,
 }
 

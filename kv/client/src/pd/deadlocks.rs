@@ -8,8 +8,9 @@ use rpc::controlpb::deadlocks_client::DeadlocksClient;
 use super::{Pd, Result};
 
 impl Pd {
-    /// Reports that the transaction `waiter` will wait for a lock of `holder` for `duration`. Returns whether
-    /// that would be a deadlock. A duration of zero ends the wait.
+    /// Reports to the scheduler's deadlock detector that the transaction `waiter` will wait up to `duration`
+    /// for a lock of the transaction `holder`. Both are start timestamps. Returns whether this wait would be
+    /// a deadlock. A duration of zero reports that the wait has ended.
     ///
     /// # Errors
     /// See [`Error`](super::Error).

@@ -127,8 +127,8 @@ pub(super) enum Access<'a> {
     Read,
     /// A request that stores a lock.
     Lock { start_ts: u64, for_update_ts: u64, ttl_ms: u64 },
-    /// A request that may release a transaction's locks, and store its commit or rollback records.
-    /// `commit_ts` is 0 unless the request commits.
+    /// A request that may release a transaction's locks and write its commit or rollback records. `commit_ts`
+    /// is 0 unless the request commits the transaction.
     Finish { start_ts: u64, commit_ts: u64 },
     /// A `DeleteRange` request, which deletes the transactional data in a key range.
     Erase,

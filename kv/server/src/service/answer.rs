@@ -85,7 +85,8 @@ pub(super) async fn answer<R: Admit, A: Answer>(
     Ok(response)
 }
 
-/// Serves a batch get like [`answer`]: on this thread if it is small, and otherwise on a blocking thread.
+/// Serves a batch get. A request with few keys is first tried on the current thread. If it has many keys, or
+/// its response turns out to be large, it runs on a blocking thread.
 pub(super) async fn answer_batch_get<R: Admit + Keys + Clone, A: Answer>(
     service: &Service,
     name: &str,
@@ -122,7 +123,8 @@ pub(super) trait Answer: kv::service::Response {
     /// Returns whether the response reports an error other than a region error. Also adds the locks and write
     /// conflicts that it reports to the counters `txn`.
     fn is_refusal(&self, txn: &TxnCounters) -> bool;
-    /// Returns whether the response shows that its request has released no lock.
+    /// Returns `true` if this response proves that its request released no lock, so that the requests which
+    /// wait for a lock need not be woken.
     fn keeps_locks(&self) -> bool {
         false
     }

@@ -1,8 +1,8 @@
-//! Encodes large responses in chunks, as fast as the client reads them.
+//! Encodes large responses in chunks. Each chunk is encoded only when the connection is ready to send it.
 //!
-//! tonic encodes a whole message into one buffer. That doubles the memory of a response, and a stream keeps
-//! its largest buffer until it is closed. The store therefore encodes large responses itself, and all
-//! responses on a `BatchCommands` stream.
+//! The gRPC library, tonic, encodes a whole message into one buffer. That doubles the memory of a response,
+//! and a stream keeps its largest buffer until it is closed. The store therefore bypasses tonic's encoder for
+//! large responses, and for all responses on a `BatchCommands` stream.
 //!
 //! A response is large because of one repeated field, such as the pairs of a scan. A protobuf decoder merges
 //! concatenated messages, and appends their repeated fields. So the response is encoded without that field,
@@ -24,7 +24,8 @@ use tonic::body::Body;
 use tonic::codegen::http::HeaderMap;
 use tonic::{Request, Response, Status};
 
-/// The size in bytes at which a chunk is full. Its last element is never split, so a chunk can be larger.
+/// The size in bytes at which a chunk of an encoded response is full. A chunk can be larger, because an
+/// element, such as a key-value pair, is never split between two chunks.
 const CHUNK_BYTES: usize = 64 << 10;
 /// The size in bytes up to which a response is encoded in one buffer.
 const WHOLE_BYTES_MAX: usize = 256 << 10;
@@ -34,18 +35,20 @@ const HEADER_BYTES: usize = 5;
 /// The consecutive chunks of one gRPC message.
 type Chunks = Box<dyn Iterator<Item = Bytes> + Send>;
 
-/// A request extension with which [`super::ResponseMemoryLayer`] announces that it sends a [`ChunkedBody`].
-/// A service that runs without that layer leaves all encoding to tonic.
+/// A marker in a request's extensions, which says that the response may be encoded in chunks. The middleware
+/// [`super::ResponseMemoryLayer`] adds it, because that layer is what sends a [`ChunkedBody`]. Without the
+/// marker, tonic encodes the response.
 #[derive(Clone, Copy)]
 pub(super) struct AcceptsChunks;
 
 impl AcceptsChunks {
-    /// Returns the extension of `request`, if it has one.
+    /// Returns the `AcceptsChunks` marker from the extensions of `request`, if it is there.
     pub(super) fn of<R>(request: &Request<R>) -> Option<AcceptsChunks> {
         request.extensions().get().copied()
     }
 
-    /// Moves the message of `response` into a [`ChunkedBody`], if it is large.
+    /// Prepares a large `response` for being sent in chunks, by moving its message into a [`ChunkedBody`] in
+    /// its extensions. Returns a small response unchanged.
     pub(super) fn split<A: Listing>(self, mut response: Response<A>) -> Result<Response<A>, Status> {
         let length = response.get_ref().encoded_len();
         if length > WHOLE_BYTES_MAX {
@@ -56,13 +59,15 @@ impl AcceptsChunks {
     }
 }
 
-/// A response extension with the body that is sent instead of the one that tonic encodes. It is shared only
+/// An HTTP body that yields an encoded response chunk by chunk. It is attached to the response as an
+/// extension, and is sent instead of the body that tonic encodes. The `Arc` and the `Mutex` are needed only
 /// because extensions must be cloneable.
 #[derive(Clone)]
 pub(super) struct ChunkedBody(Arc<Mutex<Body>>);
 
 impl ChunkedBody {
-    /// Creates a body that consists of `chunks`, and ends with their first error or the status `Ok`.
+    /// Creates a body that sends `chunks`, followed by a gRPC status. If `chunks` yields an error, the body
+    /// ends there with that status. Otherwise the status is `Ok`.
     pub(super) fn new(chunks: impl Stream<Item = Result<Bytes, Status>> + Send + 'static) -> ChunkedBody {
         let next = |chunks: Option<BoxStream<'static, _>>| async move {
             let mut chunks = chunks?;
@@ -86,15 +91,18 @@ fn trailers(status: &Status) -> Result<Frame<Bytes>, Status> {
     Ok(Frame::trailers(trailers))
 }
 
-/// A response that may have a long repeated field.
+/// A response that can be encoded in chunks, by splitting up its long repeated field (such as the pairs of a
+/// scan) if it has one.
 pub(super) trait Listing: Message + Default + 'static {
-    /// Empties that field, and returns for each of its elements a response that has nothing else.
+    /// Removes all elements from this response's long repeated field. Returns one new response for each
+    /// element, which holds only that element.
     fn take_elements(&mut self) -> Box<dyn Iterator<Item = Self> + Send> {
         Box::new(iter::empty())
     }
 }
 
-/// Implements [`Listing`]. A `long` row names a response, its repeated field, and its variant of [`Cmd`].
+/// Implements [`Listing`] for response types. Each row under `long` names a type, its long repeated field,
+/// and the variant of [`Cmd`] that carries it in a batch. The types under `short` have no such field.
 macro_rules! listings {
     (long: $($long:ident.$field:ident in $cmd:ident,)*; short: $($short:ident,)*) => {
         $(impl Listing for $short {})*
@@ -106,7 +114,8 @@ macro_rules! listings {
             }
         })*
 
-        /// Encodes `head`, followed by `response` as the contents of one response of a batch.
+        /// Returns chunks that hold the bytes `head`, followed by the encoded fields of `response`, which is
+        /// one of the responses in a `BatchCommands` message.
         fn encode_batched(mut head: Vec<u8>, response: Batched) -> Chunks {
             match response {
                 $(Batched { cmd: Some(Cmd::$cmd(inner)), refusal: None } => {
@@ -138,7 +147,8 @@ listings! {
         CleanupResponse, DeleteRangeResponse, UnsafeDestroyRangeResponse,
 }
 
-/// Encodes `batch` as one gRPC message. A large response fills its batch, so only the last one is split.
+/// Encodes a batch of responses as one gRPC message, in chunks. Only the last response is split into several
+/// chunks. That suffices, because no further response is added to a batch after a large one.
 pub(super) fn encode_batch(mut batch: BatchCommandsResponse) -> Result<Chunks, Status> {
     let length = batch.encoded_len();
     let mut head = header(length)?;
@@ -151,7 +161,8 @@ pub(super) fn encode_batch(mut batch: BatchCommandsResponse) -> Result<Chunks, S
     Ok(encode_batched(head, last))
 }
 
-/// Encodes `head`, followed by `response`.
+/// Returns the chunks that encode `response`. The first holds the bytes `head` and all fields except the long
+/// repeated one. The later chunks hold that field's elements, and are encoded on demand.
 fn encode(mut head: Vec<u8>, mut response: impl Listing) -> Chunks {
     let mut elements = response.take_elements();
     let next = move || {
@@ -167,7 +178,7 @@ fn encode(mut head: Vec<u8>, mut response: impl Listing) -> Chunks {
     Box::new(iter::once(head.into()).chain(iter::from_fn(next)))
 }
 
-/// Encodes `head`, followed by `message`, as a single chunk.
+/// Returns a single chunk that holds the bytes `head`, followed by the encoded `message`.
 fn whole(mut head: Vec<u8>, message: &impl Message) -> Chunks {
     append(&mut head, message);
     Box::new(iter::once(head.into()))
@@ -189,8 +200,12 @@ fn append(buffer: &mut Vec<u8>, message: &impl Message) {
     message.encode_raw(buffer);
 }
 
-/// Appends the start of a field that holds a message of `length` bytes. `empty` names the field: it has an
-/// empty message there and nothing else, so its encoding is the field's key and the length 0.
+/// Appends the protobuf key and length prefix of a field that holds a nested message of `length` bytes. The
+/// caller appends the nested message itself.
+///
+/// `empty` selects the field. It must be an outer message in which only that field is set, to an empty
+/// message. Its encoding is then the field's key and the length 0, and this function replaces the 0 with
+/// `length`.
 fn begin_field(buffer: &mut Vec<u8>, empty: &impl Message, length: usize) {
     append(buffer, empty);
     buffer.pop();
@@ -207,7 +222,8 @@ mod tests {
         (0..count).map(pair).collect()
     }
 
-    /// Encodes a batch that ends with `last`, checks that it decodes to the same, and returns its chunks.
+    /// Encodes a batch of responses that ends with `last`, checks that decoding yields the same batch, and
+    /// returns the encoded chunks.
     fn round_trip(last: Cmd) -> Vec<Bytes> {
         let first = Cmd::RawScan(RawScanResponse { kvs: pairs(3), ..Default::default() });
         let responses = [first, last].map(|cmd| Batched { cmd: Some(cmd), refusal: None }).into();

@@ -94,7 +94,8 @@ impl Commands {
         Commands::new(service, request.map(|messages| messages.map(move |message| message.map(accept))))
     }
 
-    /// Returns the encoded responses. Their memory stays reserved until the last of their chunks is sent.
+    /// Converts this stream of responses into a stream of encoded chunks. The memory for a batch of responses
+    /// stays reserved until its last chunk has been sent.
     pub(super) fn into_chunks(mut self) -> impl Stream<Item = Result<Bytes, Status>> + Send {
         let batches = stream::poll_fn(move |context| {
             let batch = ready!(self.poll_next_unpin(context));
@@ -161,11 +162,13 @@ async fn answer(
     Answered { id, answer: Answer { cmd, refusal }, held: (charge, open) }
 }
 
-/// The result of one request on the stream.
+/// The result of one request on a `BatchCommands` stream.
 pub(super) struct Outcome {
-    /// The response. Official clients take a missing one for a network failure, and retry.
+    /// The response, if there is one. TiKV's official clients treat a missing response as a network failure,
+    /// and retry.
     pub answer: Option<Cmd>,
-    /// The status with which a unary call would have failed. Only our own client reads it.
+    /// The gRPC status with which this request would have failed as a unary call. Only TinyKV's own client
+    /// reads it.
     pub status: Option<Status>,
     /// The memory that is reserved for the response.
     pub charge: Option<Arc<Charge>>,
@@ -211,8 +214,8 @@ pub(super) fn rejection<A: kv::service::Response>(status: Status, wrap: fn(A) ->
 impl Stream for Commands {
     type Item = Result<BatchCommandsResponse, Status>;
 
-    /// Returns the next batch of responses. The previous batch has been encoded by then, so its guards are
-    /// dropped here.
+    /// Returns the next batch of responses. The previous batch has been encoded by then, so this first drops
+    /// the guards that kept its memory reserved and its requests counted as in flight.
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
         this.leaving.clear();

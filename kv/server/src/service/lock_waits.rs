@@ -1,10 +1,12 @@
 //! Lets a request for a pessimistic lock wait until the transaction that blocks it releases a lock.
 //!
-//! A waiting request holds no latch. It runs again after each request of the blocking transaction that may
-//! have released a lock on this store. Waiters are not queued, so any of them may win. If the time runs out,
-//! the client gets the lock as its error, checks whether the lock has expired, and retries.
+//! A waiting request holds no latch. It is retried whenever this store has served a request that may have
+//! released a lock of the blocking transaction. Waiters are not queued, so any of them may get the lock. If
+//! the wait times out, the response reports the blocking lock as an error. The client then checks whether
+//! that lock has expired, and retries.
 //!
-//! A wait that lasts is reported to the deadlock detector. The request that would close a cycle fails.
+//! A wait that lasts longer than `REPORT_AFTER` is reported to the deadlock detector. If the wait would close
+//! a cycle of waiting transactions, its request fails with a deadlock error.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,14 +28,16 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 /// detector. Most lock waits are shorter, and so do not cost a request to the scheduler.
 const REPORT_AFTER: Duration = Duration::from_millis(25);
 
-/// The memory for all waiting requests, in bytes. Further requests do not wait, so their clients back off.
+/// The memory limit in bytes for all requests that wait for a lock. A request that does not fit reports the
+/// blocking lock at once, and its client backs off and retries.
 const WAITING_BYTES_MAX: u64 = 16 << 20;
 /// The memory that a waiting request needs in addition to its keys, in bytes.
 const REQUEST_BYTES: u64 = 4096;
 
 /// The requests that wait for locks on this store.
 pub(super) struct LockWaits {
-    /// A channel for each transaction that blocks a request, by its start timestamp.
+    /// For each transaction whose lock blocks a request, the channel that wakes the blocked requests. The key
+    /// is the transaction's start timestamp.
     holders: Mutex<BTreeMap<u64, watch::Sender<()>>>,
     detector: Detector,
     memory: Budget,
@@ -46,7 +50,8 @@ enum Detector {
 }
 
 impl Detector {
-    /// Calls [`WaitGraph::wait`]. While the scheduler is unavailable, no wait counts as a deadlock.
+    /// Reports that the transaction `waiter` waits up to `duration` for a lock of `holder`, and returns
+    /// whether that is a deadlock ([`WaitGraph::wait`]). Returns `false` if the scheduler cannot be reached.
     async fn wait(mut self, waiter: u64, holder: u64, duration: Duration) -> bool {
         match &mut self {
             Detector::Scheduler(pd) => pd.report_wait(waiter, holder, duration).await.unwrap_or(false),
@@ -87,7 +92,8 @@ impl Drop for Watch<'_> {
 }
 
 impl LockWaits {
-    /// Creates an empty table of waits. A store without a scheduler detects deadlocks by itself.
+    /// Creates an empty table of lock waits. Deadlocks are detected by the scheduler `pd`, or by this store
+    /// itself if `pd` is `None`.
     pub(super) fn new(pd: Option<Pd>) -> LockWaits {
         let detector = pd.map_or_else(|| Detector::Local(Arc::default()), Detector::Scheduler);
         LockWaits { holders: Mutex::default(), detector, memory: Budget::new(WAITING_BYTES_MAX) }
@@ -100,7 +106,9 @@ impl LockWaits {
         }
     }
 
-    /// Calls `attempt` until its response is not blocked by a lock, or until `request` may wait no longer.
+    /// Serves the pessimistic lock `request` by calling `attempt`. While another transaction's lock blocks
+    /// it, waits for a release and calls `attempt` again. Gives up if the wait times out, would be a
+    /// deadlock, or exceeds the memory limit for waiting requests.
     pub(super) async fn run<F: Future<Output = Result<Response<PessimisticLockResponse>, Status>>>(
         &self,
         request: &PessimisticLockRequest,
@@ -175,7 +183,8 @@ mod tests {
 
     const HOLDER: u64 = 5;
 
-    /// The test never yields to the runtime, so no timer fires, however slow the machine is.
+    /// Tests the memory limit for waiting requests. The test never yields to the runtime, so no wait can time
+    /// out, however slow the machine is.
     #[tokio::test]
     async fn a_request_waits_only_if_it_fits_into_the_memory_for_waiting_requests() {
         let (waits, is_locked) = (LockWaits::new(None), AtomicBool::new(true));

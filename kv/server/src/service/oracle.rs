@@ -1,4 +1,4 @@
-//! The commit timestamps of one-phase commits, which a store gets from the scheduler.
+//! Fetches the commit timestamps for one-phase commits from the scheduler.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -6,12 +6,16 @@ use std::time::{Duration, Instant};
 use client::pd::Pd;
 use kv::service::TimestampOracle;
 
-/// How long a commit waits for its timestamp before it falls back to two phases. Reads of its keys wait too.
+/// How long a one-phase commit waits for a timestamp from the scheduler before it falls back to two-phase
+/// commit. Reads of the transaction's keys are blocked during this wait.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// How long commits fall back without asking after a request has failed, so that they do not all wait.
+/// How long the store stops asking the scheduler for commit timestamps after such a request has failed.
+/// During this time, one-phase commits fall back to two-phase commit at once, instead of each waiting for a
+/// timeout.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// The scheduler's timestamp oracle. Concurrent commits share one request to it.
+/// A client of the scheduler's timestamp oracle. Concurrent commits get their timestamps with one shared
+/// request.
 pub(crate) struct SchedulerOracle {
     pd: Pd,
     failed_at: Arc<Mutex<Option<Instant>>>,

@@ -1,4 +1,4 @@
-//! The range deletions that need more than one call of the key-value service.
+//! Serves the requests that delete a key range and may need several calls of the key-value service to do so.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

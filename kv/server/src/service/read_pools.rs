@@ -13,14 +13,16 @@ use super::views::View;
 /// The maximum number of keys that a request may look up directly on a Tokio worker thread, which is about a
 /// millisecond of work. A request with more keys runs on a blocking thread.
 const FEW_KEYS: usize = 128;
-/// The maximum number of keys in a batch get that runs on a Tokio worker thread. It is below `FEW_KEYS`, because
-/// the reads of one `BatchCommands` message may run back to back.
+/// The maximum number of keys in a batch get that runs directly on a Tokio worker thread. It is lower than
+/// `FEW_KEYS`, the limit for other requests, because one `BatchCommands` message can hold many batch gets,
+/// which then occupy the thread one after another.
 const SMALL_BATCH_KEYS: usize = 32;
 /// The maximum size in bytes of the response to a batch get that runs on a Tokio worker thread.
 const SMALL_RESPONSE_BYTES: u64 = 256 << 10;
 
-/// The execution paths of requests, each of which fixes the threads that a request runs on and how many may run
-/// at once. They serve lookups of few keys, small batch gets, lookups of many keys, scans, and range deletions.
+/// The execution paths for five classes of requests: lookups of few keys, small batch gets, lookups of many
+/// keys, scans, and range deletions. A path determines the threads on which its requests run, and how many of
+/// them may run at once.
 #[derive(Clone)]
 pub struct ReadPools {
     few: Way,
@@ -38,7 +40,8 @@ pub(super) struct Way {
     pub(super) kv: KvService,
     /// Serves the requests of transactions.
     pub(super) txn: KvService,
-    /// Whether a request whose response is too large for this path is repeated on another.
+    /// Whether this path is only a first attempt. If a response exceeds this path's small size limit, the
+    /// request does not fail, but is repeated on the path for scans.
     pub(super) is_trial: bool,
     places: Option<Arc<Semaphore>>,
 }
@@ -79,9 +82,12 @@ impl ReadPools {
         if request.count() <= FEW_KEYS { &self.few } else { &self.many }
     }
 
-    /// Returns the path on which to try a batch get first, if it has few keys. Switching to a blocking thread
-    /// would cost more than its lookups. Its values may turn out to be large, so this path gives up at
-    /// `SMALL_RESPONSE_BYTES`, and the request must then be repeated on the path for scans.
+    /// Returns the execution path on which to try a batch get first, or `None` if the request has too many
+    /// keys for it.
+    ///
+    /// This path runs on the current thread, because switching to a blocking thread would cost more than a
+    /// few lookups. It gives up if the response exceeds `SMALL_RESPONSE_BYTES`. The caller must then repeat
+    /// the request on the path for scans.
     pub(super) fn trial<R: Keys>(&self, request: &R) -> Option<&Way> {
         (request.count() <= SMALL_BATCH_KEYS).then_some(&self.trial)
     }

@@ -53,7 +53,8 @@ where
     }
 }
 
-/// Returns `bytes`, which now keep `charges` reserved until they are dropped.
+/// Attaches the memory reservations `charges` to `bytes`, so that they are released only when the returned
+/// bytes are dropped.
 pub(super) fn hold(bytes: Bytes, charges: impl Send + 'static) -> Bytes {
     Bytes::from_owner(HeldBytes { bytes, _charges: charges })
 }

@@ -50,7 +50,9 @@ impl RaftStreams {
         RaftStreams { first_release: gate, ..self }
     }
 
-    /// Makes this receiver keep the store's leases from depending on the senders that `gate` excludes.
+    /// Returns this receiver, changed so that `gate` checks each incoming Raft stream. If the stream's sender
+    /// might vote for a new leader too early, its heartbeat responses do not extend this store's leader
+    /// leases.
     pub(crate) fn with_lease_gate(self, gate: LeaseGate) -> RaftStreams {
         RaftStreams { leases: gate, ..self }
     }

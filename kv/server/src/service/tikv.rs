@@ -29,7 +29,8 @@ type Reply<T> = Result<Response<T>, Status>;
 type Batches = BoxStream<'static, Result<BatchCommandsResponse, Status>>;
 
 impl Service {
-    /// Takes pessimistic locks, and waits while other transactions hold them.
+    /// Serves a request for pessimistic locks. If another transaction holds a lock on one of the keys, waits
+    /// a limited time for its release.
     async fn lock(&self, request: PessimisticLockRequest) -> Reply<PessimisticLockResponse> {
         let way = self.ways.by_keys(&request);
         let attempt =
@@ -49,7 +50,8 @@ impl Service {
         response
     }
 
-    /// Prewrites, or commits in one phase.
+    /// Serves a prewrite. If the request asks for one-phase commit and that is possible, also commits the
+    /// transaction.
     async fn prewrite(&self, request: PrewriteRequest) -> Reply<FullPrewriteResponse> {
         let (way, start_ts) = (self.ways.by_keys(&request), request.start_version);
         let response = answer(self, way, "KvPrewrite", request, KvService::kv_prewrite_or_commit).await?;
@@ -83,7 +85,8 @@ fn unsupported(method: &str, answer: impl FnOnce(String) -> Answer) -> Outcome {
     Outcome { answer: Some(answer(status.message().to_owned())), status: Some(status), charge: None }
 }
 
-/// Passes the request to `serve`, unless it sets an unsupported field. A large response is sent in chunks.
+/// Passes `request` to `serve`, or rejects it if it sets a protobuf field that TinyKV does not support. A
+/// large response is sent in chunks.
 async fn if_accepted<Q, A: kv::service::Response + Listing, F: Future<Output = Reply<A>>>(
     request: Request<Checked<Q>>,
     serve: impl FnOnce(Q) -> F,
@@ -104,9 +107,13 @@ fn abort(why: String) -> KeyRejection {
     KeyRejection { error: Some(KeyError { abort: why, ..KeyError::default() }) }
 }
 
-/// Serves one request. `as NAME by WAY` calls the method of [`KvService`] that has the name of the RPC method,
-/// on the threads that `WAY` chooses. With `by size`, the size of the response chooses them. `with METHOD` calls
-/// a method of [`Service`].
+/// Expands to the call that serves one request. The last argument has one of three forms:
+///
+/// - `as NAME by WAY` calls the method `$method` of [`KvService`], on the threads that the method `WAY` of
+///   `ReadPools` chooses. `NAME` is the request's name in the metrics.
+/// - `as NAME by size` does the same for a batch get, whose threads depend on its number of keys and the size
+///   of its response.
+/// - `with METHOD` calls the method `METHOD` of [`Service`].
 macro_rules! serve {
     ($service:ident, $request:ident, $method:ident, as $name:literal by size) => {
         answer_batch_get($service, $name, $request, KvService::$method)
@@ -165,7 +172,8 @@ macro_rules! requests {
                 serve!(service, request, $method, $($how)*).await
             })*
 
-            /// Always uses two phases, because this response cannot carry a commit timestamp.
+            /// Serves a prewrite without trying one-phase commit, because `PrewriteResponse` has no field for
+            /// a commit timestamp.
             async fn kv_prewrite(&self, request: Request<PrewriteRequest>) -> Reply<PrewriteResponse> {
                 let request = request.into_inner();
                 answer(self, self.ways.by_keys(&request), "KvPrewrite", request, KvService::kv_prewrite).await

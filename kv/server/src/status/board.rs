@@ -36,15 +36,16 @@ pub struct Identity {
     pub cluster_id: u64,
 }
 
-/// The facts about a store's peers that each store heartbeat needs. They are kept up to date as the peers
-/// change, so that a heartbeat costs the same with any number of regions.
+/// The facts about a store's peers that each store heartbeat needs. They are updated whenever a peer changes,
+/// so that a heartbeat does not have to iterate over all regions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PeerSummary {
     /// The number of peers.
     pub(crate) count: usize,
     /// The number of peers that are installing a snapshot.
     pub(crate) applying_snapshots: usize,
-    /// The region with the highest region id or peer id that the store has held since it started.
+    /// Of all regions that the store has held since it started, the one that contains the highest id (its own
+    /// or a peer's).
     pub(crate) with_highest_id: Option<Arc<Region>>,
 }
 
@@ -87,7 +88,7 @@ pub struct Board {
     leads: Notify,
     store_heartbeat: Notify,
     leader_changes: Counter,
-    /// The transactions that this store has committed in one phase.
+    /// The number of transactions that this store has committed in one phase.
     pub(crate) one_phase_commits: Arc<Counter>,
     /// The metrics of the compactions of raftdb, the database that holds the Raft logs.
     pub(crate) raft_compactions: Arc<CompactionMetrics>,

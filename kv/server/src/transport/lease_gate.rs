@@ -1,12 +1,14 @@
-//! Keeps a leader's lease from depending on a store that may vote too early.
+//! Keeps a leader's lease from depending on a follower that may vote for a new leader before the lease
+//! expires.
 //!
 //! A leader computes the length of its lease from its own election timeout. The lease is safe only if the
 //! followers that confirm it withhold their votes for at least as long. Each Raft stream therefore announces
-//! its sender's *vote delay* ([`RaftStoreConfig::vote_delay_ms`]).
+//! its sender's *vote delay*: the time for which that store grants no vote after a message from a leader
+//! ([`RaftStoreConfig::vote_delay_ms`]).
 //!
 //! If that delay is shorter than the receiver's own, or the sender runs a release that announces none, the
-//! stream's heartbeat responses do not extend leases. They still confirm reads. A leader that has too few
-//! other followers thus has no lease, and serves its reads with ReadIndex.
+//! stream's heartbeat responses do not extend leases. They still confirm ReadIndex requests. If the remaining
+//! followers are too few for a quorum, the leader has no lease, and serves its reads with ReadIndex.
 
 use kv::config::{RaftStoreConfig, ReadMode};
 use kv::raftstore::peer::quorum_probe::is_probe_context;
@@ -14,16 +16,20 @@ use proto::eraftpb::{Message, MessageType};
 use rpc::streams::VOTE_DELAY_MS;
 use tonic::Request;
 
-/// A lease timestamp that lies in the future, and that Raft therefore ignores.
+/// The value that replaces the lease timestamp in a heartbeat response that must not extend the lease. It
+/// lies in the future, so Raft ignores it.
 const IGNORED_STAMP: [u8; 4] = u32::MAX.to_be_bytes();
 
-/// The lengths of a heartbeat's context with lease reads: the timestamp alone, or with the number of a read.
+/// The possible lengths in bytes of a heartbeat's `context` field when lease reads are on. The field holds a
+/// 4-byte lease timestamp, which may be followed by the 8-byte sequence number of a ReadIndex request.
 const CONTEXT_BYTES: [usize; 2] = [4, 12];
 
-/// Decides whether the heartbeat responses on a stream may extend this store's leases.
+/// A check that decides whether the heartbeat responses on an incoming Raft stream may extend the leases of
+/// this store's leaders.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LeaseGate {
-    /// The vote delay that this store's leases need, in milliseconds, or `None` if it uses no leases.
+    /// The minimum time in milliseconds for which a follower must grant no vote after a heartbeat, so that
+    /// this store's leases are safe. It is `None` if this store uses no leases.
     needed_ms: Option<u64>,
 }
 
@@ -33,7 +39,8 @@ impl LeaseGate {
         LeaseGate { needed_ms: (config.read_mode == ReadMode::Lease).then(|| config.vote_delay_ms()) }
     }
 
-    /// Returns why the messages of `stream` must pass through [`withhold_lease`], or `None` if they need not.
+    /// Returns the reason why the heartbeat responses on `stream` must not extend this store's leases, or
+    /// `None` if they may. If there is a reason, the caller must pass each message to [`withhold_lease`].
     pub(crate) fn problem_of<S>(&self, stream: &Request<S>) -> Option<String> {
         let needed_ms = self.needed_ms?;
         let announced = stream.metadata().get(VOTE_DELAY_MS);
@@ -48,12 +55,12 @@ impl LeaseGate {
     }
 }
 
-/// Keeps `message` from extending a lease, if it is the response to one of Raft's heartbeats. With lease
-/// reads, the context of such a response starts with the lease timestamp. The rest of the context, which
-/// confirms reads, stays as it is.
+/// Changes `message` so that it cannot extend a leader's lease, if it is the response to a Raft heartbeat.
+/// With lease reads, the `context` field of such a response starts with the lease timestamp, which this
+/// function overwrites. The rest of the field, which confirms ReadIndex requests, is kept.
 ///
-/// A student's own Raft core may use another layout, which this function must not damage. It therefore changes
-/// only a context that has one of the lengths in [`CONTEXT_BYTES`].
+/// A student's own Raft core may use another layout, which this function must not damage. It therefore
+/// changes only a context that has one of the lengths in [`CONTEXT_BYTES`].
 pub(crate) fn withhold_lease(message: &mut Message) {
     if message.msg_type() == MessageType::MsgHeartbeatResponse
         && !is_probe_context(&message.context)

@@ -111,8 +111,9 @@ impl ServerTransport {
         })
     }
 
-    /// Makes the Raft streams announce that this store's peers grant no vote for `delay_ms` milliseconds after
-    /// a message from a leader. Without that, other stores base no lease on this store's responses.
+    /// Makes this store's outgoing Raft streams announce that its peers grant no vote for `delay_ms`
+    /// milliseconds after a message from a leader. Without this announcement, leaders on other stores do not
+    /// count this store's heartbeat responses towards their leases.
     pub(crate) fn with_vote_delay(self, delay_ms: u64) -> ServerTransport {
         self.shared.vote_delay_ms.get_or_init(|| delay_ms);
         self

@@ -65,7 +65,8 @@ pub(super) struct Shared {
     pub(super) metrics: Arc<Metrics>,
     pub(super) reach: Reach,
     pub(super) store: OnceLock<Attached>,
-    /// This store's [vote delay](super::lease_gate) in milliseconds, which its Raft streams announce.
+    /// The time in milliseconds for which this store's peers grant no vote after a message from a leader.
+    /// Outgoing Raft streams announce this [vote delay](super::lease_gate).
     pub(super) vote_delay_ms: OnceLock<u64>,
     pub(super) runtime: Handle,
 }

@@ -27,8 +27,8 @@ pub struct Committed {
 }
 
 impl<L: Link> Transaction<'_, L> {
-    /// Commits the transaction with two-phase commit, or in one phase if [`Transaction::set_one_phase_commit`]
-    /// allows it and the transaction fits into one request.
+    /// Commits the transaction with two-phase commit, or in one phase if
+    /// [`Transaction::set_one_phase_commit`] allows it and the transaction fits into one request.
     ///
     /// # Errors
     /// [`Error::Conflict`], [`Error::Timeout`] or [`Error::Refused`] if the transaction had no effect.
@@ -43,7 +43,8 @@ impl<L: Link> Transaction<'_, L> {
         let locked = match one_phase {
             Ok(Some(commit_ts)) => return Ok(Committed { commit_ts, left: Vec::new(), start_ts }),
             Ok(None) => self.prewrite(&keys).await,
-            // A failed request writes no locks, and rollback records would only make other transactions conflict.
+            // A failed request writes no locks, and rollback records would only make other transactions
+            // conflict.
             Err(error) if self.locked.is_empty() => return Err(error),
             Err(error) => Err(error),
         };
@@ -62,8 +63,8 @@ impl<L: Link> Transaction<'_, L> {
         Ok(Committed { commit_ts, left, start_ts })
     }
 
-    /// Ends the transaction without an effect, and releases its pessimistic locks, best effort. Dropping it
-    /// has the same outcome, but leaves these locks until their TTL expires.
+    /// Aborts the transaction and releases its pessimistic locks, best effort. Dropping the transaction also
+    /// aborts it, but leaves these locks in place until their TTL expires.
     pub async fn rollback(mut self) {
         let keys: Vec<Bytes> = self.locked.keys().cloned().collect();
         self.roll_back(&keys).await;

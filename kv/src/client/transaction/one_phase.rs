@@ -31,8 +31,10 @@ impl<L: Link> Transaction<'_, L> {
         }
     }
 
-    /// Sends the prewrite until it succeeds, and returns the response's commit timestamp. Returns `None` if the
-    /// keys do not fit into one request, which a split can cause between two attempts.
+    /// Sends a prewrite that asks for one-phase commit, and retries until it succeeds. Returns the commit
+    /// timestamp, which is 0 if the store has only written locks. Returns `None` if the keys do not fit into
+    /// one request, for example because their region was split between two attempts. Sets `may_have_effect`
+    /// if an attempt got no response and may have been executed.
     async fn send_one_phase(&mut self, keys: &[Bytes], may_have_effect: &mut bool) -> Result<Option<u64>> {
         let mut attempts = 0;
         while self.first_group(keys).await? == keys.len() {
@@ -49,8 +51,9 @@ impl<L: Link> Transaction<'_, L> {
         Ok(None)
     }
 
-    /// Returns the transaction's commit timestamp if it has committed, and otherwise rolls it back on its
-    /// `primary` key, so that a delayed attempt fails.
+    /// Determines the outcome of a one-phase commit that got no response. Returns the commit timestamp if the
+    /// transaction has committed. Otherwise rolls it back on its `primary` key, so that a delayed request
+    /// cannot commit it later.
     ///
     /// # Errors
     /// [`Error::Conflict`] if the transaction is rolled back, or [`Error::Unknown`].
@@ -69,7 +72,8 @@ impl<L: Link> Transaction<'_, L> {
         if commit_ts > 0 {
             return Ok(commit_ts);
         }
-        // Garbage collection may have deleted the commit record, but only if the transaction is too old to read.
+        // Garbage collection may have deleted the commit record, but only if the transaction is too old to
+        // read.
         let request = GetRequest { key: primary.clone(), version: start_ts, ..GetRequest::default() };
         let errors = |response: &mut GetResponse| {
             Vec::from_iter(response.error.take_if(|error| error.locked.is_none()))

@@ -78,7 +78,7 @@ impl<L: Link> Transaction<'_, L> {
     }
 }
 
-/// Returns the value in the response to a request that has locked one key.
+/// Extracts the key's value from the response to a pessimistic lock request for a single key.
 fn value_of(mut response: PessimisticLockResponse) -> Result<Option<Bytes>> {
     match (response.values.pop(), response.not_founds.pop()) {
         (Some(value), Some(not_found)) => Ok((!not_found).then_some(value)),

@@ -1,4 +1,5 @@
-//! Estimates the disk space that fjall's next merge of tables may need.
+//! Estimates the disk space that the storage engine, fjall, may need for its next merge of table files (LSM
+//! compaction).
 //!
 //! A merge writes its output before it deletes its input, and fjall starts it without checking the free
 //! space. If the disk fills up, the engine fails. A store therefore keeps this much space free.
@@ -54,8 +55,9 @@ fn bytes_of(level: &Level) -> u64 {
     level.iter().map(|(_, bytes)| bytes).sum()
 }
 
-/// Returns the size of the merge that fjall chooses to shrink `level`: one table and the tables in `next`
-/// that it overlaps, such that their total size is smallest.
+/// Returns the size in bytes of the merge that fjall would choose to shrink `level`. A merge takes one table
+/// of `level` and all tables that it overlaps in `next`, the level below. fjall chooses the merge with the
+/// smallest total size.
 fn smallest_merge(level: &Level, next: &Level) -> u64 {
     let overlapped = |range: &KeyRange| -> u64 {
         next.iter().filter(|(other, _)| other.overlaps_with_key_range(range)).map(|(_, bytes)| bytes).sum()

@@ -91,9 +91,10 @@ impl Peer {
     /// Returns whether the queued reads must wait until heartbeats have renewed the leader's lease, and sends
     /// these heartbeats when the wait begins.
     ///
-    /// Raft counts the lease's age in ticks, so after a hibernation it trusts a lease that has expired by the
-    /// clock. Without this wait, [`Peer::ask_read_index`] would send such reads through the log, which costs
-    /// an fsync and fails on full disks. If no quorum responds, the wait ends when Raft gives up the lease.
+    /// Raft counts the lease's age in ticks, and a hibernating leader gets none. So after waking up, Raft
+    /// still trusts a lease that has expired by the clock. Without this wait, [`Peer::ask_read_index`] would
+    /// serve the reads by appending them to the Raft log, which costs an fsync and fails on full disks. If no
+    /// quorum responds to the heartbeats, the wait ends when Raft itself stops trusting the lease.
     pub(crate) fn waits_for_lease(&mut self, ctx: &StoreContext) -> bool {
         let has_expired = |peer: &Peer| {
             ctx.config.hibernate_ticks > 0

@@ -104,8 +104,8 @@ impl Hibernation {
         matches!(self, Hibernation::Asleep { roll_calls: 1.. })
     }
 
-    /// Restarts the count of idle ticks, because a command has arrived. Most commands complete between two
-    /// ticks, so the ticks alone would take a busy region for an idle one.
+    /// Restarts the count of idle ticks, because a command has arrived. Most commands start and finish
+    /// between two ticks, so a busy region would look idle if it were checked only at each tick.
     pub(crate) fn on_command(&mut self) {
         *self = Hibernation::default();
     }

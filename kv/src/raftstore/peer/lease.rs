@@ -50,7 +50,8 @@ pub struct Lease {
     /// Whether this peer may have published its lease in the store's metadata, where other threads use it to
     /// serve reads.
     is_published: bool,
-    /// Whether reads wait for heartbeats that renew a lease which expired while the leader received no ticks.
+    /// Whether reads are waiting for a round of heartbeats to renew the lease. This happens if the lease
+    /// expired while the leader received no ticks, for example during hibernation.
     pub(crate) is_renewing: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Tests one-phase commit, with an oracle and a storage that respond when the test tells them to. The simulation
-//! `soak::one_phase` covers leader changes, splits and crashes.
+//! Tests one-phase commit, with an oracle and a storage that respond when the test tells them to. The
+//! simulation `soak::one_phase` covers leader changes, splits and crashes.
 
 use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::*;
@@ -44,7 +44,7 @@ fn service_at(commit_ts: Option<u64>) -> (KvService, MemEngine) {
     (service.with_oracle(Arc::new(FixedOracle(commit_ts))), engine)
 }
 
-/// Returns the request of a transaction that started at 10.
+/// Returns a prewrite that asks for one-phase commit, for a transaction with the start timestamp 10.
 fn one_phase(mutations: Vec<Mutation>) -> PrewriteRequest {
     PrewriteRequest { try_one_pc: true, ..prewrite(mutations) }
 }

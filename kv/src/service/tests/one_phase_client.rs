@@ -27,24 +27,24 @@ impl TimestampOracle for Counter {
     }
 }
 
-/// What happens to the first request.
+/// The fault that the client's first one-phase commit request meets.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fate {
-    /// The store serves it, and the response is lost.
+    /// The store executes the request, but the response is lost.
     ResponseLost,
-    /// It reaches the store only after the client has finished.
+    /// The request reaches the store only after the client has finished.
     Delayed,
-    /// The store does not know one-phase commit, and rejects it.
+    /// The store does not support one-phase commit, and rejects the request.
     Rejected,
 }
 
-/// What happens right after the first request.
+/// The event that happens in the cluster right after the client's first request has failed.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Then {
     Nothing,
     /// The region splits between the transaction's keys.
     Split,
-    /// Garbage collection passes the transaction, and deletes its records.
+    /// The GC safe point passes the transaction's timestamps, and garbage collection deletes its records.
     Collected,
 }
 

@@ -82,11 +82,12 @@ struct Garbage {
 }
 
 impl Garbage {
-    /// Returns the position from which a later scan continues with the write record `next`.
+    /// Returns the position at which a later garbage collection scan resumes. `next` is the key of the first
+    /// write record that this scan has not examined.
     ///
-    /// The position is the record's key, followed by the encoded `decided_at` if there is one. Without it, the
-    /// later scan would have to start at the safe point again, and the engine would step over the tombstones
-    /// of all versions that were removed so far.
+    /// The position is `next`, followed by the encoded `decided_at` if there is one. Without `decided_at`,
+    /// the later scan would have to read the key's versions from the safe point again. The engine would then
+    /// step over the tombstones of all versions that were removed so far.
     fn position(&self, next: &[u8]) -> Bytes {
         let decided_at = self.decided_at.map(|commit_ts| (!commit_ts).to_be_bytes());
         [next, decided_at.as_ref().map_or(&[], |bytes| &bytes[..])].concat().into()

@@ -1,4 +1,5 @@
-//! Range scans whose cost depends on their result, and not on the history of the keys around it.
+//! Range scans whose cost depends on the size of their result, and not on how often the keys in or near the
+//! range were written.
 //!
 //! A [`Scanner`] steps over every write record, and looks ahead for the next lock. Both can take long. A key
 //! may have thousands of versions, and each commit leaves a tombstone in the `lock` column family, which the
@@ -21,10 +22,11 @@ use crate::engine::Cf;
 use crate::txn::Result;
 use crate::txn::mvcc::{Direction, MvccReader, Scanner, not_of_a_transaction};
 
-/// Maximum number of write records of one key that a scan steps over. Seeking past them costs about as much.
+/// The maximum number of one key's write records that a scan steps over one by one. Beyond this number, a
+/// seek past the remaining records is cheaper.
 const STEPS_MAX: usize = 16;
-/// Maximum number of keys with write records in one segment. A segment is read twice, first to find its end,
-/// so it should stay in the engine's cache.
+/// The maximum number of keys with write records in one segment of a scan's range. A segment is read twice,
+/// once to find its end and once for its values, so it should fit into the engine's cache.
 const SEGMENT_KEYS_MAX: usize = 1_024;
 
 /// Returns a lazy iterator over the first `limit` items that a [`Scanner`] with the same arguments yields.
@@ -39,7 +41,9 @@ pub fn scan<'a>(
     Scan { reader, direction, ts, limit, returned: 0, examined: 0, scanner: None, boundary: None, unread }
 }
 
-/// The state of a scan. It reads `scanner`, then `boundary`, and then the next segment of `unread`.
+/// The state of a scan that reads its range in segments. For each segment, it yields the pairs from
+/// `scanner`, and then reads the key `boundary` at which the segment ends. It then cuts the next segment from
+/// `unread`.
 struct Scan<'a> {
     reader: MvccReader<'a>,
     direction: Direction,
@@ -75,7 +79,8 @@ impl Scan<'_> {
         }
     }
 
-    /// Makes the first segment of `start..end`, in the direction of the scan, the current one.
+    /// Starts the next segment of the scan. Cuts it from the unread range `start..end`: from the front, or
+    /// from the back in a reverse scan. Keeps the rest of the range in `unread`.
     fn begin_segment(&mut self, start: Vec<u8>, end: Vec<u8>) -> Result<()> {
         self.boundary = self.find_boundary(&start, &end)?;
         let (segment, unread) = match &self.boundary {
@@ -94,7 +99,8 @@ impl Scan<'_> {
         Ok(())
     }
 
-    /// Returns the key at which the first segment of `start..end` ends, or `None` if it is the whole range.
+    /// Returns the key at which the next segment of the unread range `start..end` ends, or `None` if that
+    /// segment covers the whole range.
     fn find_boundary(&mut self, start: &[u8], end: &[u8]) -> Result<Option<Vec<u8>>> {
         // Segments grow in a long run of keys without a value, so that such a key costs a step and no seek.
         let skipped = self.examined.saturating_sub(self.returned);

@@ -5,7 +5,8 @@ use bytes::Bytes;
 use super::record::{Decoder, Encoder, Kind};
 use crate::storage::Result;
 
-/// The first byte of the `short_value` of a pessimistic lock. The lock's `for_update_ts` follows it.
+/// The marker byte that identifies a pessimistic lock. Such a lock's `short_value` consists of this byte,
+/// followed by the lock's `for_update_ts`.
 const FOR_UPDATE_TS: u8 = b'f';
 
 /// A transaction's lock on a key, stored in the `lock` column family from prewrite until commit or rollback.
@@ -27,9 +28,9 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Returns a pessimistic lock, which reserves a key before the prewrite. Part 4 needs no special case for
-    /// it: like any lock of the kind `Lock`, it keeps other writers out, blocks no reader and changes no
-    /// value.
+    /// Returns a pessimistic lock, which reserves a key before the prewrite. It is stored as a lock of the
+    /// kind `Lock`, which keeps other writers out, blocks no reader and changes no value. So the commands
+    /// that students write in part 4 need no special case for it.
     pub fn pessimistic(primary: Bytes, ts: u64, ttl_ms: u64, for_update_ts: u64) -> Lock {
         let mark = [&[FOR_UPDATE_TS][..], &for_update_ts.to_be_bytes()].concat();
         Lock { primary, ts, ttl_ms, kind: Kind::Lock, short_value: Some(mark.into()) }

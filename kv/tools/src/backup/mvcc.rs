@@ -128,8 +128,9 @@ pub(super) async fn resolve(cluster: &mut Cluster, locks: impl Iterator<Item = L
     Ok(())
 }
 
-/// Waits until the pessimistic `lock` may be removed, and removes it. Such a lock may name an outdated primary
-/// key, so the status found there says nothing about the transaction's other locks.
+/// Waits until the pessimistic `lock` may be removed, and removes only that lock. A pessimistic lock may name
+/// an outdated primary key, so the transaction status at that key must not be used to resolve the
+/// transaction's other locks.
 async fn release(cluster: &mut Cluster, lock: &LockInfo) -> Result<()> {
     wait_for_outcome(cluster, lock).await?;
     let request = |_: &[&Bytes]| PessimisticRollbackRequest {

@@ -5,11 +5,12 @@ use proto::kvrpcpb::*;
 
 use Treatment::{Ignored, Rejected, RejectedAboveOne, Served};
 
-/// The fields of one message of kvproto.
+/// The fields of one message of TiKV's protocol (kvproto), and how a store handles each of them.
 pub struct Fields {
     /// The message's name in kvproto.
     pub message: &'static str,
-    /// The number of the field that carries this request on a `BatchCommands` stream, or 0 if there is none.
+    /// The protobuf field number under which this type of request appears in a `BatchCommands` message, or 0
+    /// if it cannot be sent in one.
     pub command: u32,
     /// For each field of the message: its protobuf field number, its name, and whether a store supports,
     /// ignores or rejects it.
@@ -22,16 +23,17 @@ pub struct Fields {
 pub enum Treatment {
     /// The store supports this request field and acts on its value.
     Served,
-    /// The field is not read. The text says why that is harmless.
+    /// The store ignores this request field. The string explains why that is harmless.
     Ignored(&'static str),
     /// The store rejects a request that sets this field to anything but zero. The string is the error text,
     /// which names the feature that TinyKV does not support.
     Rejected(&'static str),
-    /// A request is rejected unless the field, an enum, is zero or one. The text says what is missing.
+    /// The store rejects a request that sets this enum field to a value other than 0 or 1. The string is the
+    /// error text, which names the feature that TinyKV does not support.
     RejectedAboveOne(&'static str),
 }
 
-/// A request that has a row in [`REQUESTS`].
+/// A request type whose protobuf fields are listed in the table [`REQUESTS`].
 pub trait Listed {
     /// The protobuf fields of this request type, each with whether a store supports, ignores or rejects it.
     const FIELDS: Fields;

@@ -1,5 +1,6 @@
-//! The two calls of etcd's API that TiKV's Go client makes at the scheduler's address, because PD embeds an
-//! etcd. The client reads the GC safe point in this way, and rejects all reads if that fails for 100 seconds.
+//! Serves the two calls of etcd's API that TiKV's Go client sends to the scheduler. The client expects them
+//! there because TiKV's scheduler, PD, embeds etcd. It reads the GC safe point in this way, and rejects all
+//! reads if it cannot do so for 100 seconds.
 
 use rpc::etcdserverpb::cluster_server::Cluster;
 use rpc::etcdserverpb::kv_server::Kv;
