@@ -35,9 +35,9 @@ thread_local! {
 pub struct Place {
     /// File, relative to the root.
     pub file: PathBuf,
-    /// The whole item with its doc comment and attributes.
+    /// The byte range of the whole item, including its doc comment and attributes.
     pub item: Range<usize>,
-    /// The body with its braces, if the item is a function that has one.
+    /// The byte range of the body, including its braces, if the item is a function that has one.
     pub body: Option<Range<usize>>,
     /// The trait that the item implements, if any. The item then needs no doc comment, because the trait's
     /// documentation specifies it.
@@ -176,7 +176,7 @@ fn read_toml(file: &Path) -> Result<toml::Table> {
     text.parse().with_context(|| format!("in {}", file.display()))
 }
 
-/// Splits at `::`, but not inside `<…>`.
+/// Splits an item path into its segments at each `::`, except inside `<…>`.
 fn split(path: &str) -> Result<Vec<String>> {
     let mut segments = vec![String::new()];
     let mut depth = 0;

@@ -1,4 +1,5 @@
-//! Tests how the supervisor handles student code that misbehaves in its worker process.
+//! Tests how the grading process (the supervisor) handles student code that misbehaves in the child process
+//! that runs the tests (the worker).
 //!
 //! The worker is `examples/hostile.rs`. Each of its tests misbehaves in the way that its name describes.
 
@@ -20,7 +21,8 @@ fn run(test: &str, change: impl FnOnce(&mut Options)) -> TestResult {
     results.remove(0)
 }
 
-/// Asserts that `test` loses its points, and that the reported cause of the crash contains `how`.
+/// Runs the fake test named `test`, and asserts that it crashes and scores 0 points. The reported cause of
+/// the crash must contain the text `how`.
 fn dies(test: &str, how: &str) {
     let result = run(test, |_| {});
     assert_eq!((result.status, result.points), (Status::Crashed, 0), "{result:?}");

@@ -22,8 +22,9 @@ impl Held {
         self.bytes
     }
 
-    /// Adds a group of entries that ends at index `last` and has `bytes` bytes of data. The group is removed
-    /// as a whole.
+    /// Adds a group of consecutive entries to the total. `last` is the log index of the group's last entry,
+    /// and `bytes` is the group's data size. `free_to` subtracts the group only as a whole, once it reaches
+    /// `last`.
     pub fn add(&mut self, last: Index, bytes: u64) {
         self.entries.push_back((last, bytes));
         self.bytes += bytes;

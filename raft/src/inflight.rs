@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::types::Index;
 
-/// The limits on the appends with entries that are in flight to one peer.
+/// The limits on the append messages that are in flight to one peer. Appends without entries do not count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct InflightMax {
     /// The maximum number of append messages that may be in flight to one peer.
@@ -35,7 +35,7 @@ pub struct Inflight {
 }
 
 impl Inflight {
-    /// Creates an empty window.
+    /// Creates a window with no appends in flight, and with the limits `max`.
     pub fn new(max: InflightMax) -> Inflight {
         Inflight { messages: VecDeque::new(), bytes: 0, doubts: 0, max }
     }

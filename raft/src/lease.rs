@@ -62,7 +62,8 @@ impl Lease {
         self.now.0 += 1;
     }
 
-    /// Returns the timestamp for a heartbeat that is sent now. The response repeats it.
+    /// Returns the timestamp to put into a heartbeat that is sent now, in ticks since this peer became the
+    /// leader. The follower echoes it in its response.
     pub fn stamp(&self) -> u32 {
         self.now.0
     }

@@ -41,7 +41,8 @@ pub struct Raft<S: Storage> {
     // ---- persisted by the caller, who gets it from `apply_conf_change` and from snapshots ----
     /// The voters and learners as of the last applied index.
     pub(crate) membership: Membership,
-    /// The index of the last applied membership change, or the applied index at startup.
+    /// The log index of the last applied membership change, which keeps a change from being applied twice. At
+    /// startup it is set to the applied index.
     pub(crate) conf_index: Index,
 
     // ---- volatile ----

@@ -15,7 +15,8 @@ pub struct PendingRead {
     pub context: Bytes,
     /// The commit index when the read arrived. The read must see all entries up to it.
     pub index: Index,
-    /// The number that identifies the read in heartbeats. Unlike `context`, it is unique on this leader.
+    /// The read's sequence number, which the leader assigns and sends in heartbeats. It is unique on this
+    /// leader, whereas two requesters may choose the same `context`.
     round: u64,
     /// The peers that have confirmed the leadership since the read arrived.
     acks: BTreeSet<PeerId>,

@@ -110,7 +110,8 @@ fn fields(f: &mut Formatter<'_>, message: &Message) -> Result {
     }
 }
 
-/// Writes the committed entry that a vote request or rejection carries, if any.
+/// Writes the sender's last committed entry as `commit=index@term`, if the vote request or rejection
+/// `message` carries it.
 fn told_commit(f: &mut Formatter<'_>, message: &Message) -> Result {
     let told = LogId { term: message.commit_term, index: message.commit };
     if told.term == 0 { Ok(()) } else { write!(f, " commit={told}") }

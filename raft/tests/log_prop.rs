@@ -46,7 +46,9 @@ enum Step {
     /// Appends `count` entries as a leader. Their term is the highest term so far plus `newer`.
     Append { count: usize, newer: u64 },
     /// Appends entries as a follower, after an entry at most `back` positions before the end of the log. With
-    /// `wrong_term`, the term of that preceding entry does not match, so the append must be rejected.
+    /// `wrong_term`, the term of that preceding entry does not match, so the append must be rejected. `terms`
+    /// has one random number for each new entry, which decides whether it matches the existing entry or gets
+    /// a newer term.
     TryAppend { back: u64, wrong_term: bool, terms: Vec<u64> },
     /// Raises the commit index by up to `by` entries.
     Commit { by: u64 },

@@ -55,7 +55,8 @@ pub fn apply(text: &str, edits: &[Edit]) -> Result<String> {
     Ok(result)
 }
 
-/// Returns the block `{ inside }`, formatted as rustfmt would format it at the position of `body`.
+/// Returns the block `{ inside }`, indented as rustfmt would indent it. `body` is the byte range in `text` of
+/// the function body that the block will replace.
 pub fn block(text: &str, body: &Range<usize>, inside: &str) -> String {
     let line_start = text[..body.end].rfind('\n').map_or(0, |at| at + 1);
     let line = &text[line_start..];

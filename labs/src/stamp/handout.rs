@@ -1,7 +1,8 @@
 //! The *handout*: a packed copy of a student tree in the state in which the student received it.
 //!
-//! Every stamped tree contains a packed copy of itself. The copy shows which files the student has changed,
-//! also after the course has moved on, and lets the student's own tree build what the grader would build.
+//! Every generated student tree contains such a copy of itself. The copy shows which files the student has
+//! changed, even after a newer release of the course. It also lets the student build locally what the grader
+//! would build.
 
 use std::io::{Cursor, Read as _, Write as _};
 use std::path::Path;
@@ -30,7 +31,8 @@ pub struct Mark {
     /// The format version of the student tree. It is 0 in trees of release 50af263 and earlier, which contain
     /// no archive of their original files.
     pub format: u32,
-    /// The commit of the course, or a digest if the course is not a git repository.
+    /// The course release that the tree was generated from: a git commit, or a hash of the files if the
+    /// course is not a git repository.
     pub release: Option<String>,
     /// The difficulty level: `guided` (students fill in function bodies) or `open` (they also design the
     /// internals). Trees of release 03cb27d have no level.
@@ -64,7 +66,8 @@ pub fn add_to(mut files: Files) -> Result<Files> {
     Ok(files)
 }
 
-/// Packs the files of a tree that a build needs; the book is left out.
+/// Packs the `files` of a student tree into a zip archive. The book and all other Markdown files are left
+/// out, because a build does not need them.
 ///
 /// # Errors
 /// A file name is not UTF-8.
@@ -105,7 +108,7 @@ pub fn unpack(bytes: &[u8]) -> Result<Files> {
         if entry.is_dir() {
             continue;
         }
-        let name = entry.enclosed_name().context("a path in the archive points outside the tree")?;
+        let name = entry.enclosed_name().context("the archive has a path that leads out of the tree")?;
         let executable = entry.unix_mode().is_some_and(|mode| mode & 0o111 != 0);
         let mut bytes = Vec::new();
         left -= entry.take(left).read_to_end(&mut bytes)? as u64;

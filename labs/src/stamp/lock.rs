@@ -18,7 +18,8 @@ struct Locked<'a> {
     needs: Vec<&'a str>,
 }
 
-/// Removes the packages that the tree does not have, or no longer needs, from `Cargo.lock` and the manifests.
+/// Removes from `Cargo.lock` the workspace packages that are missing from `files`, and the dependencies that
+/// only they need. Also removes references to the missing packages from each `Cargo.toml`.
 pub fn prune(files: &mut Files) -> Result<()> {
     let members: BTreeSet<String> = files
         .iter()

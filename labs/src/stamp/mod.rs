@@ -36,9 +36,9 @@ pub use tree::MARK;
 /// Selects the course parts that are left unsolved in a generated student tree.
 #[derive(Clone, Debug)]
 pub enum Open {
-    /// This part and all later ones.
+    /// The part with this id and all later parts are left unsolved.
     From(String),
-    /// All parts except the listed ones.
+    /// The parts with these ids are solved, and all others are left unsolved.
     AllBut(Vec<String>),
 }
 
@@ -259,8 +259,9 @@ impl Stamper {
         Ok(())
     }
 
-    /// Inserts the table of each part's functions into its chapter, because students also read the Markdown
-    /// files directly, without building the book.
+    /// Inserts into the book chapter of each of `parts` a table of the functions that students must write.
+    /// The table is put into the Markdown file itself, because students also read these files without
+    /// building the book.
     fn list_holes<'a>(&self, parts: impl Iterator<Item = &'a Part>, files: &mut tree::Files) -> Result<()> {
         for part in parts {
             let page = Path::new("docs/src").join(&part.handout);
@@ -336,7 +337,8 @@ impl Stamper {
         Ok((place.file, Edit { range: body, text: filled }))
     }
 
-    /// Returns the index that locates items in the reference tree.
+    /// Returns the index that finds an item, such as a function, in the reference solution's source by its
+    /// path.
     pub fn crates(&self) -> &Crates {
         &self.crates
     }

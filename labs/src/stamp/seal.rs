@@ -56,8 +56,8 @@ fn mask(n: usize) -> u8 {
     (n.wrapping_mul(167) + 89) as u8
 }
 
-/// Returns the canonical form of an obfuscated body: its part id and its hex digits, regardless of line
-/// breaks.
+/// Normalizes `text`, the string argument of a `sealed!` macro call, which holds an obfuscated function body.
+/// Returns the id of the course part, a space, and the body's hex digits without quotes or line breaks.
 pub fn name(text: &str) -> String {
     let text = text.strip_prefix('"').and_then(|text| text.strip_suffix('"')).unwrap_or(text);
     let mut words = text.split_whitespace();

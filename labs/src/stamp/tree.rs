@@ -35,7 +35,8 @@ pub const TOP: [&str; 16] = [
     "rustfmt.toml",
 ];
 
-/// The file into which `git archive` writes the commit; see `.gitattributes`.
+/// The file into which `git archive` writes the commit hash, so that an exported copy of the course knows its
+/// version. See `.gitattributes`.
 pub const COMMIT_FILE: &str = "kv/cli/commit";
 
 /// Files by their path below the root.
@@ -127,7 +128,8 @@ pub fn left_out(file: &Path, leave_out: &[String]) -> bool {
     })
 }
 
-/// Reads the files of a tree, chosen as by [`names`].
+/// Reads into memory the files below `root` that [`names`] lists: those that git tracks or would track,
+/// except for the paths in `leave_out`.
 pub fn files(root: &Path, leave_out: &[String]) -> Result<Files> {
     read(root, names(root, leave_out)?)
 }
@@ -154,7 +156,8 @@ fn read(root: &Path, names: Vec<PathBuf>) -> Result<Files> {
     names.into_iter().map(read).collect()
 }
 
-/// Adds the files below `folder` to a tree; `{{part}}` in their text becomes `part`.
+/// Reads the files below `folder` and adds them to `files`. The placeholder `{{part}}` in their text is
+/// replaced with `part`, the id of a course part.
 pub fn overlay(folder: &Path, part: &str, files: &mut Files) -> Result<()> {
     let mut names = Vec::new();
     if folder.is_dir() {

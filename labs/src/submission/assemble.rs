@@ -29,9 +29,10 @@ const UNSCANNED: &str = "\ncompile_error!(\"the submission rules cannot read thi
 pub struct Assembly {
     /// The whole tree to build.
     pub files: Files,
-    /// The compiled source files that come from the student, wholly or in part, as they were submitted.
+    /// The student's versions, exactly as submitted, of the source files that go into the graded build,
+    /// whether whole or merged with the course's version.
     pub own: Files,
-    /// Everything that is rejected, replaced or ignored, most serious first.
+    /// The notes on what the grader rejected, replaced or ignored in the submission, most serious first.
     pub notes: Vec<Note>,
     /// Whether the submission rules discarded a change that the student's code may need in order to compile.
     pub may_break_build: bool,
@@ -65,7 +66,7 @@ impl Rules {
         };
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, assemble)?;
-            thread.join().map_err(|_| anyhow!("the check of the submission rules panicked"))
+            thread.join().map_err(|_| anyhow!("internal error: checking the submission panicked"))
         })
     }
 
@@ -241,7 +242,9 @@ impl<'a> Assembler<'a> {
         text.to_owned()
     }
 
-    /// Merges what the student has added in `file` into `given`, the course's version of that file.
+    /// Merges a student's additions into a file that the course provides complete, and puts the result into
+    /// the graded tree. `given` is the file's path in the course, and `file` and `text` are its path and
+    /// contents in the submission. Returns the resulting source. Each change that is discarded gets a note.
     fn add_given(&mut self, given: &Path, file: &Path, text: &'a str) -> Option<String> {
         // Without the guided version of the file, every item of the student's may have been trimmed.
         let guided = self.rules.untrimmed.get(given).and_then(|file| std::str::from_utf8(&file.bytes).ok());

@@ -119,7 +119,8 @@ fn declare(files: &mut Files, module: &Path) -> Option<()> {
     Some(())
 }
 
-/// Appends the items of `other` to `text`, without the imports that would then conflict.
+/// Joins two source files: returns `text` followed by the items of `other`. An import is dropped if the other
+/// file defines the same name, and a name that both import is imported once.
 fn join(text: &str, other: &str) -> Option<String> {
     let (one, two) = (outline::parse(text)?, outline::parse(other)?);
     let is_own = |node: &&Node| node.kind != Kind::Import || node.code.starts_with("self::");
@@ -130,7 +131,7 @@ fn join(text: &str, other: &str) -> Option<String> {
     Some(without_imports(text, &one, &defined)? + &other[header..])
 }
 
-/// Removes the imports of `names` from `text`, whose outline is `file`.
+/// Returns the source `text` without its imports of `names`. `file` is the parsed form of `text`.
 fn without_imports(text: &str, file: &Node, names: &BTreeSet<&str>) -> Option<String> {
     let imports: Vec<&Node> = file.nodes().iter().filter(|node| node.kind == Kind::Import).collect();
     let declarations = imports.chunk_by(|one, other| one.range == other.range);

@@ -46,11 +46,13 @@ fn remove(tokens: TokenStream, ranges: &[std::ops::Range<usize>]) -> TokenStream
     kept.collect()
 }
 
-/// Collects the byte ranges of disabled code.
+/// A syntax visitor that collects the byte ranges of code that a graded build leaves out, such as
+/// `#[cfg(test)]` items.
 struct Disabled(Vec<std::ops::Range<usize>>);
 
 impl Disabled {
-    /// Records `node` if its attributes disable it, and returns whether they do.
+    /// Records the byte range of `node` if its `attributes`, such as `#[cfg(test)]`, exclude it from a graded
+    /// build. Returns whether they do.
     fn record(&mut self, node: &impl quote::ToTokens, attributes: Vec<Attribute>) -> bool {
         let disabled = is_disabled(&attributes);
         self.0.extend(disabled.then(|| node.span().byte_range()));

@@ -61,7 +61,8 @@ fn is_same(file: &Path, original: &[u8], submitted: &[u8]) -> bool {
         || file == Path::new("Cargo.toml") && settings(original, &tables) == settings(submitted, &tables)
 }
 
-/// Returns the values at the key paths `tables` of a TOML file.
+/// Parses `bytes` as TOML, and looks up one value for each entry of `tables`. An entry is a path of keys,
+/// such as `["workspace", "dependencies"]`. A missing value is `None`.
 fn settings(bytes: &[u8], tables: &[&[&str]]) -> Vec<Option<toml::Value>> {
     let root = toml::from_slice::<toml::Table>(bytes).ok().map(toml::Value::Table);
     let lookup = |keys: &&[&str]| keys.iter().try_fold(root.as_ref()?, |value, key| value.get(key)).cloned();

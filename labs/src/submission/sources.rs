@@ -10,7 +10,8 @@ use anyhow::{Context, Result, ensure};
 use crate::stamp::MARK;
 use crate::stamp::handout::{self, Mark};
 
-/// Maximum size of a text file. The course's longest source file has a twentieth of this.
+/// Maximum size in bytes of a submitted text file: about twenty times that of the course's longest source
+/// file.
 const TEXT_BYTES_MAX: u64 = 1 << 20;
 /// Maximum size in bytes of `labs/handout.zip`, the archive of the files that the student received.
 const HANDOUT_BYTES_MAX: u64 = 16 << 20;

@@ -33,7 +33,7 @@ pub struct Edit {
 }
 
 impl Sources {
-    /// Reads the files below `root`.
+    /// Reads the source files of the crates in which students write code, in the tree at `root`.
     pub fn read(root: &Path, course: &Course) -> Result<Sources> {
         let found = Crates::find(root)?;
         let folder = |name: &&str| Some(((*name).to_owned(), found.folder(name)?.to_path_buf()));
@@ -51,7 +51,7 @@ impl Sources {
             && now.iter().all(|(file, time)| self.files.get(file).is_some_and(|old| old.0 == *time))
     }
 
-    /// Reads the saved files again, and returns their changes.
+    /// Rereads the files that have been saved since they were last read, and returns the changes in them.
     pub fn update(&mut self) -> Vec<Edit> {
         let mut edits = Vec::new();
         let now = self.times();

@@ -54,7 +54,8 @@ pub fn watch(root: &Path, course: &Course, target: &str, options: &Options) -> R
     }
 }
 
-/// Builds and tests once. Returns `false` if the run was cancelled because a file was saved.
+/// Builds and runs the tests of `parts` once, while it watches `sources` for changes. Returns `false` if the
+/// run was cancelled because the student saved a file.
 fn round(
     root: &Path,
     course: &Course,

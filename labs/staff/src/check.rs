@@ -118,7 +118,7 @@ fn fill(stamper: &Stamper, parts: &[&Part], out: &Path) -> Result<BTreeMap<PathB
     let mut edits: BTreeMap<PathBuf, Vec<edit::Edit>> = BTreeMap::new();
     for hole in parts.iter().flat_map(|part| &part.holes) {
         let (from, to) = (stamper.crates().locate(&hole.path)?, crates.locate(&hole.path)?);
-        let body = from.body.context("a function that students write has no body: check labs/parts")?;
+        let body = from.body.context("labs/parts lists a function that has no body in the solution")?;
         let text = stamper.read(&from.file)?[body].to_string();
         edits
             .entry(to.file)

@@ -77,7 +77,8 @@ pub fn cores(root: &Path) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Copies the files of the reference solution over a generated student tree.
+/// Copies the reference solution's source files over the student tree at `out`. `guided` generates those
+/// files, as a tree of the default difficulty level in which all parts are solved.
 fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> {
     let solved = root.join("target/stamped/solved");
     let all = guided.course().parts.iter().map(|part| part.id.clone()).collect();
@@ -93,8 +94,8 @@ fn put_back(root: &Path, guided: &Stamper, out: &Path) -> Result<()> {
 }
 
 /// Checks the alternative Raft implementation `name`: generates a student tree in which only the parts that
-/// it implements are unsolved, copies its files into that tree, and grades the tree. Returns the number of
-/// problems.
+/// it implements are unsolved, copies its files into that tree, and grades the tree. `parts` lists the ids of
+/// all course parts. Returns the number of problems.
 fn core(tree: &Examined<'_>, name: &str, parts: &[String]) -> Result<usize> {
     let Examined { root, stamper, out, .. } = *tree;
     let folder = root.join(CORES).join(name);

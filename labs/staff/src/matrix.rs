@@ -1,5 +1,6 @@
-//! The kill matrix: which test catches each planted bug, after how many runs, and which kinds of check would
-//! catch it alone.
+//! The kill matrix: a table of which test catches each deliberately planted bug, and after how many runs. It
+//! also shows which kinds of simulation check, such as invariants or liveness, would catch the bug on their
+//! own.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
@@ -104,8 +105,12 @@ impl Done {
     }
 }
 
-/// Computes the table of which tests catch each planted bug, prints it, and writes it to [`FILE`]. If `sure`
-/// is set, bugs that no unit test catches are also run with 100 base seeds.
+/// Computes the table of which tests catch each planted bug, prints it, and writes it to [`FILE`]. Returns
+/// the exit status.
+///
+/// With `only`, just the bugs whose ids contain that text are tested, and the file is not written. With
+/// `sure`, each bug that no unit test catches is also graded with 100 different base seeds, to measure how
+/// reliably it is caught.
 pub fn run(root: &Path, only: Option<&str>, sure: bool) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let switchable = SwitchableBuild::open(root, &stamper)?;

@@ -1,4 +1,5 @@
-//! Copies of the reference in which a function has several bodies, so that one build can test many changes.
+//! Generates copies of the reference solution in which a function has several alternative bodies, so that one
+//! build can test many planted bugs or mutants.
 //!
 //! Each changed function gets the body `match crate::planted::active() { 7 => { … } _ => { original }
 //! }`. The environment variable `TINYKV_PLANTED` selects the active arm.
@@ -69,7 +70,8 @@ pub fn choice(original: &str, arms: &[(u16, String)]) -> String {
     body + &format!("_ => {original}\n}} }}")
 }
 
-/// Returns the edits, by file, that give functions the `bodies` listed for their paths.
+/// Returns the source edits, by file, that replace function bodies. `bodies` maps the path of each function
+/// to its new body.
 fn edits(crates: &Crates, bodies: &BTreeMap<String, String>) -> Result<BTreeMap<PathBuf, Vec<Edit>>> {
     let mut edits: BTreeMap<PathBuf, Vec<Edit>> = BTreeMap::new();
     for (path, text) in bodies {
@@ -80,8 +82,9 @@ fn edits(crates: &Crates, bodies: &BTreeMap<String, String>) -> Result<BTreeMap<
     Ok(edits)
 }
 
-/// Replaces function bodies in the tree in `folder` with `bodies`, and returns the changed files. The result
-/// has no run-time switch between bodies, so it looks like a student's own code.
+/// Returns the new text of each file in `folder` that changes when function bodies are replaced. Nothing is
+/// written to disk. `bodies` maps the path of each function to its new body. The result has no run-time
+/// switch between bodies, so it looks like a student's own code.
 pub fn hand_written(
     folder: &Path,
     crates: &Crates,
@@ -117,11 +120,11 @@ pub fn write(
     let crates: BTreeSet<&str> = bodies.keys().filter_map(|path| path.split("::").next()).collect();
     for name in crates {
         let source = stamper.crates().folder(name).context(
-            "cannot find the source folder of a crate whose functions are replaced by bugs or mutants",
+            "cannot insert a planted bug or mutant: its function's path names no crate of the workspace",
         )?;
-        let lib = files.get_mut(&source.join("lib.rs")).context(
-            "a crate whose functions are replaced has no lib.rs, which planted bugs and mutants need",
-        )?;
+        let lib = files
+            .get_mut(&source.join("lib.rs"))
+            .context("cannot insert a planted bug or mutant: the crate of its function has no lib.rs file")?;
         lib.bytes.extend_from_slice(b"\npub mod planted;\n");
         files.insert(source.join("planted.rs"), tree::Content::new(PLANTED));
     }
@@ -131,7 +134,7 @@ pub fn write(
     for suite in stamper.course().suites() {
         let manifest = files
             .get_mut(&build::suite_manifest(suite))
-            .context("the course has no test suites for grading")?;
+            .context("labs/parts names a test suite that has no Cargo.toml")?;
         manifest.bytes =
             build::rename_worker(std::str::from_utf8(&manifest.bytes)?, suite, name)?.into_bytes();
     }

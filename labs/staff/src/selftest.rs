@@ -271,9 +271,9 @@ pub struct Examined<'a> {
     pub seeds: Option<u64>,
 }
 
-/// Builds and grades a generated student tree, prints its problems, and returns their number. A problem is a
-/// compiler warning, a solved part without full points, or an unsolved part with any result other than *not
-/// implemented yet*.
+/// Builds and grades a generated student tree, prints its problems, and returns their number. The callback
+/// `solved` says which course parts are solved in that tree. A problem is a compiler warning, a solved part
+/// without full points, or an unsolved part with any result other than *not implemented yet*.
 pub fn examine(tree: &Examined<'_>, solved: impl Fn(&Part) -> bool) -> Result<usize> {
     let Examined { root, stamper, out, name, seeds } = *tree;
     let (workers, warnings) = build_suites(root, stamper, out)
@@ -346,7 +346,8 @@ fn build_suites(
     Ok((workers, warned))
 }
 
-/// Prints one result line of a self-test.
+/// Prints one result line of a self-test: `mark` (✔ or ✘), the name of the thing that was checked (`what`),
+/// and the details of the result (`how`).
 pub fn say(mark: char, what: &str, how: &str) {
     anstream::println!("  {mark} {what:42}  {how}");
 }

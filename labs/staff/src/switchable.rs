@@ -64,7 +64,8 @@ pub struct Injection {
     /// For a planted bug, the misunderstanding that leads to it. For an alternative solution, the reason why
     /// it is correct.
     pub misconception: String,
-    /// The id of this planted bug in the catalogue of mistakes that students make, or an empty string.
+    /// The id of this planted bug's row in a separate catalogue of mistakes that students make, such as
+    /// `AA-01`. Empty if it has no row there.
     pub catalogue: String,
     /// For an alternative correct solution, the kinds of test that it must pass. Not used for planted bugs
     /// and unimplemented functions.
@@ -199,7 +200,7 @@ impl SwitchableBuild {
         program(self.programs[&part.suite].clone())
     }
 
-    /// Returns a hash of the test executables.
+    /// Returns one hash of all the test executables, which identifies this build.
     pub fn digest(&self) -> Result<String> {
         let mut hasher = blake3::Hasher::new();
         for program in self.programs.values() {

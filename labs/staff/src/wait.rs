@@ -26,8 +26,9 @@ const STATEMENT: &str = "assert!(std::hint::black_box(true));";
 /// generic standard library type with an argument that is new to the crate.
 const COLLECTION: &str = "std::hint::black_box((0..7).map(|n| [n; 3]).collect::<Vec<[u16; 3]>>());";
 
-/// Edits each function that students write in `part` in turn, in a tree that is solved up to that part, and
-/// prints how long each grading takes.
+/// Measures how long a student waits for test results after an edit. In a student tree that is solved up to
+/// and including `part`, edits each function that students write in `part`, and prints how long the grading
+/// after each edit takes.
 pub fn measure(root: &Path, part: &str) -> Result<u8> {
     let stamper = Stamper::new(root)?;
     let part = stamper.course().part(part)?;

@@ -13,8 +13,8 @@
 //! | [`pdpb`] | `PD`: members, timestamps, ids, stores and regions | the scheduler |
 //! | [`etcdserverpb`] | `KV` and `Lease`: shared state and leader election for schedulers | etcd, and partly the scheduler |
 //!
-//! [`streams`] has the metadata that the streams between stores carry. [`fields`] and [`unsupported`] say what
-//! happens to the parts of kvproto that are left out.
+//! [`streams`] has the metadata that the streams between stores carry. [`fields`] and [`unsupported`] say
+//! what happens to the parts of kvproto that are left out.
 //!
 //! The names match kvproto, so that the official TiKV clients find the services. `tinykvpb` and
 //! `schedulerpb`, which the handouts use, are aliases.
@@ -50,7 +50,8 @@ pub mod controlpb {
     include!(concat!(env!("OUT_DIR"), "/controlpb.rs"));
 }
 
-/// The services for recovery: `SchedulerRecovery` and `StoreRecovery`.
+/// The gRPC services that protect a cluster from lost or restored data directories: `SchedulerRecovery` on
+/// the scheduler, and `StoreRecovery` on each store.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, rust_2018_idioms)]
 pub mod recoverypb {
     include!(concat!(env!("OUT_DIR"), "/recoverypb.rs"));

@@ -15,8 +15,9 @@ pub const PROTOCOL: &str = "tinykv-protocol";
 /// from a leader. The value is a decimal number of milliseconds. The key is optional, and is sent only on
 /// `Raft` streams.
 pub const VOTE_DELAY_MS: &str = "tinykv-vote-delay-ms";
-/// The protocol that this release speaks, and the highest that it accepts. It rises when a store of the
-/// previous release could misinterpret a message; additions that such a store safely ignores do not count.
+/// The version of the protocol between stores that this release uses, which is also the highest that it
+/// accepts. Increase it when a store of the previous release could misinterpret a message. An addition that
+/// such a store safely ignores needs no new version.
 pub const PROTOCOL_VERSION: u32 = 2;
 
 /// Returns whether a stream uses protocol version 1, which sends neither a cluster id nor a version in its
@@ -25,7 +26,8 @@ pub fn is_first_protocol<S>(stream: &Request<S>) -> bool {
     [CLUSTER_ID, PROTOCOL].into_iter().all(|key| !stream.metadata().contains_key(key))
 }
 
-/// Returns a request that sends `stream` on behalf of the cluster `cluster_id`.
+/// Wraps `stream`, the messages for another store, in a gRPC request. The request's metadata carries
+/// `cluster_id` and this release's protocol version.
 pub fn stream_of<S>(cluster_id: u64, stream: S) -> Request<S> {
     let mut request = Request::new(stream);
     request.metadata_mut().insert(CLUSTER_ID, cluster_id.into());

@@ -100,8 +100,8 @@ impl Cluster {
         }
     }
 
-    /// Executes a command that prints a peer's or the network's state, or that runs one step of a `Ready` in
-    /// a cluster whose script drives each of those steps (`manual`).
+    /// Executes a script command of one of two kinds: it prints the state of a peer or of the network, or it
+    /// runs a single step of processing a `Ready`, such as persisting or sending.
     fn show_or_work(&mut self, command: &Command) -> Result<()> {
         match command {
             Command::Status(ids) => {

@@ -87,7 +87,8 @@ impl Cluster {
         self.node(id)?.raw.as_mut().ok_or_else(|| format!("n{id} is down").into())
     }
 
-    /// Adds a peer that starts from `disk`.
+    /// Starts peer `id` with the persisted state `disk` and the state machine `app`, and adds it to the
+    /// cluster.
     fn boot(&mut self, id: PeerId, disk: MemStorage, app: App) -> Result<()> {
         let template = self.template.clone().ok_or("no cluster yet")?;
         let config = Config { id, applied: app.applied, ..template };
@@ -157,8 +158,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs step 1 of a `Ready`: persists its snapshot, entries and hard state. Also records a role change in
-    /// the script's output.
+    /// Persists the snapshot, entries and hard state of `ready` on peer `id`, which is the first step of
+    /// processing a `Ready`. Also records a role change in the script's output.
     fn write(&mut self, id: PeerId, ready: &Ready) -> Result<()> {
         let status = self.raw(id)?.status();
         if let Some(soft_state) = ready.soft_state {

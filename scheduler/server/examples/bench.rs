@@ -95,7 +95,7 @@ async fn timestamps() -> Result<f64> {
     .await?;
     let mut pd = PdClient::connect(format!("http://{}", running.addr)).await?;
     let members = pd.get_members(GetMembersRequest { header: None }).await?.into_inner();
-    let cluster_id = members.header.context("the response has no header")?.cluster_id;
+    let cluster_id = members.header.context("the scheduler's member list has no header")?.cluster_id;
     let (ask, questions) = mpsc::unbounded_channel();
     let question = TsoRequest { header: Some(RequestHeader { cluster_id }), count: 1 };
     for _ in 0..ASKED {

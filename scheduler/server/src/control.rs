@@ -10,7 +10,8 @@ use scheduler::placement::Outcome;
 
 use crate::clock::now_ms;
 
-/// The maximum number of running operators, and of ended operators, in one response.
+/// The maximum number of running operators (planned changes to a region) that one response lists. The same
+/// limit applies separately to ended operators.
 const TOLD_MAX: usize = 100;
 
 /// The version that the scheduler reports for every store. It is a version number of TiKV and not of TinyKV,
@@ -28,7 +29,8 @@ pub fn tell_all(cluster: &Cluster) -> ListOperatorsResponse {
     }
 }
 
-/// Describes an operator. `outcome` is `None` while it runs.
+/// Converts `operator`, a planned change to a region, into its protobuf description. `outcome` says how the
+/// operator ended, and is `None` while it is running.
 pub(crate) fn tell(operator: &Operator, outcome: Option<Outcome>) -> Told {
     let kind = match operator.kind {
         Kind::BalanceLeader => "balance of leaders",
@@ -65,8 +67,8 @@ pub fn instruct(answer: &mut RegionHeartbeatResponse, instruction: Instruction) 
     }
 }
 
-/// Returns `store` with the wall-clock time of its last heartbeat filled in. `now` is the scheduler's
-/// monotonic clock.
+/// Returns a copy of `store` for a response, with its version and the wall-clock time of its last heartbeat
+/// filled in. `now` is the current time on the scheduler's monotonic clock, in milliseconds.
 pub fn heard(cluster: &Cluster, store: &Store, now: u64) -> Store {
     heard_at(cluster, store, now, now_ms())
 }

@@ -80,7 +80,8 @@ impl Disk {
     }
 }
 
-/// Returns the version in [`FORMAT_FILE`]. Directories of format 1 have no such file.
+/// Returns the format version of the state directory `path`, as recorded in [`FORMAT_FILE`]. Returns 1 if
+/// that file is missing, because format 1 did not have it.
 fn recorded_format(path: &Path) -> Result<u64> {
     let file = path.join(FORMAT_FILE);
     let text = match fs::read_to_string(&file) {
@@ -119,7 +120,8 @@ fn in_use(path: &Path) -> String {
     format!("{} is in use: stop the other scheduler first, or use another --path", path.display())
 }
 
-/// Returns the entries of the directory other than the lock and the marker file.
+/// Returns the entries of the directory `path`, except for the lock file and the file that marks a
+/// half-created database.
 fn others_in(path: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = fs::read_dir(path)?.map(|entry| entry.map(|entry| entry.path()));
     let is_other = |entry: &PathBuf| !entry.ends_with(LOCK) && !entry.ends_with(MAKING);

@@ -4,8 +4,8 @@
 /// The heading of the section that lists the functions that students write in a part.
 const WRITE: &str = "## What you write";
 
-/// Returns the chapter `page` without its hints, and with `write` as the text of the section *What you
-/// write*.
+/// Returns `page`, a chapter of the book, without its hints. The text of its section *What you write* is
+/// replaced with the argument `write`.
 pub fn open(page: &str, write: &str) -> String {
     let mut lines = page.split_inclusive('\n').peekable();
     let mut result = String::with_capacity(page.len());

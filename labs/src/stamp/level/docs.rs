@@ -5,9 +5,11 @@ use std::path::{Path, PathBuf};
 
 use crate::stamp::links::{links, means};
 
-/// Returns the source `text` of `file` with references to deleted code removed from its doc comments. Links
-/// to the items in `gone` become plain text. Tables of files lose their rows for `modules`, the deleted
-/// files' paths without an extension.
+/// Removes references to deleted code from the doc comments in `text`, the source of `file`, and returns the
+/// new source.
+///
+/// `gone` lists the paths of the deleted items. Links to them become plain text. `modules` lists the paths of
+/// the deleted files, without extensions. Their names are removed from tables that list files.
 pub fn forget(file: &Path, text: &str, gone: &[&str], modules: &BTreeSet<PathBuf>) -> String {
     let folder = file.parent().unwrap_or(file);
     let is_gone = |name: &str| modules.contains(&folder.join(name.trim_end_matches(".rs")));

@@ -86,8 +86,9 @@ impl<'a> Domain<'a> {
         }
     }
 
-    /// Parses `files`. Returns the items that are candidates for removal from the student tree, and the names
-    /// that all other code uses, by crate.
+    /// Parses the Rust files in `files`, to find out which items (functions, types and so on) the starter
+    /// code needs. Returns the items that might be removed, and, for each crate, the identifiers that all
+    /// other code refers to.
     pub fn read(&self, files: &Files) -> Result<(Vec<Item>, BTreeMap<String, Names>)> {
         let (mut mine, mut others) = (Vec::new(), BTreeMap::new());
         for (file, content) in files.iter().filter(|(file, _)| is_rust(file)) {
@@ -119,8 +120,11 @@ impl<'a> Domain<'a> {
         Some([*name].into_iter().chain(inside).collect::<Vec<_>>().join("::"))
     }
 
-    /// Removes from `files` the items that `remains` marks as removed from the student tree. `body` returns
-    /// the replacement body for a function in a file that the student designs from scratch.
+    /// Deletes from `files` the items (functions, types and so on) that students do not receive, according to
+    /// `remains`. Files in which no item stays are deleted too.
+    ///
+    /// In a file that the student designs from scratch, the remaining functions lose their bodies. The
+    /// callback `body` maps the path of such a function to its placeholder body.
     pub fn trim(&self, files: &mut Files, remains: &Remains, body: &dyn Fn(&str) -> String) -> Result<()> {
         let mut of_file: BTreeMap<&Path, Vec<(&Item, bool)>> = BTreeMap::new();
         for (item, stays) in remains.all() {

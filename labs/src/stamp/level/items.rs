@@ -55,7 +55,8 @@ pub struct Item {
     pub share: Share,
     /// The item's byte range in its file, including its doc comment.
     pub range: Range<usize>,
-    /// The names that the item uses, except in the function bodies that the student writes.
+    /// The identifiers that this item refers to. Those in function bodies that the student must write are not
+    /// included, because these bodies are removed.
     pub names: Names,
     /// The item's generic lifetime and type parameters.
     pub parameters: Vec<String>,

@@ -79,7 +79,8 @@ pub struct OpenLevel {
     stubs: Vec<Stub>,
 }
 
-/// A placeholder body that replaces `todo!` in a function that no part asks students to write.
+/// A default body that students receive instead of `todo!`, for a function that no part of the course asks
+/// them to write (`[[stub]]` in `labs/levels/open.toml`).
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Stub {
@@ -167,7 +168,9 @@ impl OpenLevel {
         Ok(())
     }
 
-    /// Returns the functions that remain for the student to write.
+    /// Returns the functions that the student must write, each with the id of its course part. `open` lists
+    /// the unsolved parts. Only functions that stay in the starter code, according to `remains`, are
+    /// included.
     fn written(
         &self,
         course: &Course,

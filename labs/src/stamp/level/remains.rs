@@ -31,7 +31,7 @@ impl Remains {
         remains
     }
 
-    /// Returns each item and whether it is kept.
+    /// Returns each item (function, type, field and so on), with `true` if it stays in the starter code.
     pub fn all(&self) -> impl Iterator<Item = (&Item, bool)> {
         self.items.iter().zip(self.stays.iter().copied())
     }
@@ -52,7 +52,8 @@ impl Remains {
         called_so.next().is_some_and(|(_, stays)| !stays) && called_so.all(|(_, stays)| !stays)
     }
 
-    /// Returns the paths of all removed items.
+    /// Returns the paths, such as `raft::log::RaftLog::term`, of all items that are removed from the starter
+    /// code.
     pub fn gone_paths(&self) -> Vec<&str> {
         self.all().filter(|(_, stays)| !stays).map(|(item, _)| item.path.as_str()).collect()
     }

@@ -10,8 +10,11 @@ use super::items::{Item, Kind, Share};
 use super::names::Names;
 use crate::stamp::edit::{self, Edit};
 
-/// Returns `text` without its removed items. `body` returns the replacement body for a function in a file
-/// that the student designs from scratch.
+/// Deletes the items (functions, types, fields and so on) that students do not receive from the source file
+/// `text`, and returns the new source. `of_file` lists the file's items, each with `true` if it stays.
+///
+/// If the student designs this file from scratch, the remaining functions lose their bodies. The callback
+/// `body` maps the path of such a function to its placeholder body.
 pub fn items(text: &str, of_file: &[(&Item, bool)], body: &dyn Fn(&str) -> String) -> Result<String> {
     let mut changes: Vec<(Range<usize>, Change)> = Vec::new();
     let parsed = syn::parse_file(text)?;
@@ -153,8 +156,11 @@ pub fn imports(text: &str, keep: &dyn Fn(&Import<'_>, &Names) -> bool) -> Result
     Ok(text)
 }
 
-/// Returns the part of a `use` tree that `keep` accepts, or `None` if nothing is left. `above` is the
-/// preceding path segment.
+/// Filters the imports in `tree`, a part of a `use` declaration. Returns the source text of those that
+/// remain, or `None` if none does. `above` is the path segment before `tree`.
+///
+/// An import remains if `keep` returns `true` for its local name, its original name and the path segment
+/// before it.
 fn left(tree: &syn::UseTree, above: &str, keep: &dyn Fn(&str, &str, &str) -> bool) -> Option<String> {
     match tree {
         syn::UseTree::Path(path) => {

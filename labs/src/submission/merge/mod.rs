@@ -1,4 +1,4 @@
-//! Carries a student's additions to a given file over to the course's current version of that file.
+//! Merges a student's additions to a course-provided file into the course's current version of that file.
 //!
 //! Three versions take part: the *base* that the student received, the *student's* version, and the *current*
 //! one. The result starts from the current version, so corrections apply and given code keeps its behavior.
@@ -155,9 +155,12 @@ impl Merger<'_> {
         }
     }
 
-    /// Merges the nested items of a node, such as the methods of an `impl` block. An item that the student
-    /// added is inserted after the one that precedes it in the student's version, because the position of a
-    /// macro definition matters. `start` is the offset before all nested items.
+    /// Merges the items nested in one item, such as the methods of an `impl` block. The four slices hold that
+    /// outer item in each version of the file, as for `merge_node`. `start` is the byte offset in the
+    /// course's current version at which the nested items begin.
+    ///
+    /// An item that the student added is inserted after the one that precedes it in the student's version,
+    /// because the position of a macro definition matters.
     fn merge_children(
         &mut self,
         base: &[&Node],
@@ -272,7 +275,8 @@ impl Merger<'_> {
         self.texts[version].get(node.visibility.clone()).unwrap_or_default()
     }
 
-    /// Inserts `text`, which comes from the bytes `source` of the student's version, at the offset `at`.
+    /// Inserts `text` at the byte offset `at` of the course's current version of the file. `source` is the
+    /// byte range in the student's version that `text` was copied from. Its lines are recorded as kept.
     fn insert(&mut self, at: usize, text: String, source: &Range<usize>) {
         self.edits.push(Edit { range: at..at, text });
         self.keep(source);

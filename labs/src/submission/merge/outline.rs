@@ -28,12 +28,14 @@ pub struct Node {
     pub kind: Kind,
     /// Identifies the node among its siblings, such as `fn tick` or `impl Peer`.
     pub key: String,
-    /// The bytes of the node with its attributes. All imports of one declaration have the same range.
+    /// The node's byte range in the source file, including its attributes. All imports of one `use`
+    /// declaration have the same range.
     pub range: Range<usize>,
     /// The text to insert if this node is added to another version of the file.
     pub text: String,
     pub attributes: Vec<Attribute>,
-    /// The bytes of the visibility; an empty range after the attributes if there is none.
+    /// The byte range of the node's visibility modifier, such as `pub(crate)`. If there is no modifier, it is
+    /// an empty range after the attributes.
     pub visibility: Range<usize>,
     /// The source text of this item, normalized so that versions that differ only in formatting compare
     /// equal. It starts after any `pub` modifier, and omits nested items, such as the methods of an `impl`

@@ -68,7 +68,8 @@ pub fn test_full(root: &Path, options: &FullOptions) -> Result<u8> {
     Ok(runner.summarize(&outcomes))
 }
 
-/// Returns the steps that `options` select. Fails if there are none, so that a typo cannot pass.
+/// Returns the steps of `make test-full` that `options` select. Fails if there are none, so that a mistyped
+/// filter does not look like a successful run.
 fn choose(all: Vec<Step>, options: &FullOptions) -> Result<Vec<Step>> {
     let count = all.len();
     let in_shard = all.into_iter().enumerate().filter(|(index, _)| options.shard.contains(*index));

@@ -12,12 +12,13 @@ use crate::planted;
 use labs::grade::build::{Build, CompileErrors, build_copy};
 use labs::stamp::Stamper;
 
-/// Returns the file that caches the keys of the mutants that do not compile.
+/// Returns the path of the cache file that lists the mutants of `suite` that do not compile.
 fn list(root: &Path, suite: &str) -> PathBuf {
     root.join(format!("target/mutants-{suite}-refused.json"))
 }
 
-/// Returns the keys of the mutants that are known not to compile.
+/// Returns the mutants of `suite` that failed to compile in earlier runs. Each is identified by its
+/// `Mutant::key`.
 pub fn refused(root: &Path, suite: &str) -> BTreeSet<String> {
     let known = std::fs::read(list(root, suite)).ok();
     known.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()

@@ -149,7 +149,8 @@ impl<'a> Entered<'a> {
         self.file.exists()
     }
 
-    /// Measures the coverage by running the part's tests with the instrumented worker `program`.
+    /// Measures the code coverage by running the part's tests with `program`, a test executable that records
+    /// which code it reaches.
     pub fn run(&self, stamper: &Stamper, mut program: Program) -> Result<()> {
         let running = self.file.with_file_name(&self.part.id);
         std::fs::create_dir_all(
@@ -164,7 +165,7 @@ impl<'a> Entered<'a> {
             "the reference solution fails the test {}",
             failed.map_or("", |result| &result.info.name)
         );
-        std::fs::rename(&running, &self.file).context("the coverage run recorded no executed code")
+        std::fs::rename(&running, &self.file).context("the tests wrote no code coverage file")
     }
 
     /// Returns the number of coverage points in the functions that students write in this part, and the

@@ -44,7 +44,8 @@ pub struct Kill {
     pub test: String,
     /// The test's kind.
     pub kind: TestKind,
-    /// The violated rule, or the way in which the process ended.
+    /// The reason why the test failed: the correctness rule that the mutant violated, or the way in which the
+    /// test process ended.
     pub by: String,
 }
 

@@ -51,11 +51,11 @@ pub struct List {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Legal {
-    /// The path of the function.
+    /// The path of the mutated function, such as `raft::log::RaftLog::term`.
     pub path: String,
-    /// The original code, which occurs once in the body.
+    /// The original code that the mutants replace. It must occur exactly once in the function's body.
     pub find: String,
-    /// The replacement of each mutant.
+    /// The code that replaces `find`, with one element for each mutant.
     pub replace: Vec<String>,
     /// The reason why the mutants behave like the reference solution, or are correct although they behave
     /// differently.

@@ -185,7 +185,8 @@ fn is_nothing(text: &str) -> bool {
         || text.ends_with("::default()")
 }
 
-/// Methods that change the representation of a value but not its meaning.
+/// Methods that change the representation of a value but not its meaning, such as `clone`. The mutation that
+/// removes a method call skips these.
 const FORMS: [&str; 16] = [
     "clone",
     "cloned",
@@ -453,7 +454,8 @@ fn default_argument(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     arguments.iter().filter(says).map(|argument| body.put(argument, "Default::default()")).collect()
 }
 
-/// Replaces the body of a match arm by that of the next arm that differs.
+/// Returns mutations of the `match` expression `expr`. Each replaces the body of one arm with a different
+/// body from another arm.
 fn repeat_arm(body: &Body<'_>, expr: &Expr) -> Vec<Edit> {
     match expr {
         Expr::Match(choice) => {

@@ -62,7 +62,8 @@ pub fn owned(root: &Path, stamper: &Stamper) -> Result<BTreeMap<String, String>>
     }
 }
 
-/// Returns every function of the system's crates, excluding tests.
+/// Returns every function in the `src` folders of the repository, except for unit tests and the code in
+/// `tests`, `labs` and `docs`.
 fn functions(root: &Path, stamper: &Stamper) -> Result<Vec<Function>> {
     let mut found = Vec::new();
     for file in tree::names(root, &["tests/".into(), "labs/".into(), "docs/".into()])? {
