@@ -1,7 +1,8 @@
-//! The instructor's choices, read from `course.toml`: the graded parts, their weights and the dropped tests.
+//! The instructor's choices, read from `course.toml`: the graded parts, their weights, and the tests that are
+//! not run.
 //!
-//! Student trees and the grader read the same file, so both apply the same choices. The file in the top
-//! folder documents each key.
+//! Student trees and the grader read the same file, so both apply the same choices. The comments in
+//! `course.toml`, at the root of the repository, document each key.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -87,7 +88,8 @@ impl CourseConfig {
         course.parts.iter().filter(move |part| self.is_graded(course, part))
     }
 
-    /// Resolves a target like [`Course::target`], but returns only the graded parts.
+    /// Returns the full name of an assignment such as `2aa`, `project2a` or `course`, and its parts. Unlike
+    /// [`Course::target`], it leaves out the parts that the instructor does not grade.
     ///
     /// # Errors
     /// The target does not exist, or none of its parts is graded.

@@ -17,8 +17,9 @@ use crate::submission::{Note, handout};
 /// The name of the archive to submit, which is written to the top folder of the tree.
 pub const FILE: &str = "handin.zip";
 
-/// Checks the tree at `root` for `target`, or by default for the parts in the crates that the student has
-/// changed. Writes the archive unless the grader would give no points for any of these parts.
+/// Checks whether the grader would accept the student's tree at `root`, and writes the archive to submit.
+/// `target` names the course parts to check, such as `2a`. By default, they are the parts in the crates that
+/// the student has changed. No archive is written if the grader would accept the tree for none of them.
 ///
 /// Returns the exit status: 0 if the grader would accept the tree for all checked parts, and 2 otherwise.
 ///

@@ -1,7 +1,9 @@
-//! Generates the table of a part's functions for the section *What you write* of its chapter.
+//! Generates the table of the functions that students write in a course part, for the section *What you
+//! write* of that part's chapter.
 //!
-//! The chapters in the reference tree contain only a placeholder, so the table cannot get out of sync with
-//! the manifest. The stamper and the book builder replace the placeholder with the table.
+//! The chapter's source contains only a placeholder, so the table cannot get out of sync with the list of
+//! functions in `labs/parts`. The placeholder is replaced when a student tree is generated, and when the book
+//! is built.
 
 use std::fmt::Write as _;
 use std::path::Path;

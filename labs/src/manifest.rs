@@ -95,7 +95,7 @@ fn raft_suite() -> String {
 }
 
 impl Part {
-    /// Returns the suites that test `parts`, each once, in the order of their first parts.
+    /// Returns the names of the test suites that `parts` use, without duplicates, in order of first use.
     pub fn suites<'a>(parts: &[&'a Part]) -> Vec<&'a str> {
         let mut suites = Vec::new();
         for part in parts {
@@ -177,7 +177,7 @@ impl Course {
             .with_context(|| format!("there is no part `{id}`: the parts are {}", ids(&self.parts)))
     }
 
-    /// Returns the course's test suites, in the order of their first parts.
+    /// Returns the names of the course's test suites, in the order in which the parts first use them.
     pub fn suites(&self) -> Vec<&str> {
         Part::suites(&self.parts.iter().collect::<Vec<_>>())
     }
@@ -204,7 +204,8 @@ impl Course {
         }
     }
 
-    /// Resolves a target such as `2aa`, `project2a` or `course` to its full name and its parts.
+    /// Looks up an assignment `name` such as `2aa`, `project2a` or `course`. Returns its full name, such as
+    /// `project2aa`, and the parts that it consists of.
     ///
     /// A name that is not a part's id selects all parts whose ids start with it.
     pub fn target(&self, name: &str) -> Result<(String, Vec<&Part>)> {

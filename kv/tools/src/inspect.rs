@@ -66,8 +66,8 @@ pub fn inspect(path: &Path, entries: u64) -> Result<String> {
     Ok(text)
 }
 
-/// Clears the corruption mark of a region's replica in the stopped store at `path`, so that the replica takes
-/// part again after the next start.
+/// Lets a halted replica of the region `region_id` run again, by clearing the flag that marks its data as
+/// corrupt. The store at `path` must be stopped. The replica rejoins its region when the store starts.
 ///
 /// # Errors
 /// The directory holds no store or is in use, or it has no marked replica of that region.

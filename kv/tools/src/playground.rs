@@ -24,7 +24,8 @@ use supervisor::note;
 /// The number of replicas per region in a new playground cluster. With fewer stores, it has one replica per
 /// store.
 const REPLICAS: usize = 3;
-/// The time that the servers of a killed playground get to release their ports.
+/// How long a starting playground waits for its ports to become free, if the previous playground was killed.
+/// The servers of that playground may still be shutting down.
 const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs a playground until SIGINT, SIGTERM or SIGHUP. `ctl_scheduler` is the address that `tinykv-ctl` uses
@@ -134,7 +135,7 @@ fn ignores_hangup() -> bool {
     mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
 }
 
-/// Returns the id that the scheduler has given to `store`.
+/// Returns the id of `store`, by looking up its address in `known`, the scheduler's list of stores.
 fn id_of(store: &LocalStore, known: &[Store]) -> Option<u64> {
     known.iter().find(|known| known.address == store.addr.to_string()).map(|known| known.id)
 }

@@ -151,7 +151,8 @@ impl Recovery {
         for id in lost.iter().filter(|id| stores.iter().all(|store| store.id != **id)) {
             // A store that an earlier attempt has declared lost is still known, as a tombstone.
             pd.store(*id).await.context(
-                "cannot look up a store that --lost names: `tinykv-ctl stores` lists the ids for --lost",
+                "cannot get one of the stores in --lost from the scheduler, so the recovery has not started: \
+                 compare the ids in --lost with those that `tinykv-ctl stores` lists",
             )?;
         }
         if !silent.is_empty() {
@@ -161,7 +162,7 @@ impl Recovery {
             );
         }
         if survivors.is_empty() {
-            bail!("no store is left: restore a backup into a new cluster");
+            bail!("cannot recover, because no store has survived: restore a backup into a new cluster");
         }
         Ok(Recovery { pd, survivors })
     }
@@ -205,8 +206,9 @@ impl Recovery {
             for gap in gaps {
                 if !confirmed.iter().any(|known| plan::contains(&known.range, &gap.range)) {
                     bail!(
-                        "another key range has no replica left: run the command again to see the new plan. \
-                         The recovery plan that you confirmed did not include this loss of data"
+                        "the recovery has stopped, because it found a key range that has lost all its \
+                         replicas, and you have not confirmed the loss of that data: run the command again \
+                         to see the new plan"
                     );
                 }
                 self.fill(gap).await?;
@@ -290,8 +292,8 @@ impl Recovery {
     async fn force(&mut self, replica: Replica, action: Action) -> Result<()> {
         let id = replica.peer.unwrap_or_default().store_id;
         let store = self.survivors.get_mut(&id).context(
-            "a surviving store has reported a replica whose store id is not that of any surviving store: the \
-             report is inconsistent, so the recovery cannot continue",
+            "the recovery cannot continue, because a store has reported a replica that is on none of the \
+             surviving stores",
         )?;
         let forced = store.force(ForceRequest { replica: Some(replica), action: Some(action) }).await;
         forced.map(drop).map_err(|status| failed(id, &status))

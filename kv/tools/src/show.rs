@@ -82,7 +82,8 @@ impl<W: Write> Printer<W> {
         self.print(what.to_owned(), json!({ "done": what }))
     }
 
-    /// Prints a store. The age of its last heartbeat is relative to `now_ms`, the scheduler's current time.
+    /// Prints a store with its state, and with the numbers of its peers and leaders from `share`. Whether the
+    /// store is up follows from the age of its last heartbeat at `now_ms`, the scheduler's current time.
     ///
     /// # Errors
     /// As [`Printer::value`].
@@ -99,7 +100,8 @@ impl<W: Write> Printer<W> {
         self.assessed_store(store, &health)
     }
 
-    /// Prints a store with the scheduler's assessment of it.
+    /// Prints a store with its `health` as the scheduler reports it, such as whether it is down or short of
+    /// disk space.
     pub(crate) fn assessed_store(&mut self, store: &Store, health: &StoreHealth) -> Result<()> {
         let Store { id, address, status_address, .. } = store;
         let StoreHealth { condition, silent_ms, regions, leaders, .. } = health;
@@ -155,7 +157,8 @@ impl<W: Write> Printer<W> {
         self.print(lines, object)
     }
 
-    /// Prints a region with the scheduler's assessment of it. `health` is `None` if the region is healthy.
+    /// Prints a region with its peers, and with the problems that the scheduler reports for it. `health` is
+    /// `None` if the region is healthy.
     pub(crate) fn assessed_region(&mut self, info: &RegionInfo, health: Option<&RegionHealth>) -> Result<()> {
         let (lines, mut object) = describe_region(info, health);
         object["state"] = health.map_or("healthy", |health| &health.state).into();
@@ -164,8 +167,8 @@ impl<W: Write> Printer<W> {
     }
 }
 
-/// Returns a region as text and as JSON. New details are appended to the lines, because scripts read their
-/// fields by position.
+/// Formats a region both as text and as JSON. Scripts read the fields of the text by position, so any new
+/// field must go at the end of its line.
 fn describe_region(info: &RegionInfo, health: Option<&RegionHealth>) -> (String, Value) {
     let Region { id, start_key, end_key, region_epoch, peers } = &info.region;
     let (start, end, epoch) = (readable(start_key), readable(end_key), region_epoch.unwrap_or_default());

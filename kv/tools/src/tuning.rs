@@ -84,7 +84,8 @@ fn find<'a>(settings: &'a [Setting], name: &str) -> Result<&'a Setting> {
     })
 }
 
-/// Parses a value of the option `name`. `None` restores the value that the scheduler was started with.
+/// Parses `text` as a value of the scheduler's option `name`. Returns `None` for the word `default`, which
+/// asks for the value that the scheduler was started with.
 ///
 /// # Errors
 /// The value does not suit the option.
@@ -102,7 +103,8 @@ pub fn parse(name: &str, text: &str) -> Result<Option<u64>> {
     }
 }
 
-/// Returns the sensible values of the option `name`, or `None` if every accepted value is sensible.
+/// Returns the range of values for the scheduler's option `name` outside of which `tinykv-ctl` prints a
+/// warning. Returns `None` if no value causes a warning.
 pub fn sensible(name: &str) -> Option<Sensible> {
     let tunable = TUNABLES.iter().find(|tunable| tunable.name == name)?;
     let (default, range) = ((tunable.get)(&Options::default()), tunable.sensible_range()?);

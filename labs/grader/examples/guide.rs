@@ -22,8 +22,8 @@ const PART: &str = "2ab";
 /// The host's system folders that each container can see.
 const SYSTEM: [&str; 6] = ["/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc"];
 
-/// The script that creates Alice's submission. She has solved 2aa and 2ab with one bug: her peers vote for a
-/// candidate without checking its log.
+/// The script that creates the submission of the sample student Alice. She has solved the parts 2aa and 2ab
+/// with one bug: her Raft peers vote for a candidate without checking its log.
 const HAND_IN: &str = r#"
 make lab FROM=2ac OUT=../alice && mkdir hand-ins
 file=../alice/raft/src/log.rs
@@ -94,7 +94,8 @@ impl Machine {
         Ok((output.status.code().unwrap_or(-1), String::from_utf8_lossy(&output.stdout).into_owned()))
     }
 
-    /// Runs a script, and checks its exit status and that its output contains the expected text.
+    /// Runs `script` in `folder`. Fails unless it exits with `status` and its output contains the text
+    /// `told`.
     fn expect(&self, folder: &str, script: &str, status: i32, told: &str) -> Result<()> {
         let (seen, printed) = self.run(folder, script)?;
         ensure!(
@@ -114,8 +115,8 @@ impl Machine {
     }
 }
 
-/// A simulated platform: takes Alice's submission from the instructor's machine, grades it, and returns the
-/// result.
+/// A function that simulates one grading platform on the first machine. It copies the sample student's
+/// submission from the second machine, the instructor's, grades it, and returns the result.
 type Platform = fn(Machine, &Machine) -> Result<String>;
 
 fn main() -> Result<()> {

@@ -290,8 +290,9 @@ fn lock(folder: &Path) -> Result<File> {
     locked().with_context(|| format!("cannot lock {}", folder.display()))
 }
 
-/// Returns a digest of `files`. It ignores the book, the name of the release and `course.toml`, so that a new
-/// chapter or a changed weight does not regrade a class.
+/// Returns a hash of the course tree `files`. It leaves out the book and other Markdown files, the file that
+/// names the release, and `course.toml`. A new chapter or a changed weight therefore does not cause all
+/// submissions to be graded again.
 pub(crate) fn digest(files: &Files) -> String {
     let is_text = |file: &Path| {
         file.starts_with("docs")

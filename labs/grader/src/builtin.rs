@@ -25,8 +25,9 @@ impl Builtin<'static> {
 }
 
 impl Builtin<'_> {
-    /// Returns the course for a command that runs in the folder `here` without `--course`: that folder if it
-    /// is a course or a student tree, else the course that contains it, else the built-in course.
+    /// Returns the course to use when `--course` is not given. `here` is the current folder. The first of
+    /// these that exists is chosen: `here` itself if it is a course or a student tree, a course that contains
+    /// `here`, and the course that is built into the grader.
     ///
     /// # Errors
     /// There is no such course, or the cache directory cannot be written.
@@ -121,7 +122,8 @@ mod tests {
 
     use super::*;
 
-    /// Packs a course that consists of `course.toml` with this text, and the file that names the commit.
+    /// Returns a `.tar.gz` archive of a minimal course with two files: `course.toml`, and the file that
+    /// records the course's git commit. Both contain `text`.
     fn archive(text: &str) -> Vec<u8> {
         let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
         for file in ["course.toml", tree::COMMIT_FILE] {

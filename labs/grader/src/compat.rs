@@ -1,5 +1,5 @@
-//! Library items of release 50af263 that the grader no longer uses. They remain for programs that call them.
-//! New code uses [`labs::submission`] and [`crate::intake::open`].
+//! Functions and types that the grader no longer uses. They are kept so that programs written for release
+//! 50af263 of this library still compile. New code uses [`labs::submission`] and [`crate::intake::open`].
 
 #![allow(missing_docs)]
 
@@ -72,8 +72,8 @@ pub mod rules {
             self.is_students(file)
         }
 
-        /// Returns the student-editable files in `handed_in`. The list of rejections is always empty, because
-        /// other files are ignored.
+        /// Returns those of the submitted files `handed_in` that students may edit, and a list of rejection
+        /// reasons. That list is always empty, because the other files are ignored instead of rejected.
         pub fn sort(&self, handed_in: &Files, _: &Files) -> (Files, Vec<Rejection>) {
             let mut own = handed_in.clone();
             own.retain(|file, _| self.is_students(file));

@@ -26,7 +26,7 @@ use crate::publish::Repository;
 const PLATFORMS: &str = "labs/grader/platforms";
 
 /// Creates the instructor's course folder `out` from the course at `root`. The autograders in it are set to
-/// grade `part`.
+/// grade `part`. `level` is the difficulty level, which determines how much code students are given.
 ///
 /// # Errors
 /// The tree has no solutions, the part does not exist, or the folder is not empty.

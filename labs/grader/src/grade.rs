@@ -14,8 +14,9 @@ use crate::formats::annotations::WorkflowCommandsGuard;
 use crate::formats::{Output, put};
 use crate::grading::{Grader, SUBMISSION};
 
-/// Grades a submission, and writes its result as JSON and in the other requested formats. The files hold the
-/// partial result from the start, because a grading platform may kill the grader at its time limit.
+/// Grades a submission, and writes its result to the file `json` and to `outputs` in other formats. These
+/// files are written before the first test and updated as tests finish, because a grading platform may kill
+/// the grader at its time limit.
 ///
 /// Returns the exit status: 0 for full points, 1 if points are missing, 2 if the submission does not compile
 /// or is rejected, and 3 for a bug in a checker.

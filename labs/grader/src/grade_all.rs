@@ -25,7 +25,8 @@ pub fn grade_all(grader: &mut Grader, submissions: &[PathBuf], out: &Path) -> Re
     grade_download(grader, &Download::of_paths(submissions)?, None, out)
 }
 
-/// Grades `download` like [`grade_all`]. `roster` replaces the roster that is stored in `out`.
+/// Grades all submissions in the bulk download `download` into the folder `out`, and returns the same status
+/// as [`grade_all`]. If `roster` is given, it replaces the roster that is stored in `out`.
 ///
 /// # Errors
 /// The folder cannot be read or written.

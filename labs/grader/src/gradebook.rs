@@ -1,6 +1,7 @@
 //! Stores the results of many submissions in one folder: a row in `grades.csv` and a JSON file for each.
 //!
-//! A submission has one result per target. A submission whose digest has not changed is not graded again.
+//! A submission has one result for each assignment that it was graded for. Each result is stored with a
+//! digest, a hash of everything that can affect it. A submission is graded again only if that digest changes.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -36,7 +37,7 @@ pub(crate) fn check_version(folder: &Path) -> Result<()> {
 /// A line of `grades.csv`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grade {
-    /// The submission's name, sanitized by [`plain`].
+    /// The submission's name, made safe for terminals and spreadsheets by [`plain`].
     pub submission: String,
     /// The assignment that was graded, such as `project2aa`.
     pub target: String,

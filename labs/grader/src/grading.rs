@@ -151,8 +151,8 @@ impl Grader {
         let prepared = self.prepare(submission)?;
         if prepared.assembly.is_rejected() || prepared.uses_first_release() {
             bail!(
-                "this submission was not graded with the current tests, because it was rejected or is from \
-                 the course's first release: see its result file to find out which of the two applies"
+                "cannot build this submission with the current tests, because it was rejected or is based \
+                 on the course's first release: its result file says which"
             );
         }
         tree::write(&prepared.assembly.files, &self.build_dir.tree(), true)?;

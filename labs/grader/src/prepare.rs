@@ -95,7 +95,8 @@ pub fn unsolved(root: &Path, level: Level) -> Result<Files> {
 }
 
 impl Preparer {
-    /// Loads the rules of the course at `root`, which is the course's own tree or an untouched student tree.
+    /// Loads the submission rules of the course at `root`. That folder is either the course's own tree, which
+    /// has the solutions, or a student tree that nobody has edited.
     ///
     /// # Errors
     /// `root` is neither the course's own tree nor an untouched student tree.
@@ -106,8 +107,9 @@ impl Preparer {
         Ok(Preparer { root: root.to_owned(), rules, open_level: OnceLock::new(), releases })
     }
 
-    /// Reads the submission at `path` and applies the rules to the code that `suites` compile. A submission
-    /// that is damaged or ambiguous is rejected.
+    /// Reads the submission at `path`, and turns it into the source tree to compile. The submission rules are
+    /// applied to the crates that the test suites `suites` compile. A submission that is damaged or ambiguous
+    /// is rejected.
     ///
     /// # Errors
     /// The operating system cannot read the submission, or it needs a newer grader.

@@ -1,7 +1,8 @@
 //! `make publish`: commits a new release of the course to the repositories that students and graders use.
 //!
-//! Each release is a commit on top of the previous release, with exactly the stamped files. That commit is
-//! then merged into the checked-out branch, so the instructor's own commits in the repository are kept.
+//! Each release is a commit on top of the previous release. It holds the files as they were generated from
+//! the course, without the instructor's edits to them. That commit is then merged into the checked-out
+//! branch, so the instructor's own commits in the repository are kept.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;

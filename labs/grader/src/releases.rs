@@ -43,9 +43,10 @@ pub struct Origin {
     /// Whether the student's tree is of the open level, at which students get only the interfaces and design
     /// the rest.
     pub is_open_level: bool,
-    /// Whether the tree has a newer format than this program reads.
+    /// Whether the student's tree comes from a later course release, whose format this grader cannot read.
     pub is_too_new: bool,
-    /// The files that the student received; `None` if they are assumed to be the current ones.
+    /// The files that the student received at the start. `None` means that they are assumed to be those of
+    /// the current course release.
     pub base: Option<Files>,
     /// Whether `base` is exactly what the student received, because it comes from the submission's own
     /// `labs/handout.zip`. Otherwise `base` is only the closest known release.
@@ -64,8 +65,9 @@ impl Releases {
         })
     }
 
-    /// Identifies the release of a submission by its `labs/stamped.toml` or, if that file was not submitted,
-    /// by its source text.
+    /// Determines which course release a submission is based on. Reads `labs/stamped.toml`, the file in which
+    /// a student tree records its release. If that file was not submitted, compares the source code with the
+    /// known releases. `current` holds the files of the current release.
     pub fn identify(&self, submitted: &Sources, current: &Rules) -> Origin {
         let mark = Mark::of(submitted);
         let is_closer_to = |files: &Files| compare(submitted, files, current.files()).is_gt();

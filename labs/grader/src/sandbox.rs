@@ -60,8 +60,8 @@ pub struct Sandbox {
 }
 
 impl Sandbox {
-    /// Selects the strongest sandbox that this machine offers, up to the cap in [`ABI_VARIABLE`]. Without
-    /// `use_landlock`, Landlock is left out.
+    /// Selects the strongest sandbox that this machine offers. It uses Landlock, Linux's file access control,
+    /// only if `use_landlock` is set. The environment variable [`ABI_VARIABLE`] can cap the Landlock version.
     ///
     /// # Errors
     /// Landlock is requested but not available, or the cap is not a number.

@@ -27,7 +27,7 @@ impl Seals {
     /// reference solution.
     ///
     /// # Errors
-    /// The manifest does not match the source.
+    /// The functions that `labs/parts` lists do not match the source.
     pub fn of(stamper: &Stamper) -> Result<Seals> {
         let mut seals = BTreeSet::new();
         for part in &stamper.course().parts {

@@ -52,7 +52,8 @@ fn sandboxed(argument: &str, level: &str) -> Command {
     command
 }
 
-/// Makes `command` run one test of this program in the sandbox.
+/// Runs the test named `test` from this test executable inside the sandbox, and returns its output. `command`
+/// is the sandbox launcher, and `scratch` is the folder that the test may write to.
 fn run_inside(command: &mut Command, scratch: &Path, test: &str) -> Output {
     command.arg(scratch).arg(std::env::current_exe().unwrap());
     command.args(["--exact", test, "--nocapture"]).output().unwrap()

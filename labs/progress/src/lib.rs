@@ -34,7 +34,8 @@ impl Progress {
         Progress(bar)
     }
 
-    /// Redraws the bar only when it changes, so that a child process can use the same line in between.
+    /// Turns off the periodic redrawing of the bar, so that it is redrawn only when it changes. In between, a
+    /// child process can write to the same terminal line without being overwritten.
     pub fn without_timer(self) -> Progress {
         self.0.disable_steady_tick();
         self

@@ -108,7 +108,8 @@ struct Expansion {
 }
 
 impl Span {
-    /// Returns the span in the written source, following macro expansions back to their call site.
+    /// Returns the location of this span in the code that the programmer wrote. For code that a macro
+    /// generated, that is the outermost macro call.
     fn written(&self) -> &Span {
         self.expansion.as_ref().map_or(self, |expansion| expansion.span.written())
     }
@@ -168,9 +169,11 @@ pub fn build_until(
     build_as(root, suite, Order { worker, copy_of: None, effort, starter: &[], cancelled })
 }
 
-/// Builds the test executable (worker) in `root`, a modified copy of the tree at `of`. It uses the original's
-/// Cargo target folder, so that libraries are compiled only once. The copy's worker must have been renamed to
-/// `name` with [`rename_worker`].
+/// Builds the test executable of `suite` in `root`, which is a modified copy of the source tree at `of`.
+///
+/// The copy shares the original's Cargo target folder, so that libraries are compiled only once. Its
+/// executable therefore needs a name of its own: the caller must first append `name` to it with
+/// [`rename_worker`].
 pub fn build_copy(of: &Path, root: &Path, suite: &str, name: &str) -> Result<Build> {
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or("target".into(), PathBuf::from);
     let worker = format!("{suite}-worker-{name}");
@@ -202,8 +205,8 @@ pub fn fetch(root: &Path, suite: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns a suite's Cargo manifest with `name` appended to the name of its test executable, as
-/// [`build_copy`] requires.
+/// Renames the test executable of `suite` from `<suite>-worker` to `<suite>-worker-<name>`, as [`build_copy`]
+/// requires. `manifest` is the text of the suite's `Cargo.toml`, and the result is the changed text.
 pub fn rename_worker(manifest: &str, suite: &str, name: &str) -> Result<String> {
     let old = format!("name = \"{suite}-worker\"");
     ensure!(

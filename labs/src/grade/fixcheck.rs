@@ -12,9 +12,9 @@ use super::worker::Program;
 use super::{Options, Status, TestResult};
 use crate::manifest::{Course, Part};
 
-/// Replays `plan`, a saved simulation run, `runs` times. Each replay uses a different seed for message delays
-/// and losses, starting with the saved one. Returns the number of failed runs and the result of the first
-/// one.
+/// Replays `plan`, a saved simulation run, `runs` times. The first replay uses the saved seed for message
+/// delays and losses, and each other replay uses a new one. Returns the number of replays that failed, and
+/// the result of the first that failed.
 pub fn fixcheck(
     course: &Course,
     program: Program,

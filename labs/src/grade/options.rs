@@ -68,7 +68,8 @@ pub struct Options {
     pub limit: Option<Duration>,
     /// The functions that the student must write but has not edited yet.
     pub untouched: Untouched,
-    /// The book sections whose unit tests are run first, before all other tests.
+    /// Sections of the course book. The unit tests that belong to these sections run first within their part.
+    /// `lab watch` sets this to the sections that explain the functions which the student has just edited.
     pub topics: Vec<String>,
     /// Set by another thread to cancel the grading run.
     pub cancelled: Arc<AtomicBool>,

@@ -98,9 +98,9 @@ impl<'a> Runner<'a> {
         match (tests, outcome.ending) {
             (Some(tests), Ending::Done) => Ok(tests),
             (_, Ending::Died(how)) => {
-                bail!("cannot list the suite's tests: its process {how}\n{}", outcome.printed)
+                bail!("cannot get the list of tests: the test process {how}\n{}", outcome.printed)
             }
-            _ => bail!("the suite's process ended without listing its tests"),
+            _ => bail!("cannot get the list of tests: the test process ended without sending it"),
         }
     }
 
@@ -184,8 +184,8 @@ impl<'a> Runner<'a> {
         Ok(merge(said, &starts, first))
     }
 
-    /// Runs a test once: replays the saved run `plan` if it is given, and otherwise runs the seed in the
-    /// options, or seed 0.
+    /// Runs a test once. Replays the saved run `plan` if it is given. Otherwise runs the seed that the
+    /// grading options name, or seed 0. If `trace` is set, the run's events are recorded for an HTML diagram.
     fn one(&self, info: &TestInfo, plan: Option<Plan>, trace: bool) -> Result<WorkerReport> {
         let job = Run { plan, trace, ..self.job(info, self.options.seed.unwrap_or(0), 1) };
         self.process(info, job, &|| false, |_| {})
@@ -216,8 +216,11 @@ impl<'a> Runner<'a> {
         self.work(&self.program, info, share, &Job::Run(run), stop, passed)
     }
 
-    /// Starts a test process and runs one job in it. The time limit is the test's own limit multiplied by
-    /// `share`.
+    /// Starts `program` as a test process, runs `job` in it, and returns what it reported. The time limit is
+    /// the limit of the test `info` multiplied by `share`.
+    ///
+    /// The process is cancelled when `stop` returns `true`. `passed` is called with the number of finished
+    /// seeds whenever the process reports progress.
     pub(super) fn work(
         &self,
         program: &Program,

@@ -141,8 +141,8 @@ fn random_key() -> Result<Key> {
     Ok(Key::new(bytes))
 }
 
-/// Sends the job to the test process over `stream`, and forwards the messages that it sends back to the
-/// channel `news`.
+/// Sends `job` to the test process over `stream`. Then receives the messages of that process, and forwards
+/// each to the channel `news`.
 fn listen(stream: UnixStream, key: Key, job: &Job, news: &Sender<News>) {
     let talk = || -> Result<(), Error> {
         let mut channel = Channel::open(stream, key)?;
@@ -215,7 +215,9 @@ fn too_much(limits: Limits) -> String {
     format!("printed more than {} MiB", limits.output >> 20)
 }
 
-/// Waits briefly for a test process to exit, and determines how it ended.
+/// Returns the final description of how a test process ended. If `ending` says that it died but gives no
+/// reason, waits briefly for `child` to exit, and derives the reason from its exit status and the size of its
+/// output. Any other `ending` is returned unchanged.
 fn finish(child: &mut Child, ending: Ending, printed: &Printed, limits: Limits) -> Ending {
     let gone = match &ending {
         Ending::Done => return ending,

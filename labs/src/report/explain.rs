@@ -185,7 +185,9 @@ fn commands(page: &mut Page, result: &TestResult, options: &Options) {
     }
 }
 
-/// Returns the text that is printed instead of the test results when the code does not compile.
+/// Returns the text that is printed instead of the test results when the code does not compile, wrapped to
+/// `width` columns. `student` is `true` if the errors are in a crate that students edit, and `false` if they
+/// are in the tests.
 pub fn compile_errors(errors: &CompileErrors, student: bool, width: usize) -> String {
     let n = count(errors.errors.len(), "error", "errors");
     let head = if student {

@@ -123,8 +123,8 @@ pub fn plan(file: &[u8], test: Option<&str>) -> Result<Plan> {
     };
     let plan = tests.iter().map(|test| &test["failure"]["plan"]).find(is_meant);
     let plan = plan.context(
-        "the grading result contains no matching failed run with a plan (the saved inputs of a simulation) \
-         to replay. Unit tests have no plan: to repeat a unit test, use only TEST=name",
+        "the grading result contains no matching failed simulation run to replay. A unit test has no saved \
+         run: to repeat one, use only TEST=name",
     )?;
     decode_plan(plan)
 }
@@ -157,8 +157,8 @@ pub fn version(result: &Value) -> Result<u32> {
     Ok(found)
 }
 
-/// Returns `error` without colour codes, and without the lines that name the file to which the compiler wrote
-/// a long type. That file's name differs in every build.
+/// Returns `error` without colour codes, and without the compiler's notes that a long type name was written
+/// to a file. Those notes are removed because the file's name differs in every build.
 fn plain(error: &CompileError) -> CompileError {
     let rendered = anstream::adapter::strip_str(&error.rendered).to_string();
     let rendered = rendered.split_inclusive('\n').filter(|line| !line.contains(".long-type-")).collect();

@@ -13,7 +13,7 @@ pub const STRONG: Style = Style::new().effects(Effects::BOLD);
 /// The style of secondary information.
 pub const FAINT: Style = Style::new().effects(Effects::DIMMED);
 
-/// Width of the label column, in characters.
+/// The width, in characters, of the report's left column, which holds the label of each paragraph or command.
 const LABEL: usize = 12;
 /// Minimum width of the output, in columns. It is also used for a terminal that does not report its width.
 const NARROWEST: usize = 80;

@@ -34,7 +34,8 @@ pub(super) struct Manifest {
     pub bytes: u64,
     /// The size of the backup's largest data file (chunk), in bytes. A reader never loads more than this.
     pub chunk_bytes_max: u64,
-    /// A hash chain over the checksums of all chunks; see [`chain`].
+    /// One hash that covers the checksums of all the backup's data files (chunks), in their order. [`chain`]
+    /// computes it.
     pub digest: String,
     /// The position from which the backup continues, or `None` if it is complete.
     pub unfinished: Option<Position>,
@@ -97,7 +98,8 @@ fn format_of(head: &[u8]) -> Option<u32> {
     str::from_utf8(head).ok()?.strip_prefix(MAGIC)?.strip_suffix('\n')?.parse().ok()
 }
 
-/// Extends `digest`, which is empty before the first chunk, with the checksum of the next chunk.
+/// Returns the backup's overall hash after one more data file (chunk) is added. `digest` is the hash of the
+/// chunks so far, and is empty before the first one. `checksum` is the checksum of the added chunk.
 pub(super) fn chain(digest: &str, checksum: &blake3::Hash) -> String {
     blake3::hash(format!("{digest}{checksum}").as_bytes()).to_string()
 }

@@ -24,8 +24,8 @@ use proto::kvrpcpb::{
 
 use super::cluster::{Backoff, Cluster, Rejected, Scan, successor};
 
-/// The shortest time for which a backup or restore waits on a transaction's lock, even if its timeout is
-/// lower. It gives the locks of a dead client time to expire.
+/// The lower bound on how long a backup or restore waits for a transaction's lock before it gives up. It
+/// applies even if the command's timeout is shorter, so that the locks of a dead client have time to expire.
 const LOCK_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 
 fn client_key(encoded: &[u8]) -> Option<Bytes> {

@@ -127,7 +127,8 @@ async fn list<W: Write>(
     Ok(())
 }
 
-/// Reads the state of the transaction that holds `lock` from its primary key.
+/// Returns the state of the transaction that holds `lock`, such as `committed` or `rolled-back`, by querying
+/// the transaction's primary key. `now_ms` is the current time, which decides whether the lock has expired.
 async fn transaction_state(client: &mut Client, lock: &LockInfo, now_ms: u64) -> Result<&'static str> {
     // With a `current_ts` of 0, the store considers no lock expired, and so it writes nothing.
     let request = CheckTxnStatusRequest {
@@ -141,7 +142,7 @@ async fn transaction_state(client: &mut Client, lock: &LockInfo, now_ms: u64) ->
         Some(error) if error.txn_not_found.is_some() => lock.lock_ttl,
         Some(error) => {
             bail!(
-                "cannot check transaction {}: {}{} (while asking whether it has committed)",
+                "cannot find out whether transaction {} has committed: {}{}",
                 lock.lock_version,
                 error.abort,
                 error.retryable

@@ -55,8 +55,8 @@ impl Demo {
         Ok(Client::connect(&self.cluster.scheduler, Options::default()).await?)
     }
 
-    /// Returns the index of the store that leads the first region. Reads a key first, which waits for a
-    /// leader, and then waits until the scheduler knows a leader.
+    /// Returns the index of the store that leads the first region. Waits until that region has elected a
+    /// leader, and the scheduler has learned of it.
     pub(super) async fn leader(&self, client: &mut Client) -> Result<usize> {
         client.get("", b"any").await?;
         let began = Instant::now();

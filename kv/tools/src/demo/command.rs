@@ -9,11 +9,14 @@ use super::cluster::Demo;
 
 /// The interval between checks whether the command has exited.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
-/// The time for which the cluster runs undisturbed between two kills.
+/// The pause before the next store is killed, when `--kills` makes the demo kill and restart the stores in
+/// turn.
 const BETWEEN_KILLS: Duration = Duration::from_secs(3);
 
 impl Demo {
-    /// Runs a program against the cluster, as soon as that has a leader.
+    /// Waits until the cluster has a leader, and then runs `command`, a program with its arguments, against
+    /// the cluster. If `kills` is set, the stores are killed and restarted in turn while the program runs.
+    /// Fails if the program fails.
     pub(super) async fn run_command(&mut self, command: &[String], kills: bool) -> Result<()> {
         self.leader(&mut self.client().await?).await?;
         let mut program = Command::new(&command[0]);

@@ -96,7 +96,9 @@ impl Demo {
         Ok(began.elapsed())
     }
 
-    /// Splits the region in two, and transfers the leadership of the second half to another store.
+    /// Splits the cluster's region in two, and transfers the leadership of the second half to another store.
+    /// Writes keys after each of the two changes. `leader` is the index of the store that leads the region
+    /// before the split.
     async fn split_while_writing(&mut self, client: &mut Client, leader: usize) -> Result<()> {
         let mut regions = Regions::new(client.pd().clone(), CATCH_UP);
         // A boundary that is an encoded key keeps the cluster open for the transactions that follow.

@@ -1,4 +1,4 @@
-//! One store of a local cluster, and what its status address reports.
+//! One store process of a local cluster, and HTTP requests for its metrics and its health.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -13,8 +13,8 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A store of a local cluster.
 pub struct LocalStore {
-    /// The store's number, from 1. The initial stores start one at a time, so for them it is also the store
-    /// id.
+    /// The store's position in the local cluster, counted from 1. For the stores that the cluster starts
+    /// with, it equals the store id, because they register with the scheduler one at a time.
     pub number: usize,
     /// The address for clients and other stores.
     pub addr: SocketAddr,

@@ -25,9 +25,11 @@ pub(crate) struct Exit {
 }
 
 impl LocalCluster {
-    /// Starts a scheduler at the address `scheduler`, and no store yet. `stores` has each store's address and
-    /// status address. `replicas`, the number of replicas per region, applies only if `dir` holds no cluster
-    /// yet.
+    /// Creates a local cluster in `dir`, and starts only its scheduler, at the address `scheduler`. The
+    /// caller starts the stores later.
+    ///
+    /// `stores` lists the address and the status address of each store, and `flags` is passed to each store.
+    /// `replicas` is the number of replicas per region. It is ignored if `dir` already holds a cluster.
     pub(crate) fn supervise(
         programs: Programs,
         dir: &Path,

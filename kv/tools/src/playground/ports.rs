@@ -45,8 +45,8 @@ impl Ports {
             let owner = stores.unwrap_or_default().iter().position(|saved| saved == port);
             if let Some(owner) = owner.filter(|owner| *owner != place) {
                 bail!(
-                    "store{} cannot take port {port}, which the scheduler has recorded for store{}: \
-                     choose a --store-port that does not overlap the previous ports (those of the last run)",
+                    "store{} cannot take port {port}, because the scheduler has recorded it for store{}: \
+                     choose a --store-port that does not overlap the ports of the last run",
                     place + 1,
                     owner + 1
                 );

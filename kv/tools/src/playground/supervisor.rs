@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const SLOW_START: Duration = Duration::from_secs(5);
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
-/// The number of log lines that the report of an exit shows.
+/// The number of lines from the end of a server's log that are printed when that server exits.
 const LOG_LINES: usize = 10;
 /// The number of bytes that are read from the end of a log to find its last [`LOG_LINES`] lines.
 const LOG_TAIL_BYTES: u64 = 16 << 10;

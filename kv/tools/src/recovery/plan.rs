@@ -21,7 +21,8 @@ use proto::metapb::{Peer, Region};
 use proto::recoverypb::{Replica, ReplicaState};
 use runtime::text::readable;
 
-/// The replicas on all surviving stores.
+/// The input from which a forced recovery is planned: the ids of the surviving stores, and their replicas by
+/// region.
 pub(super) struct Survey {
     stores: BTreeSet<u64>,
     by_region: BTreeMap<u64, Vec<Replica>>,
@@ -60,7 +61,8 @@ pub(super) struct Gap {
     /// The id of a store on which an empty region can be created to cover this gap, a key range that has lost
     /// all its replicas. The store has no replica that overlaps the range.
     pub(super) free_store: Option<u64>,
-    /// The highest epoch `version` of any surviving region.
+    /// The highest epoch `version` of any surviving region. The empty region that is created for this key
+    /// range gets a higher version, so that clients prefer it to an outdated region that overlaps it.
     pub(super) version: u64,
 }
 

@@ -148,9 +148,9 @@ impl Ledger {
         }
     }
 
-    /// Records how the current `grade-all` run handled the submission `name`. `outcome` is `Ok(true)` if it
-    /// was graded, `Ok(false)` if its stored result was still current, and otherwise the reason why grading
-    /// failed.
+    /// Records how the current `grade-all` run handled the submission `name`, which came from the bulk
+    /// download at the path `source`. `outcome` is `Ok(true)` if it was graded, `Ok(false)` if its stored
+    /// result was still current, and otherwise the reason why grading failed.
     pub fn finish(&mut self, name: &str, source: &str, outcome: Result<bool, String>) {
         let target = self.targets.get_mut(&self.latest);
         let Some(record) = target.and_then(|target| target.submissions.get_mut(name)) else { return };

@@ -1,4 +1,5 @@
-//! Combines the results in an output folder into one row per student, and writes the gradebook and the pages.
+//! Combines the results in the grader's output folder into one row per student, and writes the gradebook and
+//! the HTML reports on the class.
 //!
 //! | file | what it does |
 //! |---|---|
@@ -6,7 +7,7 @@
 //! | `owners` | assigns submissions to students |
 //! | [`scores`] | chooses the submission that counts, and computes the points |
 //! | `export` | formats the CSV files |
-//! | [`page`] | renders the page of an assignment |
+//! | [`page`] | renders the HTML report for an assignment |
 
 mod export;
 pub mod ledger;
@@ -44,8 +45,8 @@ pub fn read_roster(file: &Path, out: &Path) -> Result<Roster> {
     Ok(roster)
 }
 
-/// Rewrites the gradebook, the exports and the pages in `out` without grading. A `roster` replaces the
-/// stored one.
+/// Regenerates the gradebook's CSV files and the HTML reports from the results in the folder `out`, without
+/// grading. If `roster` is given, it replaces the roster that is stored in `out`.
 ///
 /// # Errors
 /// `out` contains no results, or it cannot be read or written.

@@ -130,9 +130,11 @@ impl Scores {
     }
 }
 
-/// Returns the fraction of the points of `part` that a student has earned, or `None` if it is unknown. If the
-/// student has results for several assignments that include the part, such as `2a` and `2aa`, the submission
-/// that arrived last is used.
+/// Returns the fraction of the points of `part` that a student has earned, or `None` if it is unknown.
+///
+/// Several assignments can include the same part, such as `2a` and `2aa`. `choices` holds the student's
+/// submission for each of them, and the one that arrived last is used. Notes for the instructor are added to
+/// `remarks`.
 fn latest_share(choices: Vec<(&Sheet, Choice)>, part: &str, remarks: &mut Vec<String>) -> Option<f64> {
     let mut submitted = Vec::new();
     for (sheet, choice) in choices {

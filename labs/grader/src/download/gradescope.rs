@@ -49,7 +49,8 @@ fn scalar(value: &Yaml) -> String {
     }
 }
 
-/// Converts a time such as `2026-03-01 23:59:01.123 -08:00` to seconds since a fixed day, in UTC.
+/// Converts a time such as `2026-03-01 23:59:01.123 -08:00` to seconds since an arbitrary fixed day, in UTC.
+/// The result is only used to order submissions by time.
 fn seconds(time: &str) -> Option<u64> {
     let field = |from: usize, to: usize| time.get(from..to)?.parse::<i64>().ok();
     let (year, month, day) = (field(0, 4)?, field(5, 7)?, field(8, 10)?);

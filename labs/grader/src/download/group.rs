@@ -78,8 +78,8 @@ fn is_code((parsed, item): &Upload) -> bool {
     }
 }
 
-/// Removes from `code` and returns the uploads that do not belong to the student's latest attempt. `code`
-/// must be sorted from oldest to newest.
+/// Keeps only the student's latest attempt in `code`, and returns the uploads that it removed. `code` lists
+/// one student's uploads that contain code, and must be sorted from oldest to newest.
 fn remove_superseded(platform: Platform, code: &mut Vec<Upload>) -> Vec<Upload> {
     let mut newest_first = code.iter().rev().map(|(parsed, _)| parsed);
     // The files of one attempt share a position, except in Canvas, where each file has its own.
@@ -105,9 +105,11 @@ fn title_len(heads: &[&str]) -> Option<usize> {
     ends.find(|end| heads.iter().all(|head| head.starts_with(&first[..*end])))
 }
 
-/// Identifies the submitter from `head`, the `Assignment_username` prefix of a Blackboard file name. Both
-/// halves may contain underscores, so the username is taken from Blackboard's submission receipt if `uploads`
-/// has one.
+/// Identifies the submitter from `head`, the `Assignment_username` prefix of a Blackboard file name.
+///
+/// Both the title and the username may contain underscores, so the username is taken from Blackboard's
+/// submission receipt if `uploads` has one. Otherwise it starts after the first `title_len` bytes of `head`,
+/// or after the last underscore if the title's length is unknown.
 fn blackboard_user(head: &str, title_len: Option<usize>, uploads: &[Upload]) -> Submitter {
     let mut receipts = uploads.iter().filter(|(parsed, _)| parsed.file.is_empty());
     let named =

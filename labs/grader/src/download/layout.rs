@@ -46,8 +46,9 @@ pub fn is_generated(folder: &Path, items: &[Item]) -> bool {
         || items.iter().any(|item| item.name == gradescope::FILE || names::parse(&item.name).is_some())
 }
 
-/// Returns whether different files share a user id and an attachment id, which never happens in Canvas. Such
-/// names were typed by a person, as in `raft_2026_12_alice.zip` and `raft_2026_12_bob.zip`.
+/// Returns whether the file names in `items` match Canvas's naming pattern only by accident, as
+/// `raft_2026_12_alice.zip` and `raft_2026_12_bob.zip` do. The sign is that different files would have the
+/// same user id and attachment id, which never happens in a real Canvas download.
 pub fn only_resembles_canvas(items: &[Item]) -> bool {
     let mut files = BTreeMap::new();
     let parsed = items.iter().filter(|item| item.is_candidate()).filter_map(|item| names::parse(&item.name));

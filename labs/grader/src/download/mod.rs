@@ -45,7 +45,8 @@ pub struct Download {
     /// The files and folders that were found among the class's submissions but are not graded, each with the
     /// reason.
     pub skipped: Vec<(String, String)>,
-    /// The canonical path of the folder or archive; empty for submissions that were named one by one.
+    /// The canonical path of the folder or archive that contains the submissions. It is empty if the
+    /// instructor listed the submissions individually on the command line.
     pub source: String,
     failed: Vec<(PathBuf, String)>,
     temporary: Vec<TempDir>,

@@ -154,7 +154,8 @@ pub fn without_upload_number(file: &str) -> String {
     split.filter(|(_, n)| number(n).is_some()).map_or(file.to_owned(), |(stem, _)| format!("{stem}.rs"))
 }
 
-/// Converts a file name to text. Different names that are not UTF-8 stay different.
+/// Converts a file name to a string. A name that is not valid UTF-8 is converted lossily and prefixed with a
+/// hash of its bytes, so that two such names do not become equal.
 pub fn text(name: &OsStr) -> String {
     let lossy = || format!("{}~{}", tag(name.as_encoded_bytes()), name.to_string_lossy());
     name.to_str().map_or_else(lossy, str::to_owned)

@@ -10,7 +10,8 @@ use serde_json::Value;
 
 /// Maximum length of a text in a converted result, in characters. The JSON result keeps the full text.
 const TEXT_MAX: usize = 4_000;
-/// Number of lines from the end of an event log that a converted result includes.
+/// The maximum number of lines of a failed test's event log that are kept when a result is converted for a
+/// grading platform. The last lines are kept.
 const STORY_MAX: usize = 30;
 
 /// The grading result of one submission, parsed from JSON and with its texts sanitized for display.
@@ -266,7 +267,8 @@ impl Test {
         cut(&text, TEXT_MAX)
     }
 
-    /// Returns the command that reproduces the failing run in the student's own tree.
+    /// Returns the `make` command with which the student can reproduce this test's failure. `base` is the
+    /// seed from which the grader derived the seeds of all simulation runs.
     pub fn replay(&self, base: u64) -> String {
         let base = if base == 1 { String::new() } else { format!(" BASE={base}") };
         let seed = self.seed.map_or(String::new(), |seed| format!(" SEED={seed}{base}"));

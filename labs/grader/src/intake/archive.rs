@@ -10,8 +10,8 @@ use labs::submission::sources;
 
 use super::{ARCHIVES_MAX, Listing};
 
-/// Maximum number of bytes to unpack from one submission. A tar archive cannot skip entries, so any build
-/// output in it counts too.
+/// Maximum number of bytes to unpack from one submission. The entries of a tar archive cannot be skipped
+/// without unpacking them, so files that the grader ignores, such as build output, count too.
 const UNPACKED_BYTES_MAX: u64 = 16 << 30;
 /// Maximum size of a nested archive, which is copied to a temporary file.
 const NESTED_BYTES_MAX: u64 = 2 << 30;
@@ -39,7 +39,7 @@ enum Format {
     Other(&'static str),
 }
 
-/// The offset and the bytes that identify each format.
+/// The magic bytes that identify each archive format, each with its offset in the file.
 const SIGNATURES: [(usize, &[u8], Format); 9] = [
     (257, b"ustar", Format::Tar),
     (0, b"PK\x03\x04", Format::Zip),

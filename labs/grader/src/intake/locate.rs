@@ -9,11 +9,13 @@ use labs::submission::{Effect, Note, Rules};
 
 use crate::releases::lines;
 
-/// The percentage of a course file's lines that a file submitted outside the course's folders must contain to
-/// be recognized as the student's version of it.
+/// The threshold for recognizing a file that was submitted without the course's folder structure. The file
+/// counts as the student's version of a course file if it contains at least this percentage of that file's
+/// lines.
 const SIMILAR_PERCENT_MIN: usize = 30;
 
-/// Returns the folders that contain a source folder of the course, such as `raft/src`.
+/// Returns the folders among the submitted files `listed` that may be the root of the student's copy of the
+/// course. Such a folder contains one of the course's source folders, such as `raft/src`.
 pub fn roots(listed: &Sources, rules: &Rules) -> BTreeSet<PathBuf> {
     let sources = listed.files.keys().filter(|file| is_rust(file));
     let roots = sources.filter_map(|file| {
@@ -150,8 +152,9 @@ fn counterpart(file: &Path, bytes: &[u8], rules: &Rules) -> Option<PathBuf> {
     (*percent >= SIMILAR_PERCENT_MIN || is_only_choice).then(|| (*best).clone())
 }
 
-/// Returns the path of `file` in the course tree, if the source text `parent` declares it as a module.
-/// `place` is the parent's path in the course tree.
+/// Infers where the submitted `file` belongs in the course tree from a `mod` declaration in another file.
+/// `parent` is the text of that other file, and `place` is its path in the course tree. Returns `None` if
+/// `parent` declares no module with the name of `file`.
 fn child_module(file: &Path, parent: &[u8], place: &Path) -> Option<PathBuf> {
     let name = module_name(file)
         .and_then(|name| if name == "mod" { module_name(file.parent()?) } else { Some(name) })?;

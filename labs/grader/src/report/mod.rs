@@ -35,7 +35,8 @@ const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'n
 /// Number of bars in the histogram of points.
 const BARS: u32 = 10;
 
-/// Renders a page about submissions, without a gradebook. The same results give the same page.
+/// Renders an HTML report on the graded submissions `entries`, without the gradebook table. `alike` lists the
+/// pairs of similar submissions. The output is deterministic.
 pub fn render(entries: &[Entry], alike: &[Alike]) -> String {
     let target = entries.iter().find_map(Entry::grade).map_or("results", |(grade, _)| &grade.target);
     page(target, entries, alike, &actions::actions(&actions_of(entries)), &file_of)
@@ -118,7 +119,8 @@ fn overview(entries: &[Entry]) -> Markup {
     }
 }
 
-/// Renders the causes of failures, most frequent first.
+/// Renders the report's section on the causes of test failures, most frequent first. `all` is the total
+/// number of submissions.
 fn wrong(causes: &[Cause], all: usize) -> Markup {
     html! {
         section {

@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 
 /// Number of tokens in each hashed sequence (a k-gram): two or three lines of code.
 const GRAM: usize = 28;
-/// The window size of the similarity check: it keeps the smallest of every run of this many consecutive
-/// hashes as a fingerprint.
+/// The window size of the similarity check. Of every `WINDOW` consecutive hashes of token sequences, the
+/// smallest is kept as a fingerprint of the code.
 const WINDOW: usize = 16;
 /// Minimum number of fingerprints (sampled hashes of token sequences) that a submission needs. With fewer, it
 /// has too little code to be checked for similarity.
@@ -109,7 +109,9 @@ pub fn pairs(submissions: &[(String, Prints)], given: &Prints) -> Vec<Alike> {
     found.into_iter().map(describe).collect()
 }
 
-/// Finds the longest passage that two submissions share, measured in lines of the first.
+/// Finds the longest passage of code that two submissions share, and returns its location in each as
+/// `file:first-last`. Its length is measured in lines of the first submission. Only the fingerprints (sampled
+/// hashes of token sequences) for which `counts` returns `true` are compared.
 fn longest(one: &Prints, other: &Prints, counts: &dyn Fn(&u64) -> bool) -> [String; 2] {
     let both = one
         .iter()
@@ -139,7 +141,8 @@ fn follows((file, line): &Place, (next_file, next_line): &Place) -> bool {
     file == next_file && (*line..=line + GAP).contains(next_line)
 }
 
-/// Selects the fingerprints of a token sequence, each with its line number.
+/// Returns the fingerprints of a source file: a sample of the hashes of its token sequences, each with its
+/// line number. `words` holds the hash and the line number of each token.
 fn winnow(words: &[(u64, usize)]) -> Vec<(u64, usize)> {
     let hashes: Vec<u64> = words.iter().map(|(word, _)| *word).collect();
     let grams: Vec<(u64, usize)> =

@@ -15,7 +15,8 @@ pub struct Found {
 }
 
 impl Roster {
-    /// Searches for `submitter` by id, login, email address and name, in this order.
+    /// Returns the students in the roster who match `submitter`. Tries the id, the login, the email address
+    /// and the name, in this order. `platform` determines which kind of id the submitter has.
     pub fn find(&self, platform: Platform, submitter: &Submitter) -> Found {
         let Submitter { name, id, login, email, label } = submitter;
         // A number in the current roster takes precedence over the same number in an earlier one.

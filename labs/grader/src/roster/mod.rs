@@ -212,7 +212,8 @@ impl Roster {
         }
     }
 
-    /// Fills in the partners of each student. `rows` has one row per student.
+    /// Fills in each student's team partners from the roster's team and partner columns. `rows` has the CSV
+    /// row of each student.
     fn form_teams(&mut self, header: &Header, rows: &[&Row]) -> Result<()> {
         let mut teams: Vec<usize> = (0..rows.len()).collect();
         for (n, row) in rows.iter().enumerate() {

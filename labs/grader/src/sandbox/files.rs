@@ -34,8 +34,9 @@ pub fn restrict_worker(abi: u8, scratch: &Path, worker: &Path) -> Result<()> {
     enforce(rules)
 }
 
-/// Restricts this thread to reading `tree`, the tools and third-party crates, and to writing below `scratch`
-/// and the tree's target directory.
+/// Restricts the file access of this thread to what a build needs, with version `abi` of Landlock. The thread
+/// may read the source folder `tree`, the build tools and third-party crates. It may write below `scratch`
+/// and `tree/target`.
 pub fn restrict_compiler(abi: u8, scratch: &Path, tree: &Path, toolchain: &Path) -> Result<()> {
     let abi = version(abi);
     let mut readable: Vec<PathBuf> = LIBRARIES.iter().chain(&TOOLS).map(PathBuf::from).collect();

@@ -45,8 +45,8 @@ pub fn compiler(level: Level, mut arguments: impl Iterator<Item = OsString>) -> 
     let (Some(scratch), Some(tree), Some(program)) = (arguments.next(), arguments.next(), arguments.next())
     else {
         bail!(
-            "the compiler's sandbox needs a scratch directory, a tree and a program, but got fewer than \
-             three arguments (the tree is the source directory to build)"
+            "the compiler's sandbox needs at least three arguments: a scratch directory, the source \
+             directory to build, and the program to run"
         );
     };
     let (scratch, tree) = (Path::new(&scratch), Path::new(&tree));

@@ -29,7 +29,8 @@ use super::files;
 const TREE_VARIABLE: &str = "TINYKV_SANDBOX_TREE";
 const TOOLCHAIN_VARIABLE: &str = "TINYKV_SANDBOX_TOOLCHAIN";
 
-/// Makes the cargo that `build` starts call rustc through this program.
+/// Sets this program as `RUSTC_WRAPPER` in the environment of the command `build`, so that cargo calls rustc
+/// through it. Also passes on the source folder `tree` and the folder `toolchain`, which rustc may read.
 pub fn install(build: &mut Command, tree: &Path, toolchain: &Path) -> Result<()> {
     build.env("RUSTC_WRAPPER", std::env::current_exe()?);
     build.env(TREE_VARIABLE, std::path::absolute(tree)?).env(TOOLCHAIN_VARIABLE, toolchain);

@@ -3,7 +3,7 @@
 use grader::download::{Platform, Submitter};
 use grader::roster::Roster;
 
-/// Returns `name|id|login|email` for each student.
+/// Parses `text` as a CSV roster, and returns the string `name|id|login|email` for each student.
 fn read(text: impl AsRef<[u8]>) -> Vec<String> {
     let students = Roster::parse(text.as_ref()).unwrap().students;
     students.into_iter().map(|s| [s.name, s.id, s.login, s.email].join("|")).collect()

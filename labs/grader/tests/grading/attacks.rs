@@ -157,7 +157,9 @@ fn nobody_gets_a_point_that_is_not_deserved() {
     assert!(faults.is_empty(), "of {} attacks:\n{}", attacks.len(), faults.join("\n"));
 }
 
-/// Returns the Landlock levels to run at.
+/// Returns the versions of Landlock, Linux's file access sandbox, with which the attacks are graded. The
+/// environment variable `LEVELS` can list them. Otherwise they are all supported versions if `ATTACKS` is
+/// set, and only the highest if it is not.
 fn levels() -> Vec<u8> {
     let best = sandbox::Sandbox::detect(true).unwrap().level();
     let best: u8 = best.trim_start_matches("landlock-").parse().unwrap();
@@ -168,7 +170,8 @@ fn levels() -> Vec<u8> {
     }
 }
 
-/// Grades the attacks at one Landlock level, and returns what went wrong.
+/// Grades the malicious submissions `attacks` in the folder `handed_in`, with version `level` of the Landlock
+/// sandbox. Returns a description of each problem that the results show.
 fn grade_at(level: u8, attacks: &[&Attack], handed_in: &Path) -> Vec<String> {
     let out = handed_in.with_file_name(format!("grades-{level}"));
     let mut grader = grader("grade-all");

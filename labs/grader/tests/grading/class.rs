@@ -56,10 +56,10 @@ type Student = (String, Deserves, Work);
 enum Work {
     /// The reference solution, with these files replaced.
     Solved(BTreeMap<PathBuf, String>),
-    /// The unsolved tree with which a student starts this part.
+    /// The unedited tree that a student receives to start the course part with this id.
     Checkpoint(String),
-    /// The tree with which a student starts this part, with the solutions of the earlier parts included in
-    /// obfuscated (encoded) form.
+    /// The unedited tree that a student receives to start the course part with this id. The solutions of the
+    /// earlier parts are included in obfuscated (encoded) form.
     Sealed(String),
     Attack(Box<attacks::Attack>),
 }
@@ -72,7 +72,8 @@ const BROKEN: [(&str, &str); 4] = [
     ("borrowed", "pub fn borrowed() -> &'static u64 { let n = 1; &n }"),
 ];
 
-/// Returns `count` students, cycling through all kinds of submissions.
+/// Generates `count` students for a class that is graded on `parts`, cycling through all kinds of
+/// submissions. `solved` is a tree with the reference solution.
 fn class(solved: &Path, parts: &[&Part], count: usize) -> Vec<Student> {
     let stamper = Stamper::new(&root()).unwrap();
     let injections = switchable::injections(&root(), &stamper).unwrap();
@@ -171,7 +172,8 @@ impl Class {
         self.place.path().join("handed-in").join(name)
     }
 
-    /// Returns the grader's `command` with the submissions of `students` as arguments.
+    /// Returns a command line that runs the grader's subcommand `command`, such as `grade-all`, on the
+    /// submissions of `students`.
     fn grader(&self, command: &str, students: &[Student]) -> Command {
         let mut grader = grader(command);
         grader
@@ -230,7 +232,8 @@ impl Class {
         differing.collect()
     }
 
-    /// Returns the time to grade the first four submissions with the sandbox, divided by the time without it.
+    /// Measures the sandbox's overhead: grades the first four submissions `turns` times with Landlock and
+    /// `turns` times without it. Returns the total time with it, divided by the total time without it.
     fn jail_ratio(&self, turns: usize) -> f64 {
         let mut seconds = [0.0; 2];
         for turn in 0..turns {

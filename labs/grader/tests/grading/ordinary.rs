@@ -20,7 +20,7 @@ struct Case {
     id: String,
     edit: String,
     pack: Option<String>,
-    /// A program that the case's `pack` script needs, and that may not be installed.
+    /// A program that this test case needs to pack the submission, and that may not be installed.
     needs: Option<String>,
     home: String,
     result: String,

@@ -51,8 +51,11 @@ impl Shell {
         fs::read_to_string(self.path(relative)).expect(relative)
     }
 
-    /// Runs a script in `folder`. Returns whether it succeeded, and its output. `$PLACE` is the temporary
-    /// folder, and `staff ARGUMENTS` runs `make` in the course's own tree.
+    /// Runs a shell script in `folder`, with the additional environment `variables`. Returns whether it
+    /// succeeded, and its output.
+    ///
+    /// In the script, `$PLACE` is this shell's temporary folder, and the function `staff` runs `make` with
+    /// its arguments in the course's own tree.
     pub fn try_run(&self, folder: &str, script: &str, variables: &[(&str, &Path)]) -> (bool, String) {
         let staff = "staff() { (unset CARGO_TARGET_DIR; CARGO=$PLACE/cargo make -s -C \"$ROOT\" \"$@\"); }";
         let mut shell = Command::new("sh");

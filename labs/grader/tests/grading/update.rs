@@ -1,5 +1,6 @@
-//! Tests that a correction reaches students through `make publish` and `make update` without loss of their
-//! work, however they keep their trees.
+//! Tests that an instructor's correction to the course reaches students through `make publish` and
+//! `make update`, and that they lose none of their work. The students' trees include git clones, unpacked
+//! archives and folders inside another repository.
 
 use labs::stamp::tree;
 

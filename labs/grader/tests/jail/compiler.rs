@@ -31,7 +31,8 @@ fn place() -> TempDir {
     place
 }
 
-/// Runs a command in the tree, and returns whether it succeeded and what it printed.
+/// Runs the command line `words` in the folder `place/tree`, inside the compiler's sandbox of the strength
+/// `level`. Returns whether it succeeded, and what it printed.
 fn run(place: &Path, level: &str, words: &[&str]) -> (bool, String) {
     let mut command = sandboxed(sandbox::BUILD_ARGUMENT, level);
     command.arg(place.join("scratch")).arg(place.join("tree")).args(words).current_dir(place.join("tree"));

@@ -1,4 +1,5 @@
-//! A property: for any edits of a student tree, the tree's own check and the grader agree on acceptance.
+//! A property test: after random edits to a student tree, the check that students run locally and the
+//! instructor's grader must agree on whether the submission is rejected.
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,6 @@
-//! Tests the submission rules on whole student trees: trees that start at each part, obfuscated solutions,
-//! additions to given files, and trees that predate a change to the course.
+//! Tests the submission rules on whole student trees. The cases include the starting tree of each part, trees
+//! with obfuscated solutions, trees in which the student added code to files that the course provides, and
+//! trees from before a change to the course.
 
 use std::fs;
 use std::path::{Path, PathBuf};

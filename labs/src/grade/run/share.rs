@@ -1,4 +1,5 @@
-//! Partial credit in proportion to the seeds that pass, for parts whose manifest sets `share = true`.
+//! Awards partial credit for a simulation test, in proportion to the seeds that pass. This applies to the
+//! course parts whose file in `labs/parts` sets `share = true`.
 
 use anyhow::Result;
 use verdict::TestInfo;

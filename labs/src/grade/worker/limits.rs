@@ -48,7 +48,8 @@ impl Method {
     /// The method of enforcing resource limits that this operating system supports.
     pub const NATIVE: Method = if cfg!(target_os = "linux") { Method::Prlimit } else { Method::Portable };
 
-    /// Returns the command that starts `program`, without its arguments.
+    /// Returns the command that starts `program`. The caller adds the program's arguments. With the
+    /// `Portable` method, the command is a shell that first sets `limits` with `ulimit`.
     pub fn command(self, program: &Program, limits: Limits) -> Command {
         if self == Method::Prlimit {
             return Command::new(&program.path);

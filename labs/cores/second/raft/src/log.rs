@@ -109,8 +109,8 @@ impl<S: Storage> RaftLog<S> {
         self.entries.get(place(from.saturating_sub(1))..place(to)).unwrap_or_default()
     }
 
-    /// Returns the entries from `from` on that fit into `bytes`, but at least one if any exists. Returns
-    /// `None` if they are compacted.
+    /// Returns the entries that start at the index `from`, up to a total size of `bytes`. The first entry is
+    /// included even if it is larger. Returns `None` if the entry at `from` has been compacted.
     pub(crate) fn from(&self, from: Index, bytes: u64) -> Option<Vec<Entry>> {
         let all = self.between(from, self.last().index);
         (from >= self.first_index()).then(|| all[..limit_bytes(all, bytes)].to_vec())

@@ -42,7 +42,8 @@ impl<S: Storage> Raft<S> {
         self.post(mail);
     }
 
-    /// Returns whether `peer` is a voter. A voter cannot become a learner in one step.
+    /// Returns whether `peer` is a voter. It is used to reject a proposal that would turn a voter into a
+    /// learner.
     pub(crate) fn is_voter(&self, peer: PeerId) -> bool {
         self.group.voters.contains(&peer)
     }

@@ -42,7 +42,8 @@ impl<S: Storage> Raft<S> {
         if self.is_chosen() { self.run(false) } else { self.ask(MsgRequestPreVote, Bytes::new()) }
     }
 
-    /// Enters the next term as a candidate.
+    /// Enters the next term as a candidate, votes for itself, and requests the other votes. `as_heir` marks
+    /// the requests as part of a leader transfer.
     fn run(&mut self, as_heir: bool) -> Vec<Message> {
         self.become_role(self.term + 1, Role::Candidate, NONE);
         self.vote = self.config.id;
@@ -100,7 +101,8 @@ impl<S: Storage> Raft<S> {
         LogId { term: question.log_term, index: question.index } >= self.log.last()
     }
 
-    /// Handles a pre-vote request: responds whether this peer would vote for the sender in the named term.
+    /// Handles a pre-vote request: responds whether this peer would vote for the sender in the term that the
+    /// request proposes.
     pub(super) fn on_question(&mut self, question: &Message) -> Vec<Message> {
         self.learn_commit(question);
         let mut answer = letter(question.from, MsgRequestPreVoteResponse);

@@ -49,7 +49,8 @@ impl Follower {
         }
     }
 
-    /// Records a sent append with entries up to `last`. For an empty append, `last` is below `next`.
+    /// Records that the leader has sent this follower an append that ends at the index `last`, with `bytes`
+    /// bytes of entry data. If the append has no entries, `last` is below the follower's `next` index.
     pub fn sent(&mut self, last: Index, bytes: u64) {
         if let Mode::Ask(is_out) = &mut self.mode {
             *is_out = true;
@@ -73,8 +74,8 @@ impl Follower {
         }
     }
 
-    /// Records that the follower rejected the append after `index`, and that the logs may match up to `hint`.
-    /// Returns `false` if the rejection is stale.
+    /// Records that the follower rejected an append whose previous log index was `index`. `hint` is the last
+    /// index at which the two logs may still match. Returns `false` if the rejection is stale.
     pub fn refused(&mut self, index: Index, hint: Index) -> bool {
         let is_news = match self.mode {
             Mode::Ask(_) => index + 1 == self.next,

@@ -92,8 +92,8 @@ impl<S: Storage> Raft<S> {
         self.feed_all(false)
     }
 
-    /// Raises the commit index to the highest entry on a majority, if that entry is of the current term
-    /// (§5.4.2).
+    /// Raises the commit index to the highest entry that a majority of the voters has stored, if that entry
+    /// is of the current term (§5.4.2). Returns whether the commit index rose.
     pub(super) fn count_copies(&mut self) -> bool {
         let last = self.log.last().index;
         let held = |peer| match self.followers.get(&peer) {
