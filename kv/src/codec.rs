@@ -60,7 +60,9 @@ pub fn decode_key(encoded: &[u8]) -> Option<Vec<u8>> {
     Some(key)
 }
 
-/// Returns the smallest key whose encoding is at least `bytes`. For an encoded key, that is the key itself.
+/// Returns the smallest user key whose memcomparable encoding sorts at or after `bytes`. If `bytes` is an
+/// encoded key, this simply decodes it. Unlike `decode_key`, it accepts any bytes, so a scan can use it to
+/// continue at a region boundary.
 pub fn first_key_from(mut bytes: &[u8]) -> Vec<u8> {
     let mut key = Vec::new();
     while bytes.get(GROUP_BYTES) == Some(&u8::MAX) {

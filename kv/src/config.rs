@@ -272,8 +272,8 @@ impl RaftStoreConfig {
         if problems.is_empty() { Ok(()) } else { Err(InvalidConfig(problems)) }
     }
 
-    /// Returns an error message for each byte limit that is too small for one entry and its enclosing
-    /// message.
+    /// Returns an error message for each size option, such as `mailbox_bytes_max`, that is too small to let a
+    /// log entry of the largest allowed size (`raft_entry_bytes_max`) through.
     fn misfits(&self) -> Vec<String> {
         let (entry, message) = (self.raft_entry_bytes_max, self.raft_message_bytes_max);
         if entry > ENTRY_BYTES_LIMIT {
@@ -303,8 +303,9 @@ impl RaftStoreConfig {
         raft::Config { election_ticks, ..raft::Config::new(1) }.lease_ticks()
     }
 
-    /// Returns the length of the leader lease in microseconds, counted from when a heartbeat is sent. It is
-    /// [`RaftStoreConfig::vote_delay_ms`] minus a tenth, to allow for clock drift.
+    /// Returns the length of the leader lease in microseconds, counted from when a heartbeat is sent. After a
+    /// heartbeat, followers grant no votes for [`RaftStoreConfig::vote_delay_ms`]. The lease lasts 90 % of
+    /// that time, to allow for clock drift.
     pub fn lease_micros(&self) -> u64 {
         self.vote_delay_ms().saturating_mul(900)
     }

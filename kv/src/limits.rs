@@ -172,7 +172,8 @@ impl Limits {
         self.add_over(name, (bytes, 0), per, what);
     }
 
-    /// Adds a limit of `bytes` that can be exceeded by up to `over` bytes.
+    /// Records a limit like `add`, but one that is not strict: actual use can exceed `bytes` by up to `over`
+    /// bytes, because a log entry or message is never split to fit.
     pub fn add_over(&mut self, name: &'static str, (bytes, over): (u64, u64), per: Per, what: &'static str) {
         self.0.push(Limit { name, bytes, over, per, what });
     }

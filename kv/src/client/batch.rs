@@ -11,9 +11,11 @@ const REQUEST_BYTES_MAX: usize = 1 << 20;
 /// store writes a lock and a write record for each key, which take more space than the key.
 pub(super) const REQUEST_KEYS_MAX: usize = 4096;
 
-/// Returns how many leading `keys` (at least one) fit into one request to the region that ends at `end`.
-/// `more` returns the number of bytes that the request carries for a key in addition to the key itself. A key
-/// that is less than the first may be in an earlier region, so it ends the group.
+/// Returns how many keys from the start of `keys` fit into one request. The result is at least 1.
+///
+/// The request goes to the region of `keys[0]`, and `end` is that region's end key. `more` returns the extra
+/// bytes that the request carries for a key, such as its value. Counting also stops at a key that sorts
+/// before `keys[0]`, because that key may be in an earlier region.
 pub(super) fn group(keys: &[Bytes], end: &[u8], more: impl Fn(&Bytes) -> usize) -> usize {
     let mut bytes = 0;
     let fits = |key: &&Bytes| {

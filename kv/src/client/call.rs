@@ -36,7 +36,8 @@ pub trait Call: Message + Clone + 'static {
     /// of another type.
     fn from_command(answer: responses::response::Cmd) -> Option<Self::Answer>;
 
-    /// Passes the request to the matching method of `service`, without a network in between.
+    /// Calls the method of `service` that handles this request, in the same process and without gRPC. The
+    /// callback `answer` receives the response.
     fn serve(self, service: &KvService, answer: Callback<Self::Answer>);
 
     /// Removes and returns the region error of a response, if it has one.

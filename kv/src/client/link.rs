@@ -12,8 +12,9 @@ pub trait Link: Send {
     /// Gets a timestamp from the scheduler. It is greater than every timestamp issued before.
     fn timestamp(&mut self) -> impl Future<Output = Result<u64, Lost>> + Send;
 
-    /// Returns the end key of the region that holds `key`, according to the region cache. An empty key means
-    /// unbounded. Directly after a response for `key`, the cached region is the one that responded.
+    /// Returns the end key of the region that holds `key`, according to the client's region cache. An empty
+    /// result means that the region has no upper bound. If this is called right after a request for `key` got
+    /// a response, it describes the region that served that request.
     fn region_end(&mut self, key: &[u8]) -> impl Future<Output = Result<Bytes, Lost>> + Send;
 
     /// Sends `call` to the leader of the region that holds `key`, and returns the response.
@@ -26,9 +27,9 @@ pub trait Link: Send {
     /// should give up.
     fn rest(&mut self, attempts: u32) -> impl Future<Output = bool> + Send;
 
-    /// Returns whether the client resolves all locks of one transaction together, instead of one by one. Only
-    /// the course's graded simulations turn this off, because a seed must produce the same run in every
-    /// release.
+    /// Returns whether the client, when it finds several locks of another transaction, commits or rolls back
+    /// all of them together instead of one by one. Only the course's graded simulations return `false`. They
+    /// must keep sending the same requests, so that a seed produces the same run in every release.
     fn resolves_locks_together(&self) -> bool {
         true
     }

@@ -38,7 +38,10 @@ pub(super) async fn send_until_unlocked<C: Call>(
     }
 }
 
-/// Sends a request of the transaction that began at `start_ts`, and tries to resolve the locks that block it.
+/// Sends `request` once to the region that holds `key`, for the transaction that began at `start_ts`. If
+/// locks of other transactions block the request, tries to resolve them. `take_errors` extracts the per-key
+/// errors, which report such locks, from the response.
+///
 /// Returns `Ok(Err(reason))` if the request should be retried, and `Err` if the transaction must end.
 pub(super) async fn send_once<C: Call>(
     link: &mut impl Link,
@@ -169,8 +172,9 @@ pub async fn resolve_locks(link: &mut impl Link, mut safe_point: u64) -> Result<
     }
 }
 
-/// Commits or rolls back `lock` if its transaction has finished or expired, and returns whether it has. The
-/// lock of a live transaction is left in place. `caller_ts` is a recent timestamp.
+/// Commits or rolls back `lock` if its transaction has finished or expired, and returns `true` in that case.
+/// Returns `false`, and leaves the lock in place, if the transaction is still active. `caller_ts` is a recent
+/// timestamp.
 ///
 /// # Errors
 /// [`Error::Timeout`] if the cluster does not respond.
@@ -226,8 +230,11 @@ pub async fn scan_locks(
     Ok((locks, next))
 }
 
-/// Scans the region that holds `from` for locks, starting at `from`. Returns the locks and the limit that the
-/// request used.
+/// Sends a `ScanLock` request to the region that holds the key `from`. It asks for the locks at or after
+/// `from` whose transactions started at or before `max_version`.
+///
+/// Returns the locks, and the maximum number of locks that the request asked for. That maximum is halved
+/// whenever the store rejects the request, because the response may have been too large.
 async fn locks_from(link: &mut impl Link, from: &Bytes, max_version: u64) -> Result<(Vec<LockInfo>, u32)> {
     let mut request = ScanLockRequest {
         max_version,

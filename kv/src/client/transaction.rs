@@ -226,8 +226,8 @@ impl<'a, L: Link> Transaction<'a, L> {
     }
 }
 
-/// Removes and returns the per-key errors of a response, such as locks: the error of the whole response, and
-/// the errors of its key-value pairs.
+/// Removes all `KeyError`s from the response to a read, and returns them. A typical one says that a key is
+/// locked. `error` is the response's top-level error, and each of its `pairs` may carry another.
 fn errors_of(error: &mut Option<KeyError>, pairs: &mut [KvPair]) -> Vec<KeyError> {
     error
         .take()

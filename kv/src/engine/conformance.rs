@@ -306,8 +306,8 @@ fn write_round(engine: &dyn Engine, writer: usize, round: usize) {
     engine.write(batch).expect("a healthy engine accepts a write batch");
 }
 
-/// Reads the first and then the last key of `writer`, and returns their values. Each value is the number of
-/// the iteration that wrote it.
+/// Reads the first and then the last of the keys that writer thread number `writer` overwrites in each of its
+/// write batches. Returns, for each of the two keys, the number of the batch that wrote the value.
 fn first_and_last_round(read: &dyn Read, writer: usize) -> [usize; 2] {
     [(Cf::Default, 0), (Cf::Write, KEYS - 1)].map(|(cf, index)| {
         let value = get(read, cf, &key_of(writer, index))

@@ -69,7 +69,8 @@ struct Open {
     // Use the keyspaces only through `Open`: a keyspace that outlives its database accepts writes and
     // silently loses them.
     keyspaces: Keyspaces,
-    /// The snapshot that readers use while a commit is in progress. The lock is never held during I/O.
+    /// A snapshot from just before the write batch that is being committed, if there is one. Readers use it
+    /// so that they never see half of that batch. This `RwLock` is never held during I/O.
     before_commit: RwLock<Option<fjall::Snapshot>>,
     db: Database,
     /// The error of the first write, sync or read that failed. Once it is set, all calls fail (the engine is
@@ -256,7 +257,8 @@ impl Engine for FjallEngine {
     }
 
     /// Checks that the engine has not failed. fjall reports a failure of its background thread only to
-    /// writers, so this calls `persist` in a mode that writes nothing new.
+    /// callers that write. So this function calls fjall's `persist`, which counts as a write, in a mode that
+    /// adds no data.
     fn check_health(&self) -> Result<()> {
         if let Some(why) = self.0.failure.get() {
             return Err(Error::Other(why.clone()));
@@ -303,8 +305,9 @@ const WAITING_MAX: usize = 2;
 /// below fjall's own limit of 20 runs. At that limit, fjall itself would block writers, and would block them
 /// forever if its compaction thread had died.
 const UNMERGED_MAX: usize = 16;
-/// Memory per memtable entry that fjall does not count, in bytes: skip list links, the reference counts of
-/// key and value, and allocator rounding. For a deletion, this doubles the size.
+/// The memory that each memtable entry takes beyond the size that fjall reports for it, in bytes: skip list
+/// links, the reference counts of key and value, and allocator rounding. With this overhead, a deletion takes
+/// twice its reported size.
 const UNCOUNTED_BYTES: u64 = 128;
 /// The interval at which a stalled writer checks whether a flush or compaction has finished.
 const WAIT: Duration = Duration::from_millis(5);
@@ -450,7 +453,8 @@ impl View {
     }
 }
 
-/// Returns the first [`KEY_BYTES_MAX`] bytes of `bound` if it is longer than that.
+/// Shortens a scan bound that is longer than any valid key, because fjall would panic on it. Returns its
+/// first [`KEY_BYTES_MAX`] bytes, or `None` if `bound` is short enough already.
 fn prefix_if_too_long(bound: Bound<&[u8]>) -> Option<&[u8]> {
     match bound {
         Bound::Included(key) | Bound::Excluded(key) if key.len() > KEY_BYTES_MAX => {

@@ -95,8 +95,9 @@ impl Read for Data {
     }
 }
 
-/// An iterator over the remaining part of a key range. It owns the map, so it cannot also hold an iterator
-/// that borrows the map. Each step therefore seeks to its position again.
+/// An iterator over a key range of the in-memory engine. It owns the ordered map that it reads, so it cannot
+/// also store an iterator that borrows that map. Instead it stores the bounds of the unread keys, and
+/// searches the map again for each pair.
 struct Pairs {
     map: Arc<Map>,
     lower: Bound<Bytes>,

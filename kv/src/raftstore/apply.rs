@@ -35,7 +35,7 @@ pub struct Apply {
     /// Whether the latest applied index has been added to a write batch, and whether the peer FSM has been
     /// notified of it.
     stage: Stage,
-    /// The peer's Raft term when it last sent committed entries.
+    /// The Raft term that the peer had when it last passed committed entries to this apply FSM.
     term: u64,
 
     // ---- commands ----
@@ -116,8 +116,8 @@ impl Apply {
     }
 
     /// Replaces the region's metadata as part of the entry that is being applied. Adds the new
-    /// `RegionLocalState` to the batch, which is then fsynced before any response or report is sent. If
-    /// `region` no longer contains this peer, writes a tombstone instead.
+    /// `RegionLocalState` to the write batch in `ctx`. That batch is then fsynced before clients or the peer
+    /// FSM learn of the change. If `region` no longer contains this peer, writes a tombstone instead.
     pub fn set_region(&mut self, ctx: &mut ApplyContext, region: Arc<metapb::Region>) {
         let own = find_peer_by_id(&self.region, self.peer_id).copied();
         self.region = region;
@@ -161,7 +161,7 @@ impl Apply {
         self.applied_term
     }
 
-    /// Returns the peer's Raft term when it last sent committed entries.
+    /// Returns the Raft term that the peer had when it last passed committed entries to this apply FSM.
     pub fn term(&self) -> u64 {
         self.term
     }
@@ -198,8 +198,8 @@ impl Apply {
         self.stage = Stage::Applied;
     }
 
-    /// Sets the truncated state, so that the log starts after `truncated`. It is persisted together with the
-    /// entry that is being applied.
+    /// Records that the Raft log is compacted up to and including the entry `truncated`. This truncated state
+    /// is persisted in the same write batch as the entry that is being applied.
     pub fn set_truncated(&mut self, truncated: RaftTruncatedState) {
         self.apply_state.truncated_state = Some(truncated);
     }
@@ -256,8 +256,9 @@ impl Apply {
         }
     }
 
-    /// Takes the next progress report for the peer FSM, or returns `None` if no new apply state has been
-    /// added to a batch.
+    /// Builds the message that tells the peer FSM the new applied index and the results of admin commands,
+    /// and marks them as reported. Returns `None` if no new apply state has been added to a write batch since
+    /// the last such message.
     fn take_report(&mut self) -> Option<ApplyRes> {
         if self.stage != Stage::Put {
             return None;

@@ -31,12 +31,16 @@ pub trait Transport: Send + Sync {
 
 /// The interface through which the storage layer submits commands to the raftstore.
 pub trait Commands: Send + Sync {
-    /// Delivers a command to the local peer of the region in its header, or responds to the command directly.
+    /// Delivers a command to this store's peer of the region that the command's header names. The command may
+    /// instead get its response at once: if it cannot be delivered, or if it is a read that the leader's
+    /// lease allows.
     fn send_command(&self, command: RaftCommand);
 
-    /// Returns a region that is about to be written to, from the store's in-memory metadata, or `None` if the
-    /// store cannot tell. The result may be stale by the time a command arrives. It serves only to reject
-    /// early a write that the peer would reject later.
+    /// Checks early whether this store can accept a write to a region, from a client that knows the given
+    /// epoch. This lets the caller reject a write that the peer would reject later anyway.
+    ///
+    /// Returns the region from the store's in-memory metadata, or `None` if that metadata is not enough to
+    /// decide. The result may be stale by the time the write reaches the peer.
     ///
     /// # Errors
     /// `NotLeader` if the local peer is not the leader, or `EpochNotMatch` if the region's range has changed.
@@ -145,8 +149,8 @@ pub enum StoreEvent {
         /// Raft id of the peer.
         peer_id: u64,
     },
-    /// A replica's data differs from that of a majority of the voters. The replica has halted and is durably
-    /// marked.
+    /// A consistency check has found that a replica's data differs from that of a majority of the voters. The
+    /// replica has stopped serving, and is marked as corrupt on disk.
     ReplicaDiffers {
         /// Id of the replica's region.
         region_id: RegionId,
@@ -155,8 +159,8 @@ pub enum StoreEvent {
         /// The log index at which the checksums differed.
         index: u64,
     },
-    /// A region has had no leader for a long time. The commands that were proposed on this store and are
-    /// still pending are completed with *outcome unknown*.
+    /// A region has had no leader for a long time. The store gives up on the commands that it has proposed
+    /// for the region and that are still pending, and tells their clients that the outcome is unknown.
     Deserted {
         /// Id of the region without a leader.
         region_id: RegionId,
@@ -224,9 +228,9 @@ pub trait Observer: Send + Sync {
     fn on_entries_lost(&self, _evidence: &str) {}
 }
 
-/// The switch that stops a store until it is restarted. After a failed write or fsync, the state on disk is
-/// unknown, so any further message or response could be wrong. A stopped store sends no messages and returns
-/// no results.
+/// A flag that is set after a fatal error, and that stops the store until it is restarted. After a failed
+/// write or fsync, the state on disk is unknown, so any further message or response could be wrong. A stopped
+/// store sends no messages and returns no results.
 pub struct Fatal {
     stopped: AtomicBool,
     observer: Arc<dyn Observer>,
@@ -298,7 +302,8 @@ impl StoreStats {
         self.unresolved_mismatches.load(Ordering::Relaxed)
     }
 
-    /// Records that a graceful shutdown has begun. The store's peers then decline leader transfers.
+    /// Records that a graceful shutdown of the store has begun. From then on, the store's peers decline to
+    /// take over the leadership in a leader transfer.
     pub fn set_stopping(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
     }

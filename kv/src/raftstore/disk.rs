@@ -36,7 +36,8 @@ use crate::snap::SnapFiles;
 /// that the store writes.
 const LOOKS_PER_RESERVE: u64 = 32;
 
-/// Returns the usage level of a disk that has `free_bytes` left, for a store that reserves `reserve_bytes`.
+/// Classifies a disk with `free_bytes` left as `Normal`, `AlmostFull` or `AlreadyFull`. `reserve_bytes` is
+/// the space that the store tries to keep free.
 pub fn usage_at(free_bytes: u64, reserve_bytes: u64) -> DiskUsage {
     usage_with_merges(free_bytes, reserve_bytes, 0)
 }
@@ -64,7 +65,8 @@ pub fn reserve_with_merges(reserve_bytes: u64, merge_bytes: u64) -> u64 {
 
 /// The monitor of the free space on the disk that holds a store's databases and snapshot files.
 pub struct Disk {
-    /// The snapshot directory, through which the free space is queried. `None` means unlimited space.
+    /// The store's directory of snapshot files, which is used here only to ask the file system for its free
+    /// space. With `None`, the space is treated as unlimited.
     files: Option<Arc<dyn SnapFiles>>,
     /// The storage engines for whose next merges of table files (LSM compactions) disk space is kept free.
     engines: Option<Engines>,
@@ -181,7 +183,9 @@ impl MateDisks {
         self.0.get(&peer_id).is_some_and(|word| word.usage != DiskUsage::Normal)
     }
 
-    /// Returns the disk usage that `peer_id` reported less than `ticks` base ticks before `now`, if it did.
+    /// Returns the disk usage that `peer_id` last reported, or `None` if there is no recent report. A report
+    /// is recent if its age at the time `now` is below `ticks`. Both are measured in ticks of the local
+    /// peer's clock.
     pub fn recent_usage(&self, peer_id: u64, now: u64, ticks: u64) -> Option<DiskUsage> {
         self.0.get(&peer_id).filter(|word| now.saturating_sub(word.at) < ticks).map(|word| word.usage)
     }

@@ -35,8 +35,8 @@ pub enum Error {
     /// with the enclosed regions and retry.
     #[error("the request's region epoch does not match the region's current epoch")]
     EpochNotMatch(Vec<metapb::Region>),
-    /// Another leader overwrote the command's entry, or the command's term has ended. The command had no
-    /// effect, so the client can retry.
+    /// Another leader overwrote the command's log entry, or the command was meant for a Raft term that has
+    /// ended. The command had no effect, so the client can retry.
     #[error("the command is stale, because the region's leader or term has changed: retry it")]
     StaleCommand,
     /// The command was addressed to a different store.

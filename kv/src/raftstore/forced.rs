@@ -113,8 +113,10 @@ impl Replicas {
         Ok((now.as_ref() == Some(replica)).then_some(region))
     }
 
-    /// Forces `replica` to commit its whole log, and then `commit.command` if that is set. The peer applies
-    /// these entries in the background. Does nothing if the replica has changed since it was listed.
+    /// Forces `replica` to commit its whole log on its own, to recover a region that has lost its
+    /// quorum. If `commit.command` is set, that command is appended to the log and committed too. The peer
+    /// applies these entries in the background. Does nothing if the replica's stored state has changed since
+    /// `list` returned it.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the command is not a membership change or a split. Also fails if the storage

@@ -220,8 +220,8 @@ pub enum CasualMsg {
     Gone {
         /// Raft id of the removed peer.
         peer_id: u64,
-        /// The evidence of the removal: an epoch of the region at which the member list does not include the
-        /// peer.
+        /// A region epoch at which the peer is not in the region's member list. It is the scheduler's
+        /// evidence that the peer was removed.
         since: metapb::RegionEpoch,
     },
 }
@@ -299,8 +299,8 @@ pub enum ApplyMsg {
     },
     /// A request to report the applied index immediately, because the peer is waiting for it to advance.
     Report,
-    /// The region has had no leader for a long time. All pending proposals are completed with *outcome
-    /// unknown*.
+    /// A request to give up on all pending proposals, because the region has had no leader for a long time.
+    /// Their clients are told that the outcome is unknown.
     Abandon,
     /// A request to generate a snapshot of the region as of the current applied index.
     Snapshot(GenSnapTask),

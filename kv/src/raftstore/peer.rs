@@ -241,8 +241,8 @@ impl Peer {
         self.publish_region(ctx, region);
     }
 
-    /// Publishes `region` and its current leader in the store-wide metadata. Also updates this peer's own
-    /// role from `region`.
+    /// Records `region` and its current leader in the store's shared metadata, where other threads can see
+    /// them. Also updates whether this peer is a voter or a learner, according to `region`.
     pub fn publish_region(&mut self, ctx: &StoreContext, region: Arc<metapb::Region>) {
         if let Some(own) = find_peer_by_id(&region, self.peer_id()) {
             self.peer = *own;
@@ -414,7 +414,8 @@ impl Peer {
 }
 
 /// Maps the Raft ids of message senders to their stores, so that a peer can respond to senders that are not
-/// in its member list. Senders can claim any id, so the cache holds at most `STRANGERS_MAX` entries.
+/// in its member list. The cache holds at most `STRANGERS_MAX` entries, because messages with ever new sender
+/// ids could otherwise make it grow without bound.
 #[derive(Debug, Default)]
 pub struct PeerCache(BTreeMap<u64, metapb::Peer>);
 
@@ -486,8 +487,8 @@ impl IncomingSnapshots {
     }
 }
 
-/// Creates the backoff for generating snapshots. It starts at one election timeout, after which an
-/// unacknowledged snapshot is probably lost.
+/// Creates the backoff that limits how often a leader generates a snapshot of its region. The first delay is
+/// one election timeout, because a snapshot that is not acknowledged by then is probably lost.
 fn snap_backoff(config: &RaftStoreConfig, region_id: u64) -> Backoff {
     let first = config.raft_election_timeout_ticks;
     Backoff::new(region_id, first, first.saturating_mul(SNAP_WAIT_MAX))

@@ -241,8 +241,10 @@ fn every_second_hot_fsm_goes_to_the_end_of_the_ready_list() {
 }
 
 /// Checks that no FSM starves: while some FSMs are flooded or permanently busy, any other FSM with a message
-/// is polled within a bounded number of rounds. A busy FSM is forced out of a full batch at least every
-/// fourth round. The bound is therefore four rounds for each FSM that can be ahead in the queue.
+/// is polled within a bounded number of rounds. A round is one pass of the poller over its batch of FSMs.
+///
+/// A full batch evicts a busy FSM at least every fourth round, which makes room for the next FSM in the
+/// queue. So an FSM waits at most four rounds for each FSM that can be ahead of it in the queue.
 #[test]
 fn nobody_starves_beside_hot_fsms() {
     for batch_size_max in 1..=5 {
@@ -309,8 +311,8 @@ enum Told {
 
 proptest! {
     /// Sends FSMs a random mix of messages, some of which keep them busy, and stops or closes some of the
-    /// FSMs. Checks that each FSM is polled at most once per round and receives its messages in order, and
-    /// that a running FSM loses no message.
+    /// FSMs. Checks that each FSM is polled at most once per round (one pass of the poller over its batch)
+    /// and receives its messages in order, and that a running FSM loses no message.
     #[test]
     fn no_mixture_loses_an_fsm_or_a_message(
         batch_size_max in 1..4_usize,

@@ -16,7 +16,7 @@ const CONFIG: BatchConfig = BatchConfig {
     control_capacity: Capacity::of_messages(8),
 };
 
-/// The timeout of all waits, which only a failing test reaches.
+/// The longest time for which a test in this file waits for an event. Only a failing test waits that long.
 const GIVE_UP: Duration = Duration::from_secs(60);
 
 /// Lets tests wait for a number of events.

@@ -20,8 +20,8 @@ pub struct Committed {
     /// The commit timestamp, or 0 if the transaction wrote nothing. Transactions that start later see all of
     /// its writes, and earlier ones see none.
     pub commit_ts: u64,
-    /// The secondary keys that are still locked. Their writes are committed: any client that finds one of the
-    /// locks resolves it.
+    /// The secondary keys that are still locked. Their writes already count as committed, because the primary
+    /// key is committed. Any client that finds one of these locks can commit it.
     left: Vec<Bytes>,
     start_ts: u64,
 }

@@ -31,10 +31,14 @@ impl<L: Link> Transaction<'_, L> {
         }
     }
 
-    /// Sends a prewrite that asks for one-phase commit, and retries until it succeeds. Returns the commit
-    /// timestamp, which is 0 if the store has only written locks. Returns `None` if the keys do not fit into
-    /// one request, for example because their region was split between two attempts. Sets `may_have_effect`
-    /// if an attempt got no response and may have been executed.
+    /// Sends a prewrite of `keys` that asks for one-phase commit, and retries until it succeeds. Returns:
+    ///
+    /// - `Some(commit_ts)` if the store has committed the transaction.
+    /// - `Some(0)` if the store has only locked the keys, as an ordinary prewrite does.
+    /// - `None` if the keys do not fit into one request, for example because their region was split between
+    ///   two attempts.
+    ///
+    /// Sets `may_have_effect` if an attempt got no response and may have been executed.
     async fn send_one_phase(&mut self, keys: &[Bytes], may_have_effect: &mut bool) -> Result<Option<u64>> {
         let mut attempts = 0;
         while self.first_group(keys).await? == keys.len() {

@@ -75,8 +75,9 @@ pub struct CompactionReport {
     pub rewritten_bytes: u64,
     /// The estimated size of the deleted and overwritten data that remains in table files, in bytes.
     pub garbage_bytes: u64,
-    /// The additional free disk space, in bytes, that would let the smallest of the skipped compaction steps
-    /// run. It is 0 if no step was skipped for lack of space.
+    /// The additional free disk space, in bytes, that the compactor needs to make progress. If it has skipped
+    /// work for lack of space, this is the smallest amount that was missing for any of that work. Otherwise
+    /// it is 0.
     pub missing_bytes: u64,
     /// Whether running the compactor again may free more space, even without further writes.
     pub is_pending: bool,
@@ -201,7 +202,8 @@ impl Pass<'_> {
         Ok(false)
     }
 
-    /// Compacts the ranges of one column family that have enough garbage.
+    /// Compacts the key ranges of the column family `cf` that hold enough deleted or overwritten data.
+    /// `family` holds the estimates of that data for each table file, and is updated.
     fn compact(&mut self, cf: Cf, family: &mut Family) -> Result<()> {
         let keyspace = self.open.keyspace(cf)?;
         let tree = &keyspace.tree;
@@ -288,8 +290,11 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Decides from the garbage estimates whether to compact the range of `table` now. If so, returns the
-    /// tables in that range and the estimated size of their live entries.
+    /// Decides whether to compact the key range of the table file `table` now, from the estimates of deleted
+    /// and overwritten data in `family`. `tables` are all table files of the column family.
+    ///
+    /// If so, returns the files that overlap the range, and the estimated bytes of live data that must be
+    /// rewritten.
     fn worth_compacting(
         &mut self,
         table: &Table,
@@ -374,8 +379,13 @@ impl Pass<'_> {
         Ok(false)
     }
 
-    /// Makes fjall delete the journals of an idle database. `before` is their state when the compactor last
-    /// ran, and `now` is their current state. Returns `false` if the journals are left alone.
+    /// Makes fjall delete the journal files (write-ahead logs) of an idle database, by flushing all column
+    /// families. `before` holds the journals' sizes when the compactor last ran, and `now` their current
+    /// sizes.
+    ///
+    /// Returns `false`, and does nothing, if the journals are too small to matter, if the database is still
+    /// being written to, or if the disk lacks the space. A forced compaction also runs while the database is
+    /// being written to.
     fn delete_journals(&mut self, before: Journals, now: Journals) -> Result<bool> {
         let mut families = self.families();
         let bytes_of = |cf: &Cf| self.open.keyspace(*cf).map_or(0, Keyspace::disk_space);

@@ -19,9 +19,10 @@ pub(super) const JOURNAL_BYTES: u64 = 64 << 20;
 /// is full, so the compactor writes filler until the old file can be deleted. It writes in batches of this
 /// size, so that a concurrent write is delayed by at most one batch.
 pub(super) const PADDING_BYTES: u64 = 1 << 20;
-/// fjall recomputes which snapshot is its oldest open one each time this many snapshots have been closed.
-/// Obsolete table files can be deleted only after that. To trigger it, the compactor opens and closes this
-/// many snapshots.
+/// The number of snapshots that the compactor opens and closes to make fjall delete obsolete table files.
+///
+/// fjall keeps those files until it notices that no open snapshot needs them. It looks for its oldest open
+/// snapshot only each time this many snapshots have been closed.
 const SNAPSHOTS_PER_SEARCH: usize = 10_000;
 
 /// The disk space that a database's journals use.
@@ -104,7 +105,8 @@ impl Open {
         self.flush(keyspace)
     }
 
-    /// Returns the merge or move of tables that fjall's thread would start next in `keyspace`.
+    /// Returns the LSM compaction that fjall's background thread would start next in `keyspace`: a merge of
+    /// table files, a move of files to another level, or nothing.
     pub(super) fn due_merge(keyspace: &Keyspace) -> Choice {
         let (tree, strategy) = (&keyspace.tree, &keyspace.config.compaction_strategy);
         #[expect(clippy::default_trait_access, reason = "lsm-tree does not export the type")]
@@ -117,9 +119,10 @@ impl Open {
         self.checked(keyspace.tree.compact(keyspace.config.compaction_strategy.clone(), unseen_below))
     }
 
-    /// Rewrites the entries in `kept`, which are still needed, and deletes the tables within the key range of
-    /// `overlap`. Returns `false`, and changes nothing, if the set of tables has changed since `kept` was
-    /// collected, or may be about to change.
+    /// Deletes the table files that lie within the key range of `overlap`. `kept` holds the entries of those
+    /// files that are still needed, and they are first written to the database again. Returns `false`, and
+    /// changes nothing, if the set of table files has changed since `kept` was collected, or may be about to
+    /// change.
     ///
     /// # Concurrency
     /// The deletion selects tables by range, so the set of tables must not change between the comparison and
@@ -165,7 +168,8 @@ impl Open {
     }
 
     /// Writes and syncs a batch that changes no data in `cf`, but adds `padding_bytes` of filler to the
-    /// journal. [`Open::marker`] explains why.
+    /// journal (write-ahead log). The compactor uses such batches to make fjall delete old journal files; see
+    /// [`Open::marker`].
     pub(super) fn write_marker(&self, cf: Cf, padding_bytes: u64) -> Result<()> {
         let keyspace = self.keyspace(cf)?;
         let writers = self.lock(cf)?;

@@ -116,7 +116,8 @@ pub(super) struct Kept {
 }
 
 impl Overlap {
-    /// Selects the `tables` that overlap `range`.
+    /// Finds the table files among `tables` that overlap the key range `range`, and separates those that lie
+    /// entirely within it from those that extend beyond it.
     pub(super) fn of(range: &KeyRange, tables: &[Table]) -> Overlap {
         let overlaps = |table: &&Table| range.overlaps_with_key_range(&table.metadata.key_range);
         let overlapping = tables.iter().filter(overlaps).cloned();
@@ -125,7 +126,7 @@ impl Overlap {
         Overlap { range: range.clone(), inside, outside }
     }
 
-    /// Returns the size of the tables within the range, in bytes.
+    /// Returns the total size in bytes of the table files that lie entirely within this overlap's key range.
     pub(super) fn bytes(&self) -> u64 {
         self.inside.iter().map(|table| table.metadata.file_size).sum()
     }

@@ -21,7 +21,8 @@ const LEVEL_RATIO: u64 = 10;
 /// The key range and the size in bytes of each table in one level.
 type Level = Vec<(KeyRange, u64)>;
 
-/// Returns the size of the largest merge that further writes to `keyspace` may soon start, in bytes.
+/// Estimates the size in bytes of the largest merge of table files (LSM compaction) that further writes to
+/// `keyspace` may soon start. `memtable_bytes` is the size at which a memtable is flushed.
 pub(super) fn largest_merge_bytes(keyspace: &Keyspace, memtable_bytes: u64) -> u64 {
     let describe = |table: &Table| (table.metadata.key_range.clone(), table.metadata.file_size);
     let version = keyspace.tree.current_version();

@@ -60,7 +60,8 @@ fn assert_holds(data: &dyn Read, model: &Model) {
     }
 }
 
-/// Returns the size of the table files in the directory, whether or not the database still lists them.
+/// Returns the total size in bytes of the table files in the engine's directory. This includes obsolete files
+/// that the database no longer uses but has not deleted yet.
 fn table_bytes(engine: &FjallEngine) -> u64 {
     let files = std::fs::read_dir(engine.keyspace_of(Cf::Default).path().join("tables")).unwrap();
     files.filter_map(|file| file.ok()?.metadata().ok()).map(|file| file.len()).sum()

@@ -1,5 +1,6 @@
-//! Crash recovery of [`FjallEngine`] while it flushes, compacts and rotates journals. Each test runs the
-//! engine in a child process, which is this test program started with one test name.
+//! Tests the crash recovery of [`FjallEngine`] while it flushes, compacts and rotates journals. Each test
+//! runs the engine in a child process. To start that process, it runs the test binary again with the name of
+//! a single test.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};

@@ -1,5 +1,6 @@
-//! Tests a full disk and a failed write. Each test needs its own process, so the test program starts itself
-//! again with one test name, and passes the directory in an environment variable.
+//! Tests how the on-disk engine handles a full disk and a failed write. Each test needs a process of its own,
+//! so it runs the test binary again with the name of that one test. An environment variable tells the child
+//! process which directory to use.
 
 use std::path::PathBuf;
 use std::process::{Command, Output};

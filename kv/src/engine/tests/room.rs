@@ -33,8 +33,9 @@ fn write_much(engine: &FjallEngine) -> Result<(u64, usize)> {
     Ok(most)
 }
 
-/// Blocks all flushes, and runs a writer thread until it stalls or finishes. Then calls `meanwhile`, unblocks
-/// the flushes, and returns the writer's result.
+/// Simulates a stalled disk: blocks all flushes, and runs a writer thread until it stalls or finishes. Then
+/// calls `meanwhile` and unblocks the flushes. Returns what the writer has measured: the peak size of the
+/// active memtable, and the peak number of memtables that waited to be flushed.
 fn write_while_the_disk_stands_still(engine: &FjallEngine, meanwhile: impl FnOnce()) -> Result<(u64, usize)> {
     let keyspace = engine.keyspace_of(Cf::Default);
     let stands_still = keyspace.tree.get_flush_lock();

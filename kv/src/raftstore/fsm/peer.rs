@@ -152,8 +152,9 @@ impl PeerFsm {
     }
 }
 
-/// Notifies the observer if a heartbeat's commit index is beyond the end of the peer's log. A leader caps
-/// that index at what the peer has acknowledged, so the peer must have lost acknowledged entries.
+/// Detects that this peer has lost log entries, and reports that to the store's observer. The commit index in
+/// a leader's heartbeat never exceeds the last index that the follower has acknowledged. So if `message` is a
+/// heartbeat whose commit index is beyond the end of the peer's log, acknowledged entries are missing.
 fn check_log_is_complete(ctx: &StoreContext, peer: &Peer, message: &PeerMessage) {
     let PeerContent::Raft(heartbeat) = &message.content else { return };
     if heartbeat.msg_type() != MessageType::MsgHeartbeat

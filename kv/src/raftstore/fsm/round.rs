@@ -5,12 +5,13 @@ use std::collections::VecDeque;
 
 use crate::raftstore::RegionId;
 
-/// The number of message bytes that all peers together may handle in one round, that is, between two writes
-/// to the Raft log. A round is written and fsynced as a whole, and its peers cannot respond in the meantime.
-/// So it must stay shorter than an election timeout, however long the backlog is.
+/// A limit on the message bytes that all peers together may handle in one round, that is, between two writes
+/// to the Raft log. The entries of a round are written and fsynced together, and the peers cannot respond in
+/// the meantime. The limit keeps a round shorter than an election timeout, however long the backlog is.
 ///
-/// A peer that finds the budget used up waits for a later round. The peer that has waited longest may always
-/// handle one message per round. So a round holds at most `bytes_max` plus two messages, and no peer starves.
+/// A peer that finds the limit reached waits for a later round. The peer that has waited longest may always
+/// handle one message per round, so that no peer starves. In total, a round handles at most `bytes_max` bytes
+/// plus two messages.
 #[derive(Debug)]
 pub struct RoundBudget {
     bytes_max: u64,
@@ -18,9 +19,9 @@ pub struct RoundBudget {
     /// The peers that could not handle any commands or entries because a round's byte budget was used up,
     /// longest waiting first.
     waiting: VecDeque<RegionId>,
-    /// Whether the peer that has waited longest for a share of the byte limit has asked again in this round
-    /// (the time between two writes to the Raft log). If it does not ask, it is assumed to be gone, and loses
-    /// its place in the queue.
+    /// Whether the first peer in the queue `waiting` has asked to handle a message since the last write to
+    /// the Raft log. If it has not asked by the next write, it has moved to another poller thread or was
+    /// destroyed, and is removed from the queue.
     has_first_come: bool,
     /// Whether the peer that has waited longest has already handled its one guaranteed message since the last
     /// write to the Raft log. That message is allowed even if other peers have used up the byte limit, so

@@ -18,7 +18,8 @@ use crate::raftstore::peer_message::PeerMessage;
 use crate::raftstore::task::SnapshotTask;
 use crate::raftstore::ticker::{StoreTick, Ticker};
 
-/// The FSM that handles messages without a peer, and store-wide timers. It is the raft pollers' control FSM.
+/// The FSM for the store as a whole. It runs store-wide timers, and handles messages for regions that have no
+/// peer on this store. The threads that poll the peer FSMs poll it too, as their control FSM.
 #[derive(Default)]
 pub struct StoreFsm {
     ticker: Ticker<StoreTick>,

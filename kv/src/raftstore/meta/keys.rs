@@ -62,12 +62,14 @@ pub fn format_version_key() -> Bytes {
     Bytes::from_static(&FORMAT_VERSION)
 }
 
-/// Returns the key of the counters that show whether a database was restored from an old copy.
+/// Returns the database key under which the store keeps its progress counters. They reveal whether a database
+/// was restored from an old copy.
 pub fn store_progress_key() -> Bytes {
     Bytes::from_static(&STORE_PROGRESS)
 }
 
-/// Returns the key of the highest id and timestamp that the scheduler may have allocated.
+/// Returns the database key under which the store keeps upper bounds on the ids and timestamps that the
+/// scheduler has allocated.
 pub fn scheduler_limits_key() -> Bytes {
     Bytes::from_static(&SCHEDULER_LIMITS)
 }

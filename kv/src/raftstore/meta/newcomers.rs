@@ -51,7 +51,8 @@ impl Newcomers {
         self.peers.insert(region_id, Newcomer { peer_id, stage: Stage::Waits });
     }
 
-    /// Unregisters the region's peer, after it was initialized or destroyed.
+    /// Removes the region's peer from this list of uninitialized peers, because it has been initialized or
+    /// destroyed.
     pub fn forget(&mut self, region_id: RegionId) {
         self.peers.remove(&region_id);
     }

@@ -62,8 +62,8 @@ pub struct StoreMeta {
 #[derive(Debug)]
 struct Known {
     region: Arc<Region>,
-    /// Raft id of the leader that the local peer last reported. 0 means no leader, and `None` means no report
-    /// yet.
+    /// Raft id of the region's leader, as last recorded by this store's peer of the region. `Some(0)` means
+    /// that the peer knows no leader, and `None` that it has recorded nothing yet.
     leader_id: Option<u64>,
     /// The leader's state that lets any thread serve lease reads. It is set while the local peer is the
     /// leader and has a lease.
@@ -176,8 +176,9 @@ impl StoreMeta {
             .filter(|other| other.id != region.id && ranges_overlap(other, region))
     }
 
-    /// Returns `region` with up to `count` adjacent regions of this store on each side, in key order. Each
-    /// side ends at the first gap in the key space.
+    /// Returns `region` and its neighbors on this store, in key order: up to `count` regions before it, and
+    /// up to `count` after it. The result covers one contiguous key range, so it stops where this store does
+    /// not hold the next region.
     pub fn neighbourhood(&self, region: &Region, count: usize) -> Vec<Region> {
         let start = &region.start_key[..];
         let before = self.ranges.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(start))).rev();

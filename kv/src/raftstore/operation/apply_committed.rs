@@ -94,8 +94,9 @@ impl Apply {
         }
     }
 
-    /// Executes a command, unless the region's epoch has changed since it was proposed. Skips a read for
-    /// which no callback waits.
+    /// Executes a committed command from a log entry of `term`. Rejects it if the region's epoch has changed
+    /// since it was proposed. `has_reader` says whether a callback on this store waits for the result. If
+    /// not, a read is skipped.
     fn exec_command(
         &mut self,
         ctx: &mut ApplyContext,

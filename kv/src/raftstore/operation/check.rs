@@ -48,7 +48,8 @@ impl Peer {
         if request == actual { Ok(()) } else { Err(Error::StoreNotMatch { request, actual }) }
     }
 
-    /// Checks that the command is for this peer. Another peer id means that the sender's membership differs.
+    /// Checks that the command is addressed to this peer. If it names another peer id, its sender has a
+    /// different member list for the region, so the error is `EpochNotMatch`.
     fn check_peer_id(&self, header: &CommandHeader) -> Result<()> {
         if header.peer.id == self.peer_id() {
             return Ok(());

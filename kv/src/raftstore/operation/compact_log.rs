@@ -142,7 +142,7 @@ impl Peer {
     }
 
     /// Handles an applied compaction, which removed the entries from `first_index` to `truncated_index`
-    /// (inclusive). Updates the recorded size of the log (`HandedLog::truncate`), evicts the entries from the
+    /// (inclusive). Updates the recorded size of the log (`handed.truncate`), evicts the entries from the
     /// cache, and schedules a task that deletes them from disk.
     pub fn on_ready_compact_log(&mut self, ctx: &StoreContext, first_index: u64, truncated_index: u64) {
         self.handed.truncate(first_index, truncated_index);

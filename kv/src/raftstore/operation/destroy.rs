@@ -82,10 +82,12 @@ impl Peer {
         }
     }
 
-    /// Continues to destroy this peer after its apply FSM was asked to stop. Once neither the apply FSM nor
-    /// the region worker can touch the data, adds the deletion of the peer's states and its tombstone to
-    /// `writes`. Returns `true` if the peer is halted or being destroyed, in which case the caller must not
-    /// process its `Ready`.
+    /// Continues to destroy this peer after its apply FSM was asked to stop. It writes nothing until neither
+    /// the apply FSM nor the region worker, which installs snapshots, can touch the data. Then it adds two
+    /// changes to `writes`: it deletes the peer's persisted states, and it writes a tombstone.
+    ///
+    /// Returns `true` if the peer is halted or being destroyed, in which case the caller must not process its
+    /// `Ready`.
     ///
     /// # Crash
     /// kvdb is fsynced first. After a crash before raftdb is written, the next start finds the tombstone and

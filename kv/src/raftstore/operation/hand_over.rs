@@ -36,9 +36,10 @@ impl Peer {
         self.raft_group.transfer_leader(target);
     }
 
-    /// Chooses the target of a leader transfer among the other voters that have not been tried yet. Prefers
-    /// voters that are keeping up (Raft's `Replicate` state), and among them the one with the longest log.
-    /// Returns `None` if this peer is the only voter.
+    /// Chooses the voter to which this leader transfers its leadership before a shutdown. Voters that it has
+    /// already tried are skipped until it has tried them all. Prefers voters that are keeping up (Raft's
+    /// `Replicate` state), and among them the one with the longest log. Returns `None` if this peer is the
+    /// only voter.
     fn choose_heir(&mut self) -> Option<u64> {
         let others: Vec<u64> =
             self.raft_group.conf_state().voters.into_iter().filter(|id| *id != self.peer_id()).collect();

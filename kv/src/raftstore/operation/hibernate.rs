@@ -70,8 +70,9 @@ impl Peer {
         !self.hibernation.is_asking()
     }
 
-    /// Sends a wake-up message to all other peers once per election timeout, if this peer is a learner that
-    /// knows no leader. Called on each tick.
+    /// Wakes the region's other peers, which may be hibernating, if this peer is a learner that knows no
+    /// leader. A learner cannot start an election to get their attention. Called on each tick, and sends its
+    /// wake-up messages once per election timeout.
     pub fn maybe_wake_leader(&self, ctx: &StoreContext) {
         let is_time = self.ticker.now().is_multiple_of(u64::from(ctx.config.raft_election_timeout_ticks));
         let is_lost = self.peer().is_learner() && self.leader_id() == raft::NONE;
@@ -113,11 +114,13 @@ impl Peer {
         self.lease.is_renewing
     }
 
-    /// Runs the periodic liveness check of a hibernating peer.
+    /// Runs the periodic check of a hibernating peer, which detects that the peer was removed from its region
+    /// or that its leader has failed.
     ///
-    /// A leader asks the scheduler whether it is still a member of its region. It also tells its followers
-    /// again to hibernate, which shows them that it is alive. A follower asks the scheduler only if it has
-    /// missed that message, and wakes up if it has missed it for several checks.
+    /// - A leader asks the scheduler whether it is still a member. It also repeats its hibernate request to
+    ///   the followers, which shows them that it is alive.
+    /// - A follower that has not received that request since the previous check asks the scheduler whether it
+    ///   is still a member. If no such request arrives for several checks, the follower wakes up.
     pub fn ask_in_sleep(&mut self, ctx: &StoreContext) {
         if !self.hibernation.is_asleep() || !self.is_alive() {
             return;

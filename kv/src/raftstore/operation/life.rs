@@ -89,8 +89,12 @@ impl Peer {
         self.silences.on_tick(members.filter(|id| leads && *id != own), ctx.config.peer_down_ticks);
     }
 
-    /// Tracks the time since this peer last had contact with a leader, and reacts if it gets too long. Raft's
-    /// leader id cannot be used for this, because a learner never times out and so never forgets its leader.
+    /// Checks for how long this peer has not heard from a leader. After `PATIENCE` election timeouts, it
+    /// gives up on its pending proposals. After `leader_missing_ticks`, it asks the scheduler whether it is
+    /// still a member.
+    ///
+    /// Raft's leader id cannot show that the leader is missing, because a learner has no election timeout and
+    /// so never forgets its leader.
     fn look_for_leader(&mut self, ctx: &StoreContext) {
         let now = self.ticker.now();
         let patience = PATIENCE * u64::from(ctx.config.raft_election_timeout_ticks);
@@ -103,9 +107,9 @@ impl Peer {
         }
     }
 
-    /// Asks the scheduler whether this peer is still a member, if it has had no leader for
-    /// `leader_missing_ticks`. It may have been removed while it was offline, and all peers that it knows may
-    /// have been removed since.
+    /// Asks the scheduler whether this peer is still a member of its region, if it has had no leader for
+    /// `leader_missing_ticks`. The peer may have been removed while it was offline. If all peers that it
+    /// knows have been removed too, only the scheduler can tell it so.
     fn ask_if_member(&mut self, ctx: &StoreContext) {
         let now = self.ticker.now();
         if self.contact.silence(now) >= u64::from(ctx.config.leader_missing_ticks) {
@@ -119,9 +123,9 @@ impl Peer {
         }
     }
 
-    /// Tells the apply FSM to complete all pending proposals with *outcome unknown*. They would otherwise
-    /// wait for the next leader, which cannot be elected while a majority is down, and hold memory that other
-    /// regions need.
+    /// Tells the apply FSM to give up on all pending proposals, and to tell their clients that the outcome is
+    /// unknown. Otherwise the proposals would wait for the next leader, which cannot be elected while a
+    /// majority is down. Meanwhile they would hold memory that other regions need.
     fn abandon_proposals(&self, ctx: &StoreContext) {
         ctx.observer.on_event(StoreEvent::Deserted { region_id: self.region_id() });
         if ctx.mailboxes.force_send_apply(self.region_id(), ApplyMsg::Abandon).is_err() {

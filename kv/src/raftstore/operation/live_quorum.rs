@@ -154,8 +154,9 @@ impl Peer {
         self.quorum_probes.pending = Some(probe);
     }
 
-    /// Returns why `peer_id`, a voter after the change, does not count towards the live quorum yet, or `None`
-    /// if it counts.
+    /// Checks whether `peer_id`, which would be a voter after a pending membership change, is alive and ready
+    /// to vote. `probe` holds the responses to the heartbeats that the leader sent to find that out. Returns
+    /// `None` if the peer counts towards the new quorum, and otherwise the reason why it does not count yet.
     fn unfitness(&self, probe: &QuorumProbe, peer_id: u64) -> Option<Unfit> {
         let is_member = find_peer_by_id(self.region(), peer_id).is_some();
         let matched = self.raft_group.progress(peer_id).map_or(0, |progress| progress.matched);
@@ -210,9 +211,10 @@ fn is_majority(count: usize, voter_count: usize) -> bool {
     count > voter_count / 2
 }
 
-/// Builds the error for a membership change after which only `live` of `voter_count` voters would be live.
-/// `unfit` lists the voters that do not count, with the reasons. The error is retryable if there will be a
-/// quorum once the lagging voters have caught up.
+/// Builds the error that rejects a membership change because the region would be left without a working
+/// quorum. Only `live` of the `voter_count` future voters are responding and up to date. `unfit` lists the
+/// others, each with the reason. The error is retryable if there will be a quorum once the lagging voters
+/// have caught up.
 fn rejection(region_id: u64, voter_count: usize, live: usize, unfit: &[(metapb::Peer, Unfit)]) -> Error {
     let needed = voter_count / 2 + 1;
     let mut message = format!(

@@ -138,8 +138,9 @@ impl Peer {
         self.refuse(command.callback, &error.unwrap_or(Error::StaleCommand));
     }
 
-    /// Checks that `target` can take over the leadership: it has responded to the heartbeats of `attempt`,
-    /// has free disk space, and has all entries that were committed when `attempt` began.
+    /// Checks that `target` can take over the leadership. `attempt` records the heartbeats that the leader
+    /// has sent to find that out. The target must have responded to them, must have free disk space, and must
+    /// have all entries that were committed when `attempt` began.
     ///
     /// # Errors
     /// `Invalid` if the target's disk is almost full, and `ServerIsBusy` if waiting may help.
@@ -177,9 +178,11 @@ impl Peer {
     }
 }
 
-/// Returns how many ticks the target of a leader transfer may be late, either in responding after the
-/// majority has, or in applying its log. That is a third of the election timeout, but at least 2 ticks. A
-/// wait of 1 tick could end immediately, if it began just before a tick.
+/// Returns the delay, in ticks, that is tolerated from the target of a leader transfer. The target may
+/// respond to a heartbeat this much later than the majority, and may apply committed entries this much later.
+///
+/// The delay is a third of the election timeout, but at least 2 ticks. A wait of 1 tick could end
+/// immediately, if it began just before a tick.
 fn grace_ticks(ctx: &StoreContext) -> u64 {
     u64::from(ctx.config.raft_election_timeout_ticks / 3).max(2)
 }

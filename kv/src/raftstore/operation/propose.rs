@@ -51,8 +51,9 @@ impl Peer {
         }
     }
 
-    /// Validates a command. Any peer on the right store accepts a status request, but all other commands need
-    /// the leader.
+    /// Checks that this peer may accept `command` now. A status request only has to reach the right store,
+    /// but all other commands must reach the leader. If `guard_term` is not 0, it must equal the current Raft
+    /// term. A write also needs enough free disk space.
     fn pre_propose(&self, ctx: &StoreContext, command: &Command, guard_term: u64) -> Result<()> {
         if let CommandBody::Status(_) = command.body {
             return self.check_store_id(ctx, &command.header);
@@ -151,8 +152,9 @@ impl Peer {
     }
 }
 
-/// Extends an `EpochNotMatch` error with the regions that have been split off since the client's epoch,
-/// `known`.
+/// If `refusal` is an `EpochNotMatch` error, adds to it the neighboring regions that may have been split off
+/// since `known`, the epoch that the client sent. The client can then update its region cache for all of
+/// them. Returns any other error unchanged.
 fn with_siblings(ctx: &StoreContext, known: RegionEpoch, refusal: Error) -> Error {
     match refusal {
         Error::EpochNotMatch(regions) => {

@@ -80,9 +80,9 @@ fn serve_one(read: &ReadOp, data: &dyn Read) -> Result<Response> {
 }
 
 impl Peer {
-    /// Asks Raft for one read index, which confirms the leadership for all queued reads. Does nothing if such
-    /// a request from the current tick is still in flight. If this peer has lost its leadership, fails all
-    /// pending reads instead.
+    /// Sends Raft a single `ReadIndex` request on behalf of all queued reads, to confirm that this peer is
+    /// still the leader. Does nothing if such a request was made in the current tick and is still in flight.
+    /// If this peer has lost its leadership, fails all pending reads instead.
     pub fn ask_read_index(&mut self, ctx: &StoreContext) {
         if !self.is_leader() || !self.knows_all() {
             // The reads belong to a leadership that has ended. Raft has dropped them, and would not confirm
@@ -132,9 +132,9 @@ impl Peer {
         self.serve_reads(ctx);
     }
 
-    /// Publishes the lease, if there is one, so that other threads can serve reads
-    /// ([`crate::raftstore::local_reader`]). Like a read index, this requires the leader to have applied an
-    /// entry of its own term.
+    /// Publishes this leader's lease in the store's shared metadata, so that other threads can serve reads
+    /// ([`crate::raftstore::local_reader`]). Does nothing if there is no lease, if the leader has not applied
+    /// an entry of its own term yet, or if it has proposed a split that is not applied yet.
     fn renew_lease(&mut self, ctx: &StoreContext) {
         let until = self.lease.until(self.raft_group.lease_age());
         let Some(lease_until) = until.filter(|_| self.knows_all() && !self.is_splitting()) else { return };

@@ -27,17 +27,17 @@ use crate::raftstore::peer_storage::RoundWrites;
 use crate::raftstore::ticker::PeerTick;
 use crate::raftstore::work::{Held, Writing};
 
-/// The size of unapplied entries, in bytes, at which the peer asks the apply FSM to report its progress
-/// immediately. Raft stops returning committed entries if too many are not reported as applied.
+/// The total size in bytes of committed but unapplied entries at which the peer asks the apply FSM to report
+/// its applied index immediately. The peer needs that report because Raft stops handing out committed entries
+/// while too many earlier ones are not known to be applied.
 const UNREPORTED_BYTES_MAX: u64 = 1 << 20;
 
 impl Peer {
     /// Takes the next `Ready`, if one can be processed now (`take_ready`), and adds its writes to `writes`.
     /// Calls `on_role_changed` if the leader or the role has changed.
     ///
-    /// This function sends no messages and applies no entries. It stores the `Ready` in
-    /// [`Work`](crate::raftstore::work::Work) for [`Peer::post_raft_ready`], which runs once `writes` are
-    /// durable.
+    /// This function sends no messages and applies no entries. It stores the `Ready` in the field `work`, a
+    /// `ReadyState`, for [`Peer::post_raft_ready`], which runs once `writes` are durable.
     ///
     /// Stops the store if the state cannot be saved, for example because the disk cannot be read.
     pub fn handle_raft_ready_append(&mut self, ctx: &StoreContext, writes: &mut RoundWrites) {
@@ -72,8 +72,8 @@ impl Peer {
     }
 
     /// Returns whether all of Raft's reads from the log have succeeded, and stops the store if one has
-    /// failed. Otherwise a leader with an unreadable log would remain the leader, and its followers would
-    /// wait forever for entries.
+    /// failed. If the store kept running, a leader with an unreadable log would remain the leader, and its
+    /// followers would wait forever for entries.
     pub fn can_read_log(&self, ctx: &StoreContext) -> bool {
         let Some(why) = self.get_store().take_unreadable() else { return true };
         ctx.fatal.stop(format!("{} cannot read its Raft log: {why}", self.tag()));
@@ -145,7 +145,8 @@ impl Peer {
         }
     }
 
-    /// Sends Raft messages to other peers, and marks the receiver of a snapshot as catching up.
+    /// Sends Raft messages to other peers. If one carries a snapshot, records its receiver, so that log
+    /// compaction keeps the entries that follow the snapshot.
     ///
     /// Every outgoing message passes through this function. Some messages, such as `MsgTimeoutNow`, let
     /// another peer become the leader at once. So if Raft no longer holds the leader's lease, this function
@@ -207,8 +208,8 @@ impl Peer {
     }
 
     /// Sends committed entries to the apply FSM, together with the current term. Each entry is sent once, in
-    /// order and without gaps, and is recorded in [`HandedLog`](crate::raftstore::handed_log::HandedLog).
-    /// Does nothing if `entries` is empty.
+    /// order and without gaps, and is recorded in the field `handed`, an `ApplyProgress`. Does nothing if
+    /// `entries` is empty.
     pub fn apply_committed(&mut self, ctx: &StoreContext, entries: Vec<Entry>) {
         if entries.is_empty() {
             return;
@@ -220,8 +221,9 @@ impl Peer {
         }
     }
 
-    /// Handles a change of the leader or of this peer's role: revokes the lease, publishes the leader, and
-    /// starts a leader's periodic tasks.
+    /// Handles a change of the region's leader or of this peer's Raft role. Revokes this peer's read lease,
+    /// and records the new leader in the store's shared metadata. If this peer is now the leader, starts its
+    /// timers for log compaction, split checks and consistency checks.
     fn on_role_changed(&mut self, ctx: &StoreContext, soft_state: SoftState) {
         self.lease.revoke(ctx, self.region_id());
         ctx.lock_meta().set_leader(self.region_id(), soft_state.leader_id);

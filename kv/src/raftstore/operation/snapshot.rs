@@ -117,8 +117,11 @@ impl Peer {
         Ok(claim)
     }
 
-    /// Keeps a received `snapshot` for installation if Raft has accepted it, which is the case if the log's
-    /// first index has changed. If Raft has ignored it, releases its reserved key range and deletes its file.
+    /// Keeps or discards a received `snapshot` after its message has been passed to Raft.
+    /// `first_index_before` is the log's first index before that.
+    ///
+    /// If the first index has changed, Raft has accepted the snapshot, and it is kept for installation.
+    /// Otherwise its reserved key range is released and its file is deleted.
     pub fn on_snapshot_stepped(&mut self, snapshot: Admitted, first_index_before: u64) {
         if self.raft_group.first_index() != first_index_before {
             // Keep a list: Raft may accept a newer snapshot before this one is installed, whether or not it
@@ -137,8 +140,9 @@ impl Peer {
         self.handed.restart(self.get_store().applied_index());
     }
 
-    /// Checks whether the snapshot installation has finished, and returns true if so. In that case, restarts
-    /// the apply FSM from the snapshot's state, and releases the messages and entries that were held back.
+    /// Returns whether the installation of a snapshot has just finished. If so, restarts the apply FSM from
+    /// the snapshot's state, and sends the Raft messages and committed entries that had to wait for the
+    /// installation.
     pub fn maybe_finish_snapshot(&mut self, ctx: &StoreContext) -> bool {
         // A peer that is being destroyed has cancelled the installation. A restart still needs the file until
         // the tombstone is durable.
@@ -154,7 +158,7 @@ impl Peer {
     /// Resumes the peer after a snapshot's data has been durably installed.
     ///
     /// Reports the new applied index to Raft, and sends a registration to the apply FSM. Then sends the
-    /// messages and the committed entries that [`Work`](crate::raftstore::work::Work) has held back. Finally
+    /// messages and the committed entries that the field `work`, a `ReadyState`, has held back. Finally
     /// wakes the peer, because it has taken no `Ready` during the installation.
     fn on_snapshot_applied(&mut self, ctx: &StoreContext) {
         self.raft_group.advance_apply(self.get_store().applied_index());

@@ -10,12 +10,12 @@ use crate::raftstore::peer::Peer;
 use crate::raftstore::peer_message::{PeerContent, PeerMessage};
 
 impl Peer {
-    /// Returns whether `message` is a response that the leader need not process right away. That is the case
-    /// if it is a successful response from a follower that has the whole log, the log is fully committed, and
-    /// no read or leader transfer is waiting for it.
+    /// Returns whether `message` is a follower's response that the leader can leave in its mailbox for now.
+    /// That is the case if the response is not a rejection, the follower has the whole log, the log is fully
+    /// committed, and no read or leader transfer is waiting for the response.
     ///
-    /// With three replicas, the first of two responses already completes the quorum. The second one is
-    /// processed with the peer's next work, at the next tick at the latest.
+    /// For example, with three replicas, the first of the two responses to an append already completes the
+    /// quorum. The leader handles the second one when it is next polled, at the next tick at the latest.
     pub fn expects_nothing_of(&self, message: &PeerMessage) -> bool {
         let PeerContent::Raft(answer) = &message.content else { return false };
         let (raft, last) = (&self.raft_group, self.raft_group.last_index());

@@ -91,8 +91,9 @@ impl ApplyProgress {
         self.wants_report = true;
     }
 
-    /// Returns whether to request a progress report from the apply FSM now, and records the request if so.
-    /// `applied_index` is the index from the previous report.
+    /// Returns whether the peer should now ask the apply FSM to report its applied index, and records the
+    /// request if so. It should if it is waiting for that index to advance, has no request outstanding, and
+    /// has sent entries beyond `applied_index`, the index from the previous report.
     pub fn maybe_ask_report(&mut self, applied_index: u64) -> bool {
         // Do not ask if everything is applied. No report would come, and the outstanding request would block
         // later ones.

@@ -21,13 +21,18 @@ impl CatchingUp {
         self.snapshots.insert(peer_id, index);
     }
 
-    /// Returns the highest index up to which the log can be compacted without removing entries that a tracked
-    /// follower needs, or `None` if no follower is tracked. `matched` returns a follower's match index in
-    /// `term`, or `None` if it is not a member.
+    /// Returns the highest index up to which the leader of `term` can compact its log without removing
+    /// entries that a follower needs after its snapshot. Returns `None` if no follower is catching up from a
+    /// snapshot. `matched` returns a follower's match index, or `None` if it is not a member.
     ///
-    /// Stops tracking followers that have reached `caught_up`, that were removed, or that need entries at or
-    /// below `truncated`. It does not matter whether a follower seems alive, because a peer sends no messages
-    /// while it installs a snapshot.
+    /// A follower no longer holds back compaction once one of these is true:
+    ///
+    /// - Its match index has reached the index `caught_up`.
+    /// - It was removed from the region.
+    /// - It needs entries at or below `truncated`, which are compacted already.
+    ///
+    /// It does not matter whether a follower seems alive, because a peer sends no messages while it installs
+    /// a snapshot.
     pub fn log_floor(
         &mut self,
         term: u64,
@@ -48,7 +53,8 @@ impl CatchingUp {
         floor
     }
 
-    /// Returns whether the leader of `term` has sent `peer_id` a snapshot beyond its `matched` index.
+    /// Returns whether the follower `peer_id` has yet to acknowledge a snapshot that this leader sent it in
+    /// `term`. That is the case if the snapshot's index is above `matched`, the follower's match index.
     pub fn awaits_snapshot(&self, term: u64, peer_id: u64, matched: u64) -> bool {
         self.term == term && self.snapshots.get(&peer_id).is_some_and(|index| matched < *index)
     }

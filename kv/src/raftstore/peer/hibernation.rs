@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-/// Number of periodic liveness checks that may pass without a message from the leader before a hibernating
-/// follower wakes up.
+/// The number of periodic checks in a row in which a hibernating follower may find no message from its
+/// leader. If the next check finds none either, the follower wakes up.
 ///
-/// A hibernating leader sends one message per check of its own store. The stores' timers are not
-/// synchronized, and a message can be slightly late. So even with a healthy leader, the follower's store may
-/// run two checks between two messages.
+/// Each store runs these checks on its own timer, and a hibernating leader sends one message per check. The
+/// timers are not synchronized, and a message can be slightly late. So even with a healthy leader, the
+/// follower's store may run two checks between two messages.
 const SILENT_ROLL_CALLS_MAX: u32 = 2;
 
 /// Whether a peer is awake or hibernating. A hibernating peer receives no ticks. Not persisted: peers start
@@ -42,8 +42,9 @@ pub enum Hibernation {
     },
     /// The peer hibernates and receives no ticks.
     Asleep {
-        /// The number of periodic checks for a live leader that this store has run since the leader last told
-        /// this peer to hibernate.
+        /// The number of times that this hibernating follower has checked for a message from its leader since
+        /// the last one arrived. A live leader periodically repeats its hibernate request, which resets this
+        /// count.
         roll_calls: u32,
     },
 }
@@ -55,9 +56,9 @@ impl Default for Hibernation {
 }
 
 impl Hibernation {
-    /// Advances the state by one tick. Returns `true` if the leader has been idle (`is_quiet`) for `limit`
-    /// ticks, and should now ask the other peers to hibernate. It then waits up to `limit` ticks for their
-    /// responses.
+    /// Advances the hibernation state by one tick. `is_quiet` says whether the leader is idle now. Returns
+    /// `true` if it has been idle for `limit` ticks, and should now ask the other peers to hibernate. It then
+    /// waits up to `limit` ticks for their responses.
     pub fn on_tick(&mut self, is_quiet: bool, limit: u32) -> bool {
         match self {
             Hibernation::Awake { quiet } if is_quiet && *quiet < limit => *quiet += 1,
@@ -71,8 +72,9 @@ impl Hibernation {
         false
     }
 
-    /// Records that `peer_id` hibernates. If all `others` do, this leader hibernates too, and the result is
-    /// `true`.
+    /// Records on the leader that the follower `peer_id` has confirmed that it is hibernating. `others` lists
+    /// all peers of the region except the leader. Once all of them have confirmed, the leader hibernates too,
+    /// and this function returns `true`.
     pub fn on_asleep(&mut self, peer_id: u64, others: impl IntoIterator<Item = u64>) -> bool {
         let Hibernation::Asking { asleep, .. } = self else { return false };
         asleep.insert(peer_id);
@@ -89,8 +91,8 @@ impl Hibernation {
         *self = Hibernation::Asleep { roll_calls: 0 };
     }
 
-    /// Records that another period of the store's liveness timer has passed while this follower was
-    /// hibernating. Wakes the follower if too many periods have passed without a message from its leader.
+    /// Counts one of the periodic checks in which a hibernating follower looks for a sign that its leader is
+    /// alive. Wakes the follower if too many checks in a row have found no message from the leader.
     pub fn on_roll_call(&mut self) {
         match self {
             Hibernation::Asleep { roll_calls } if *roll_calls < SILENT_ROLL_CALLS_MAX => *roll_calls += 1,
@@ -98,8 +100,8 @@ impl Hibernation {
         }
     }
 
-    /// Returns whether a whole period of the store's liveness timer has passed without a hibernate request
-    /// from this follower's leader.
+    /// Returns whether this hibernating follower has received no hibernate request from its leader since its
+    /// previous periodic check. A live leader repeats that request once per check.
     pub(crate) fn has_missed_leader(&self) -> bool {
         matches!(self, Hibernation::Asleep { roll_calls: 1.. })
     }
