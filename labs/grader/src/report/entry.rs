@@ -24,8 +24,7 @@ impl Entry {
     }
 }
 
-/// Returns `part` as a percentage of `whole`, rounded down, so that an almost complete score is not shown as
-/// 100.
+/// Returns `part` as a percentage of `whole`. It rounds down, so that only a full score is shown as 100.
 pub fn percent(part: u32, whole: u32) -> u32 {
     (u64::from(part) * 100).checked_div(u64::from(whole)).unwrap_or(0) as u32
 }
