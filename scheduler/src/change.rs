@@ -34,9 +34,9 @@ pub type Pair = (Vec<u8>, Vec<u8>);
 /// The key under which the cluster's id and number of replicas are stored. A state with only this key is a
 /// cluster without stores.
 pub const CLUSTER: &[u8] = b"cluster";
-/// The version of this format.
+/// The version of the format in which this release stores the scheduler's state.
 pub const FORMAT_VERSION: u64 = 2;
-/// Key of the format's version.
+/// The key under which the format version of the scheduler's state is stored.
 pub const FORMAT: &[u8] = b"format";
 /// The key of a revision number. Every store keeps a backup of part of the scheduler's state, such as the
 /// store list and the options, and this number is the version of that part. The key sorts last, so that if a
@@ -55,11 +55,11 @@ pub(crate) const HOLD: &[u8] = b"hold/";
 /// counter on the store's disk that only increases. A store that reports a lower value than the recorded one
 /// must have been restored from an old copy.
 pub(crate) const GENERATION: &[u8] = b"generation/";
-/// Key of the id allocator.
+/// The key under which the upper bound of the reserved ids is stored.
 pub(crate) const IDS: &[u8] = b"ids";
-/// Key of the timestamp allocator.
+/// The key under which the upper bound of the allocated timestamps is stored.
 pub(crate) const TSO: &[u8] = b"tso";
-/// Key of the safe point.
+/// The key under which the GC safe point is stored.
 pub(crate) const GC: &[u8] = b"gc";
 /// The prefix of the keys of options.
 pub(crate) const OPTION: &[u8] = b"option/";
@@ -125,7 +125,7 @@ pub fn format_of(pairs: &[Pair]) -> Result<u64> {
     pairs.iter().find(|(key, _)| key == FORMAT).map_or(Ok(1), |(key, value)| number(key, value))
 }
 
-/// Returns the two numbers that are stored as `value` under `key`.
+/// Decodes `value` as two numbers. `key` is used only in the error.
 pub(crate) fn numbers(key: &[u8], value: &[u8]) -> Result<[u64; 2]> {
     let (first, second) = value.split_at_checked(8).ok_or_else(|| corrupt(key))?;
     Ok([number(key, first)?, number(key, second)?])

@@ -18,7 +18,9 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Returns the time since 1970, which is at least `at_least_ms`, and never less than an earlier result.
+    /// Returns this clock's time in milliseconds since 1970, after setting it forward to `at_least_ms` if it
+    /// is behind that. The result never decreases. `monotonic_ms` is the current reading of the monotonic
+    /// clock, by which this clock advances on its own.
     pub fn advance(&mut self, at_least_ms: u64, monotonic_ms: u64) -> u64 {
         let elapsed_ms = monotonic_ms.saturating_sub(self.monotonic_ms);
         let by_itself_ms = self.reached_ms + elapsed_ms * SLEW_PERCENT / 100;

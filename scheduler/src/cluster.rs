@@ -85,7 +85,8 @@ pub struct Cluster {
     holds: BTreeMap<String, Hold>,
     /// The version of the stored format.
     format: u64,
-    /// Whether the cluster has regions, even if this scheduler knows none of them.
+    /// Whether the cluster's first region was ever created. It stays set even if this scheduler knows no
+    /// region, as after its state was rebuilt.
     was_bootstrapped: bool,
     key_format: KeyFormat,
     reports: Reports,
@@ -429,8 +430,8 @@ impl Cluster {
         })
     }
 
-    /// Runs the balancer if a pass is due, and marks decommissioned stores without replicas as tombstones.
-    /// The caller must call this periodically.
+    /// Runs the balancer if enough time has passed since its last run, and marks decommissioned stores
+    /// without replicas as tombstones. The caller must call this periodically.
     pub fn balance(&mut self, now_ms: u64) {
         self.plan(now_ms, Placement::balance);
         self.bury();

@@ -24,8 +24,8 @@ impl IdAllocator {
         IdAllocator { next: saved, saved }
     }
 
-    /// Allocates an id. It is unique across restarts, provided that `changes` are persisted before it is
-    /// used.
+    /// Allocates an id. If no reserved id is left, adds a write that reserves more to `changes`. The id is
+    /// unique across restarts, provided that `changes` are persisted before it is used.
     pub fn allocate(&mut self, changes: &mut Vec<Change>) -> u64 {
         if self.next == self.saved {
             self.saved += BLOCK;

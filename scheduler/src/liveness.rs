@@ -29,14 +29,15 @@ pub struct Liveness {
     stores: BTreeMap<u64, Heard>,
     /// The last time at which any store made contact.
     at_ms: u64,
-    /// The time that stands in for the last heartbeat of a store from which the scheduler has never heard.
+    /// The time from which a store's silence is measured if the store has sent no heartbeat since the
+    /// scheduler started.
     since_ms: u64,
 }
 
 #[derive(Debug, Default)]
 struct Heard {
-    /// The time of the last heartbeat on the caller's clock, or `None` if there was none since the scheduler
-    /// started.
+    /// The time of the store's last heartbeat on the scheduler's monotonic clock, or `None` if there was none
+    /// since the scheduler started.
     at_ms: Option<u64>,
     /// The number of heartbeats received.
     count: u64,

@@ -45,8 +45,9 @@ impl Step {
         }
     }
 
-    /// Returns the instruction for this step, or `None` if it cannot proceed now. To remove the leader, the
-    /// instruction first transfers leadership.
+    /// Returns the instruction that the region's leader needs for this step, or `None` if the step cannot
+    /// proceed now. If the step removes the leader itself, the instruction is a leader transfer. `may_lead`
+    /// returns whether the store with a given id may receive a leader.
     fn instruction(self, info: &RegionInfo, may_lead: &dyn Fn(u64) -> bool) -> Option<Instruction> {
         Some(match self {
             Step::RemovePeer(peer) if info.leader.is_some_and(|leader| leader.id == peer.id) => {
@@ -100,8 +101,8 @@ pub struct Operator {
     version: u64,
     /// The time at which the operator was created, on the caller's clock.
     pub began_ms: u64,
-    /// The extra time for copying the region's data, which is added to
-    /// [`Options::operator_ms`](crate::placement::Options::operator_ms).
+    /// The extra milliseconds that this operator gets for copying the region's data, on top of the usual
+    /// timeout [`Options::operator_ms`](crate::placement::Options::operator_ms).
     copying_ms: u64,
 }
 
@@ -173,7 +174,8 @@ impl Operator {
         view.now_ms.saturating_sub(self.began_ms) < view.options.operator_ms.saturating_add(self.copying_ms)
     }
 
-    /// Returns the store of each peer that the remaining steps add (`true`) or remove (`false`).
+    /// Returns one pair for each remaining step that adds or removes a peer: the id of the peer's store, and
+    /// `true` for an addition or `false` for a removal.
     pub fn moves(&self) -> impl Iterator<Item = (u64, bool)> + '_ {
         self.steps[self.taken..].iter().filter_map(|step| match step {
             Step::AddLearner(peer) => Some((peer.store_id, true)),

@@ -89,7 +89,7 @@ impl Tunable {
 
 const ON_OFF: (u64, u64) = (0, 1);
 const COUNT: (u64, u64) = (1, 1000);
-/// The range of most durations: from a second to 30 days.
+/// The accepted range of most options that are durations, in milliseconds: from a second to 30 days.
 const TIME_MS: (u64, u64) = (1000, 30 * 24 * 3_600_000);
 /// The accepted range of the heartbeat timeouts, in milliseconds. Stores send a heartbeat every two seconds,
 /// so a timeout below this range would treat healthy stores as silent.

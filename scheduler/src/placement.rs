@@ -68,8 +68,9 @@ impl Placement {
         None
     }
 
-    /// Runs the balancers if a pass is due, and starts their operators. Each leader receives its first
-    /// instruction in the response to its next heartbeat.
+    /// Runs the region balancer and the leader balancer if enough time has passed since their last run, and
+    /// starts their operators. Each leader receives its first instruction in the response to its next
+    /// heartbeat. `new_id` allocates ids for new peers.
     pub fn balance(&mut self, view: View<'_>, new_id: &mut dyn FnMut() -> u64) {
         let is_early = view.now_ms.saturating_sub(self.last_balance_ms) < view.options.balance_ms;
         if view.options.is_manual || is_early || !view.is_warm() {

@@ -61,7 +61,8 @@ pub struct Regions {
     loads: Loads,
 }
 
-/// A replaced region whose range is not yet fully covered by newer regions.
+/// An outdated region that is still used for lookups, because newer regions cover only part of its key range
+/// so far, as happens right after a split.
 #[derive(Clone, Debug, PartialEq)]
 struct Former {
     info: RegionInfo,

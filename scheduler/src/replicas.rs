@@ -66,7 +66,8 @@ pub fn check(
     (!steps.is_empty()).then_some(steps)
 }
 
-/// Returns the steps that move the peer `old` to another store, or `None` if no store has ample space for it.
+/// Returns the steps that move the peer `old` to another store, or `None` if no suitable store would keep one
+/// and a half times its disk reserve free. `new_id` allocates the new peer's id.
 pub(crate) fn relocate(
     view: View<'_>,
     placement: &Placement,
@@ -79,7 +80,8 @@ pub(crate) fn relocate(
     Some(replace(old, Peer::voter(new_id(), target)))
 }
 
-/// Returns the store for a replica that is missing. A store with ample space is preferred.
+/// Returns the id of the store on which to create a missing replica of the region, or `None` if no store can
+/// take it. Stores that would keep one and a half times their disk reserve free are preferred.
 fn target(view: View<'_>, placement: &Placement, info: &RegionInfo) -> Option<u64> {
     let plans = placement.plans(view);
     least_loaded(view, &plans, info, |id| fits_easily(view, &plans, id, info.bytes))

@@ -33,8 +33,9 @@ pub fn fits_easily(view: View<'_>, plans: &Plans, store_id: u64, bytes: u64) -> 
     view.stats.get(&store_id).is_none_or(|stats| leaves_free(stats, plans, bytes, margin(stats)))
 }
 
-/// Returns whether `free_bytes` remain after a region of `bytes` bytes and all other incoming regions have
-/// arrived. Each counts twice, because its snapshot file exists beside the installed data for a while.
+/// Returns whether a store would still have `free_bytes` of free disk space after receiving a region of
+/// `bytes` bytes and all regions that are already being copied to it. Each region's size counts twice,
+/// because its snapshot file exists beside the installed data for a while.
 fn leaves_free(stats: &StoreStats, plans: &Plans, bytes: u64, free_bytes: u64) -> bool {
     let incoming = plans.incoming_bytes(stats.store_id).saturating_add(bytes).saturating_mul(2);
     // A store reports no capacity if it cannot measure its disk.

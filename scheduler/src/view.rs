@@ -54,8 +54,8 @@ impl View<'_> {
             && self.liveness.silent_ms(store_id, self.now_ms) < self.options.disconnected_ms
     }
 
-    /// Returns whether a store is doing its work: it is connected, and neither being decommissioned nor below
-    /// its disk reserve.
+    /// Returns whether a store is fully usable: it sends heartbeats, is neither shutting down nor being
+    /// decommissioned, and has at least the free disk space that it must keep (its reserve).
     pub fn is_working(&self, store_id: u64) -> bool {
         let has_space = !self.stats.get(&store_id).is_some_and(is_below_reserve);
         has_space && self.is_up(store_id) && self.is_connected(store_id)
@@ -82,16 +82,16 @@ impl View<'_> {
         self.has_room(store_id) && self.takes_leaders(store_id)
     }
 
-    /// Returns whether at least 5 % of a store's disk is free, and at least its reserve. A store that has
-    /// sent no statistics counts as having space.
+    /// Returns whether a store has at least 5 % of its disk free, and at least the space that it must keep
+    /// free (its reserve). A store that has sent no statistics counts as having space.
     pub fn has_room(&self, store_id: u64) -> bool {
         let has_room =
             |stats: &StoreStats| stats.available >= stats.capacity / SPACE_SHARE && !is_below_reserve(stats);
         self.stats.get(&store_id).is_none_or(has_room)
     }
 
-    /// Returns whether regions may move: either 80 % of them have a known leader, or the warm-up time has
-    /// passed.
+    /// Returns whether the scheduler has learned enough since its start to move regions: it knows the leaders
+    /// of 80 % of the regions, or `warm_up_ms` has passed.
     pub fn is_warm(&self) -> bool {
         let (led, all) = (self.regions.loads().led(), self.regions.len());
         100 * led >= HEARD_PERCENT * all || self.now_ms >= self.options.warm_up_ms
@@ -102,8 +102,8 @@ impl View<'_> {
     }
 }
 
-/// Returns whether a store reports less free disk space than its reserve. Its peers then cannot lead, and do
-/// not count towards the quorum for writes.
+/// Returns whether a store reports less free disk space than it must keep free (its reserve). Its peers then
+/// cannot lead, and do not count towards the quorum for writes.
 pub fn is_below_reserve(stats: &StoreStats) -> bool {
     stats.disk_usage() != DiskUsage::Normal
 }

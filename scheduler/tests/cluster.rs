@@ -12,7 +12,8 @@ use scheduler::{Cluster, Error};
 /// The time without a heartbeat after which a store counts as dead, in milliseconds.
 const DEAD_AFTER: u64 = 1000;
 
-/// A cluster with an in-memory disk, which is written before each call returns.
+/// A scheduler's core with an in-memory disk. The changes that a call makes are written to the disk before
+/// the call returns.
 struct Running {
     cluster: Cluster,
     disk: BTreeMap<Vec<u8>, Vec<u8>>,

@@ -18,7 +18,7 @@ const TIMEOUT_MS: u64 = 10_000;
 struct Fixture {
     cluster: Cluster,
     now_ms: u64,
-    /// The heartbeats of the running stores.
+    /// The heartbeat that the fixture sends to the scheduler for each running store.
     stores: Vec<StoreStats>,
     /// The heartbeat that the fixture sends to the scheduler for each region. It is sent only while the store
     /// of the region's leader is running.

@@ -22,8 +22,8 @@ const MIB: u64 = 1 << 20;
 const STORE_MS: u64 = 2000;
 /// The time between two heartbeats of a region that is unchanged and has no operator, in milliseconds.
 const REGION_MS: u64 = 10_000;
-/// The maximum number of periodic region heartbeats in one interval between store heartbeats. With more
-/// regions, each sends its heartbeat less often.
+/// The maximum number of periodic heartbeats that all regions together send per `STORE_MS` of simulated time.
+/// In a cluster with many regions, each region therefore sends its heartbeat less often.
 const TELL_MAX: u64 = 100;
 /// The time without a heartbeat after which a store's replicas are recreated, in milliseconds.
 const DOWN_MS: u64 = 60_000;
@@ -39,7 +39,8 @@ struct Simulation {
     now_ms: u64,
     /// The number of peers that were added.
     added: usize,
-    /// The regions that have left each store since the set of stores last changed.
+    /// The region id and store id of each replica that has been removed since the set of stores last changed.
+    /// Used to notice a region that moves back.
     left: BTreeSet<(u64, u64)>,
     /// The number of times that a region returned to a store that it had left.
     returns: usize,
@@ -57,7 +58,8 @@ struct Simulation {
 }
 
 impl Simulation {
-    /// Creates `stores` stores, with `regions` regions on the first three and all leaders on the first.
+    /// Creates an unbalanced cluster of `stores` stores and `regions` regions. All replicas are on the first
+    /// three stores, and all leaders on the first.
     fn new(stores: u64, regions: u64, seed: u64) -> Simulation {
         Simulation::crowded(stores, 3, regions, seed)
     }

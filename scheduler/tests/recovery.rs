@@ -13,7 +13,8 @@ use scheduler::tso::LOGICAL_MAX;
 const CONFIG: ClusterConfig = ClusterConfig { cluster_id: 7, replicas: 3 };
 const HOUR: u64 = 3_600_000;
 
-/// A scheduler with its disk, and the copies of its state that five stores hold.
+/// A test cluster: a scheduler with its disk, and five stores. Each store holds a backup of the scheduler's
+/// state, from which the scheduler recovers if its disk is lost or restored from an old copy.
 struct World {
     cluster: Cluster,
     disk: BTreeMap<Vec<u8>, Vec<u8>>,

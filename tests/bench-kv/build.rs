@@ -1,4 +1,5 @@
-//! Compiles etcd's protocol with `Bytes` fields, unlike `tinykv-rpc`, so that neither client copies values.
+//! Generates the benchmark's own gRPC client for etcd. Unlike the one in `tinykv-rpc`, it has `Bytes` fields,
+//! so that it avoids copying values just as TinyKV's client does.
 
 use std::error::Error;
 

@@ -52,7 +52,8 @@ pub(crate) fn read_cluster(storage: &mut dyn Durable) -> Result<Option<Cluster>>
     Ok(Cluster::load(pairs)?)
 }
 
-/// Rejects a state that a newer release wrote.
+/// Fails if `format`, the format version of the scheduler's stored state, is newer than this release can
+/// read.
 pub(crate) fn check_format(format: u64) -> Result<()> {
     if format > FORMAT_VERSION {
         bail!(

@@ -34,7 +34,7 @@ use crate::service::Service;
 const LEASE_SECONDS: i64 = 3;
 /// The interval between two renewals of the lease.
 const RENEW: Duration = Duration::from_millis(500);
-/// The interval at which a scheduler reads the leader and the members from etcd.
+/// The interval at which a scheduler reads from etcd which schedulers are registered, and which one leads.
 const LOOK: Duration = Duration::from_millis(200);
 /// The pause before a retry after a failure.
 const AGAIN: Duration = Duration::from_millis(500);
@@ -110,7 +110,8 @@ impl Candidate {
     }
 
     /// Follows the leading scheduler, or leads if elected, for as long as the etcd lease of `session` lasts.
-    /// Returns the error that ended the session.
+    /// Returns the error that ended the session. `rebuilds` is whether the scheduler was started with
+    /// `--rebuild`.
     async fn take_part(&self, session: &Session, rebuilds: bool) -> anyhow::Error {
         let follow = async {
             loop {
@@ -156,7 +157,8 @@ impl Candidate {
         self.keep_members(&leadership).await
     }
 
-    /// Keeps the member list that clients see up to date, until the leadership ends.
+    /// Periodically refreshes from etcd the list of schedulers that clients see, for as long as this
+    /// scheduler is the leader.
     async fn keep_members(&self, leadership: &Arc<Leadership>) -> Result<()> {
         let ended = leadership.ended();
         tokio::pin!(ended);

@@ -50,7 +50,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const AGAIN: Duration = Duration::from_millis(50);
 /// The time after which a write is no longer retried.
 const GIVE_UP: Duration = Duration::from_secs(10);
-/// The maximum number of pairs in one read.
+/// The maximum number of key-value pairs that one request reads from etcd.
 const PAIRS_MAX: i64 = 1000;
 /// The maximum size of a response in bytes. It fits [`PAIRS_MAX`] regions with the longest keys.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
@@ -367,8 +367,8 @@ fn writes_are(count: i64) -> Compare {
     equal(WRITES, CompareTarget::Version, TargetUnion::Version(count))
 }
 
-/// Returns the condition that the leader's key was created at `revision`. Revision 0 means that the key does
-/// not exist.
+/// Returns the etcd transaction condition that the key which names the leading scheduler was created at
+/// `revision`. Revision 0 means that the key does not exist.
 fn created_at(revision: i64) -> Compare {
     equal(LEADER, CompareTarget::Create, TargetUnion::CreateRevision(revision))
 }

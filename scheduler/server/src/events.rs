@@ -38,12 +38,13 @@ struct Logged {
     at_ms: u64,
     /// Each store's condition, and the start time of its process, which is 0 before its first heartbeat.
     stores: BTreeMap<u64, (StoreCondition, u32)>,
-    /// The number of operators that have ended.
+    /// The number of operators that had ended at the last check for changes to log.
     operators: u64,
 }
 
 impl Logged {
-    /// Returns a log line for each change since the last call.
+    /// Returns a log line for each store whose condition has changed, and for the operators that have ended,
+    /// since the last call. A store counts as down after `timeout_ms` without a heartbeat.
     fn update(&mut self, cluster: &Cluster, now_ms: u64, timeout_ms: u64) -> Vec<(Level, String)> {
         if now_ms < self.at_ms {
             // A new leadership has begun between two checks.
@@ -87,7 +88,8 @@ impl Logged {
     }
 }
 
-/// Describes the change of a store whose condition was `before`, if there is one.
+/// Returns a log line, with its level, if the store has restarted or its condition (such as up, down or full)
+/// is no longer `before`.
 fn store_event(store: &StoreHealth, before: StoreCondition, has_restarted: bool) -> Option<(Level, String)> {
     if store.condition == before && !has_restarted {
         return None;

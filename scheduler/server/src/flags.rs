@@ -21,9 +21,9 @@ pub const NAME: &str = "tinyscheduler-server";
 pub struct DurationFlag {
     /// The flag, with its two hyphens.
     pub name: &'static str,
-    /// The values that are not rejected, in seconds.
+    /// The range of durations that the flag accepts, in seconds.
     pub accepted: RangeInclusive<u64>,
-    /// The values that cause no warning.
+    /// The recommended durations for the flag. A value outside them causes a warning.
     pub sensible: Sensible,
 }
 

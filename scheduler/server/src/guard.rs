@@ -34,8 +34,8 @@ pub(crate) async fn guard(State(hosts): State<AllowedHosts>, request: Request, n
     }
 }
 
-/// Returns the value of the header `name`. A value that is not valid text is replaced by a placeholder that
-/// fails the checks of both host and content type.
+/// Returns the value of the header `name`, if the request has it. A value that is not valid text is returned
+/// as `not.text`, so that the request is rejected for a wrong host or content type.
 fn text(request: &Request, name: header::HeaderName) -> Option<&str> {
     request.headers().get(name).map(|value| value.to_str().unwrap_or("not.text"))
 }

@@ -44,7 +44,7 @@ pub(crate) fn problems(health: &Health) -> Vec<String> {
     problems
 }
 
-/// Describes what is wrong with a store, or returns `None` if nothing is known to be.
+/// Returns a sentence that describes the store's problem, or `None` if it has no known problem.
 pub(crate) fn store_problem(store: &StoreHealth) -> Option<String> {
     let free = size(store.free_bytes.max(1));
     let what = match store.condition {
@@ -61,8 +61,8 @@ pub(crate) fn store_problem(store: &StoreHealth) -> Option<String> {
     Some(format!("Store {} at {} {what}.", store.id, store.address.escape_debug()))
 }
 
-/// Keeps the first [`LISTED_MAX`] sentences, and replaces the rest with one sentence of the form
-/// `Another {count} {what}.`
+/// Shortens a list of problems to [`LISTED_MAX`] sentences, and adds one that counts the rest. `what`
+/// completes that sentence, as in "Another 3 *stores have problems*."
 fn shortened(mut sentences: Vec<String>, what: &str) -> Vec<String> {
     if sentences.len() > LISTED_MAX {
         let more = sentences.split_off(LISTED_MAX).len();

@@ -119,8 +119,8 @@ pub struct Decided<T> {
 }
 
 impl Leadership {
-    /// Starts a leadership over `cluster`, whose changes are written to `storage`. It lasts at most as long
-    /// as `lease`.
+    /// Starts this scheduler's term as the leader, with the state `cluster` and a thread that writes its
+    /// changes to `storage`. The term ends when `lease` does, at the latest.
     pub fn new(cluster: Cluster, storage: Box<dyn Durable>, lease: Lease) -> Arc<Leadership> {
         let (queue, batches) = mpsc::channel();
         let shared = Arc::new(Shared { safe: watch::Sender::new(0), ended: watch::Sender::new(None) });
@@ -142,7 +142,8 @@ impl Leadership {
     }
 
     /// Runs the closure `question` on the scheduler's cluster state, and queues the resulting changes for
-    /// writing. It does not wait for the disk.
+    /// writing. It does not wait for the disk. `rests_on` says which state must be durable before the
+    /// closure's result may be sent as a response.
     ///
     /// # Errors
     /// Returns the reason if the leadership has ended.

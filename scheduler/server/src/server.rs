@@ -54,7 +54,8 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 const OTHER_DESCRIPTORS: usize = 64;
 /// The upper bound on connections, however many file descriptors are available.
 const CONNECTIONS_MAX: usize = 10_000;
-/// The lower bound on the connection limit, however few file descriptors are available.
+/// The lowest value of the limit on open connections. It applies even if the process has too few file
+/// descriptors for that many.
 const CONNECTIONS_MIN: usize = 8;
 
 /// The scheduler's settings.

@@ -112,8 +112,9 @@ impl Service {
         self.set_role(Role { leadership: Some(leadership), members, why: String::new() });
     }
 
-    /// Redirects clients to the leader in `members`, or reports `why` if there is none. Waits until this
-    /// scheduler's previous leadership, if any, is closed.
+    /// Puts this scheduler into follower mode, in which it redirects clients to the leader that `members`
+    /// names. If there is no leader, clients get an error with the reason `why`. If this scheduler was the
+    /// leader, waits until its storage is closed.
     pub async fn follow(&self, members: Members, why: &str) {
         // A cluster's id never changes, so keep the known one.
         let cluster_id = members.cluster_id.or(self.role().members.cluster_id);
@@ -178,7 +179,9 @@ impl Service {
         self.ask_now(|cluster, _| question(cluster)).await
     }
 
-    /// Works like [`Service::ask`], and also passes the current time to `question`.
+    /// Runs the closure `question` on the cluster state, passing it the milliseconds since this scheduler
+    /// became the leader. Like [`Service::ask`], returns the result once the scheduler's decisions so far are
+    /// durable.
     pub(crate) async fn ask_now<T>(
         &self,
         question: impl FnOnce(&mut Cluster, u64) -> T,

@@ -78,7 +78,7 @@ impl Scheduler {
             .into_inner()
     }
 
-    /// Returns whether the scheduler accepts the heartbeat.
+    /// Sends a heartbeat for `region` from its first peer, and returns whether the scheduler accepts it.
     async fn heartbeat(&mut self, region: Region, approximate_size: u64) -> bool {
         let (leader, region) = (Some(region.peers[0]), Some(region));
         let request =

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio_stream::StreamExt;
 use tonic::transport::Channel;
 
-/// The timeout of each step. A correct scheduler is far quicker.
+/// The longest time that the test waits for any one event. A correct scheduler is far quicker.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn in_time<T>(what: &str, step: impl Future<Output = T>) -> T {

@@ -1,5 +1,6 @@
-//! Fails the n-th write of a run, for every n. The scheduler must send no response afterwards, and must
-//! repeat no id or timestamp after a restart.
+//! Tests a scheduler whose disk fails. The same requests are run once for every n, with the n-th disk write
+//! failing. The scheduler must send no response after the failure, and must repeat no id or timestamp after a
+//! restart.
 
 #![allow(clippy::unwrap_used)]
 
@@ -30,7 +31,7 @@ use tonic::transport::{Channel, Server};
 use tonic::{Request, Status};
 
 const CONFIG: ClusterConfig = ClusterConfig { cluster_id: 7, replicas: 1 };
-/// The state that a failed write leaves on disk.
+/// How much of a failed write reaches the disk anyway.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Left {
     Nothing,
@@ -100,7 +101,7 @@ async fn serve(path: &Path, good: u64, left: Left) -> Served {
 
 const HEADER: Option<RequestHeader> = Some(RequestHeader { cluster_id: CONFIG.cluster_id });
 
-/// The ids and timestamps that the scheduler has returned, over all restarts.
+/// The highest id and the highest timestamp that the scheduler has returned so far, over all restarts.
 #[derive(Debug, Default)]
 struct LeftBefore {
     id: u64,
@@ -148,7 +149,8 @@ fn check_id(id: u64, before: &mut LeftBefore) {
 }
 
 /// Sends the scheduler a series of requests that make it write to its disk many times. Returns the error of
-/// the first request that is rejected.
+/// the first request that is rejected. `round` is the number of restarts so far. `before` tracks the returned
+/// ids and timestamps, to check that none repeats.
 async fn run(served: &mut Served, round: u64, before: &mut LeftBefore) -> Result<(), Status> {
     let Served { pd, service, .. } = served;
     let store_id = id(pd, before).await?;
@@ -175,7 +177,8 @@ async fn run(served: &mut Served, round: u64, before: &mut LeftBefore) -> Result
     Ok(())
 }
 
-/// Sends a heartbeat from the region's first peer, with a changed region.
+/// Sends a heartbeat from the region's first peer. It raises the region's `conf_ver`, so that the scheduler
+/// has a change to persist.
 async fn heartbeat(pd: &mut PdClient<Channel>, mut region: Region) -> Result<(), Status> {
     if let Some(epoch) = &mut region.region_epoch {
         epoch.conf_ver += 1;
@@ -227,8 +230,9 @@ async fn refuses_everything(pd: &mut PdClient<Channel>) {
     assert!(asked.await.is_err(), "a timestamp after a failed write");
 }
 
-/// Runs the requests on a disk that fails after `good` writes, then restarts the scheduler on a working disk
-/// and runs them again. Returns whether a write failed.
+/// Runs a series of requests on a scheduler whose disk fails after `good` writes, then restarts the scheduler
+/// on a working disk and runs them again. `left` says whether the failed write reaches the disk anyway.
+/// Returns whether a write failed.
 async fn fail_at(good: u64, left: Left) -> bool {
     let dir = tempfile::tempdir().unwrap();
     let mut before = LeftBefore::default();

@@ -47,10 +47,10 @@ struct Given {
 #[derive(Default)]
 struct Shared {
     done: AtomicBool,
-    /// The number of kills so far.
+    /// The number of times that the test has killed the leading scheduler so far.
     round: AtomicU64,
-    /// The highest `round` in which a client has sent a request that succeeded. A round is the number of
-    /// scheduler leaders killed so far, so this shows whether the service has recovered from the last kill.
+    /// The number of leader kills that preceded the latest successful request. Once it equals `round`, the
+    /// number of kills so far, the schedulers have recovered from the last kill.
     answered: AtomicU64,
     /// The total number of responses.
     count: AtomicU64,
@@ -234,7 +234,8 @@ async fn without_etcd_everything_is_refused_and_then_all_goes_on() {
     assert_eq!(moves(&leader.address).await, 9);
 }
 
-/// Writes `value` as a leader that was elected at `revision` and has made `writes` writes since.
+/// Writes `value` to the scheduler's state in etcd, posing as a leader that was elected at `revision` and has
+/// made `writes` writes since. Returns the whole state afterwards.
 async fn write(etcd: &Etcd, (revision, writes): (i64, i64), value: &str) -> anyhow::Result<Vec<Pair>> {
     let (etcd, runtime, value) = (etcd.clone(), Handle::current(), value.as_bytes().to_vec());
     let written = tokio::task::spawn_blocking(move || {

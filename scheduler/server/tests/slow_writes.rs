@@ -41,7 +41,9 @@ async fn ask<T>(
     leadership.decide(rests_on, question)?.settle().await
 }
 
-/// Starts a cluster of one store, with no write in progress.
+/// Starts a scheduler's core on a slow disk, with one registered store and no write in progress. Returns the
+/// core, the first region, a sender that lets one disk write complete per message, and the number of changes
+/// in each completed write.
 async fn start() -> (Arc<Leadership>, Region, Sender<()>, Arc<Mutex<Vec<usize>>>) {
     let cluster = Cluster::new(ClusterConfig { cluster_id: 7, replicas: 1 });
     let ((allow, allowed), written) = (channel(), Arc::new(Mutex::new(Vec::new())));

@@ -32,9 +32,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Removes every known region that has the id of one of `recovered`, or overlaps one. A surviving replica
-    /// may have an older epoch than the lost leader had, so its heartbeats would otherwise be rejected as
-    /// stale.
+    /// Forgets the known regions that overlap one of the forcibly `recovered` regions, or share its id. A
+    /// surviving replica may have an older epoch than the lost leader had, so its heartbeats would otherwise
+    /// be rejected as stale.
     pub fn forget_regions(&mut self, recovered: &[Region]) {
         let overlapping = |region: &Region| {
             let found = self.regions.scan(&region.start_key, &region.end_key, usize::MAX);

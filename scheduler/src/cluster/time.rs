@@ -9,7 +9,8 @@ use crate::change::{self, Change};
 use crate::error::{Error, Result};
 use crate::tso::LOGICAL_MAX;
 
-/// Requests for more timestamps than this are rejected while timestamps are far ahead of the clock.
+/// The most timestamps that one request may ask for while the allocated timestamps are far ahead of the
+/// clock.
 const SMALL_BATCH: u32 = 256;
 /// The furthest that timestamps may run ahead of the clock, in milliseconds, before the scheduler rejects
 /// requests for many timestamps at once.

@@ -9,7 +9,7 @@ use crate::options::{Options, TUNABLES};
 /// The maximum number of replicas of a region. More replicas would slow every write for hardly any more
 /// safety.
 const REPLICAS_MAX: u64 = 7;
-/// The option name of the number of replicas.
+/// The name of the option that sets the number of replicas per region.
 const REPLICAS: &str = "replicas";
 
 /// An option and its current value, as `tinykv-ctl config` lists it.

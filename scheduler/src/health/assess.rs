@@ -95,7 +95,8 @@ impl Assessor<'_> {
             && evidence.is_some_and(|evidence| !self.has_timed_out(evidence.due_ms))
     }
 
-    /// Returns what is wrong with a region, or `None` if it is healthy.
+    /// Returns what is wrong with a region, or `None` if it is healthy. `is_led` is whether its leader is on
+    /// a running store and sends heartbeats on time. `conditions` holds the condition of each store.
     fn region(&self, info: &RegionInfo, is_led: bool, conditions: &Conditions) -> Option<RegionHealth> {
         let voters = info.region.peers.iter().filter(|peer| !peer.is_learner());
         let fault = |peer: &Peer| Some((*peer, self.fault(info, peer, conditions)?));

@@ -20,7 +20,8 @@ pub trait Cluster: Sync {
     /// Returns a client with its own connection to the leader.
     fn client(&self) -> impl Future<Output = Result<Self::Client>> + Send;
 
-    /// Starts a new region at the transactional key `key`, if the system has regions.
+    /// Splits a region at `key`, which is a key as transactions use it. Does nothing on etcd, which has no
+    /// regions.
     fn split(&self, _key: Bytes) -> impl Future<Output = Result<()>> + Send {
         async { Ok(()) }
     }
@@ -43,11 +44,11 @@ pub trait Client: Clone + Send + 'static {
     /// Sets some keys in one transaction.
     fn put_all(&mut self, pairs: Vec<(Bytes, Bytes)>) -> impl Future<Output = Result<()>> + Send;
 
-    /// Transfers 1 between two accounts if the balance allows it. Returns `false` if a conflict aborted the
-    /// transaction.
+    /// Moves one unit of money from the account `from` to the account `to` in a transaction, if the balance
+    /// allows it. Returns `false` if a conflict aborted the transaction.
     fn transfer(&mut self, from: Bytes, to: Bytes) -> impl Future<Output = Result<bool>> + Send;
 
-    /// Returns how many of `keys` have a value in one snapshot.
+    /// Reads all `keys` from one snapshot, and returns how many of them exist.
     fn get_all(&mut self, keys: Vec<Bytes>) -> impl Future<Output = Result<usize>> + Send;
 }
 

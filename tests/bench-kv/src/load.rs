@@ -29,7 +29,7 @@ const SNAPSHOT_KEYS: usize = 10;
 const VALUE_BYTES: usize = 128;
 /// The number of clients that share one connection.
 const CLIENTS_PER_CONNECTION: usize = 16;
-/// The number of clients that load the keys at the start.
+/// The number of concurrent clients that write the initial keys before the measurement.
 const FILLERS: usize = 64;
 /// How long each case runs before it is measured.
 const WARM_UP: Duration = Duration::from_millis(500);
@@ -140,7 +140,7 @@ pub async fn fill(cluster: &impl Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Creates the accounts that `name` names, with their initial balance.
+/// Creates `ACCOUNTS` bank accounts with their initial balance. `name` maps an account's number to its key.
 pub async fn open_accounts(cluster: &impl Cluster, name: fn(u64) -> Bytes) -> Result<()> {
     let mut clients = clients(cluster, 1).await?;
     let accounts: Vec<_> = (0..ACCOUNTS).map(|number| (name(number), BALANCE.into())).collect();
@@ -192,7 +192,8 @@ pub async fn run(cluster: &impl Cluster, case: Case, length: Duration) -> Result
     })
 }
 
-/// Runs one client. Returns its latencies during the measurement, and its number of aborted transactions.
+/// Runs one client, which repeats `operation` until `phases` says that the measurement is over. Returns its
+/// latencies during the measurement, and its number of aborted transactions.
 async fn work(
     mut client: impl Client,
     operation: Operation,
@@ -312,7 +313,7 @@ fn totals(cluster: &impl Cluster) -> Result<Totals> {
     Ok(Totals { processor_time, thread_times, written_bytes: written, flushes })
 }
 
-/// Returns the CPU time that each thread of a server has used since `before`.
+/// Returns the CPU time that a server used between the readings `before` and `after`, by thread name.
 fn since(
     (mut after, before): (BTreeMap<String, Duration>, &BTreeMap<String, Duration>),
 ) -> BTreeMap<String, Duration> {

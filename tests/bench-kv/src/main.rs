@@ -71,7 +71,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// The default numbers of concurrent clients.
 const CLIENTS: [usize; 3] = [1, 64, 256];
 
-/// The stores' configuration file for the system `ours-index`.
+/// The stores' configuration file for the benchmark runs in which TinyKV reads with ReadIndex instead of a
+/// lease. The results call these runs `ours-index`.
 const READ_INDEX: &str = "[raftstore]\nread_mode = \"index\"\n";
 
 /// Benchmarks TinyKV against etcd.

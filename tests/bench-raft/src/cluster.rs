@@ -27,8 +27,8 @@ pub trait Node: Sized {
     /// Returns the id of the node to which `message` is addressed.
     fn receiver(message: &Self::Message) -> u64;
 
-    /// Handles one `Ready`: persists entries, puts messages into `out`, applies entries through `apply`, and
-    /// advances. Returns whether there was any work.
+    /// Handles one Raft `Ready`: persists its entries, adds its messages to `out`, passes its committed
+    /// commands to `apply`, and tells the library that it is done. Returns whether there was any work.
     fn work(&mut self, out: &mut Vec<Self::Message>, apply: &mut dyn FnMut(&[u8])) -> bool;
 
     /// Compacts the log to its last `keep` entries.

@@ -23,7 +23,8 @@ pub enum Contender {
     Ours,
     /// The library that TinyKV is compared with, raft-rs, with its default settings.
     Peer,
-    /// raft-rs with `batch_append`.
+    /// The raft-rs library with its option `batch_append`, which adds new entries to an unsent append
+    /// message.
     PeerBatched,
 }
 
@@ -65,7 +66,8 @@ impl Sample {
         self.entries as f64 / self.seconds
     }
 
-    /// Returns the allocator calls per entry on all nodes together, including the one for the command itself.
+    /// Returns the number of memory allocations per log entry, summed over all nodes. It includes the
+    /// allocation of the proposed command.
     pub fn allocations_per_entry(&self) -> f64 {
         self.allocations_per_entry
     }
@@ -89,7 +91,8 @@ pub fn rounds(batch: usize, entries: usize, rounds: usize) -> [Vec<Sample>; 3] {
     samples
 }
 
-/// Measures the Raft library `contender` once, on a new cluster of `size` nodes.
+/// Measures the Raft library `contender` once: a new cluster of `size` nodes commits `entries` entries, in
+/// batches of `batch`.
 pub fn sample(contender: Contender, size: u64, batch: usize, entries: usize) -> Sample {
     with(contender, Sampling { size, batch, entries })
 }

@@ -55,8 +55,8 @@ impl Read for Image {
     }
 }
 
-/// A double-ended iterator over a snapshot of a key range. Seeking costs more than stepping, so it fetches
-/// twice as many pairs each time.
+/// A double-ended iterator over a snapshot of a key range. It prefetches key-value pairs in batches that
+/// double in size, because each batch needs a costly seek.
 struct Walk {
     family: Arc<Family>,
     /// The lower bound of the part of the key range that the iterator has not fetched yet.
@@ -137,7 +137,8 @@ pub enum Passage {
 
 /// Hooks that observe a store's disk operations and inject faults into them.
 pub trait Gate: Send + Sync {
-    /// Returns whether the disk has space for `batch`. As in a journal, every write consumes space.
+    /// Returns whether the disk has space for `batch`. Even an overwrite or a deletion consumes space, as it
+    /// would in a write-ahead log.
     fn has_room(&self, _batch: &WriteBatch) -> bool {
         true
     }

@@ -24,7 +24,8 @@ const DISK_BYTES_MAX: u64 = 1 << 54;
 /// cannot overflow.
 const REGION_BYTES_MAX: u64 = 1 << 40;
 
-/// Returns the regions of `found` up to and including the one that brings their encoded size to `bytes`.
+/// Limits the size of a response: returns the regions of `found` in order, and stops after the region with
+/// which their total encoded size reaches `bytes`.
 fn up_to_bytes(found: Vec<&RegionInfo>, bytes: usize) -> impl Iterator<Item = &RegionInfo> {
     let mut taken = 0;
     found.into_iter().take_while(move |info| {
@@ -35,7 +36,8 @@ fn up_to_bytes(found: Vec<&RegionInfo>, bytes: usize) -> impl Iterator<Item = &R
     })
 }
 
-/// Returns the effective limit of a scan. As in PD, zero or a negative number means the maximum.
+/// Returns how many regions a scan may return if the client asked for at most `asked`. The result never
+/// exceeds `SCAN_LIMIT`. As in PD, zero or a negative number asks for that maximum.
 fn limit(asked: i32) -> usize {
     usize::try_from(asked).ok().filter(|limit| *limit > 0).unwrap_or(SCAN_LIMIT).min(SCAN_LIMIT)
 }

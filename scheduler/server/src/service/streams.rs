@@ -62,8 +62,8 @@ impl Service {
     }
 }
 
-/// Marks a request's connection as busy until the response is sent. `Service::stream` keeps it busy until the
-/// stream ends.
+/// Marks a request's connection as busy until the response is sent, so that the connection limit does not
+/// evict it as idle. For a streaming request, `Service::stream` keeps it busy until the stream ends.
 pub fn take_seat(mut request: Request<()>) -> Result<Request<()>, Status> {
     let busy = request.extensions().get::<Arc<Seat>>().map(Seat::begin);
     if let Some(busy) = busy {

@@ -20,7 +20,7 @@ pub(super) struct Snapshot {
     pub overview: Overview,
     pub health: Health,
     pub gc: GcStatus,
-    /// The number of running operators. `overview` lists only some of them.
+    /// The total number of running operators. The field `overview` may list fewer.
     pub running_operators: usize,
 }
 
@@ -95,7 +95,8 @@ pub struct StoreView {
     pub regions: usize,
     /// The number of leaders on the store.
     pub leaders: usize,
-    /// The store's data size as the balancer counts it, in bytes.
+    /// The total size of the store's regions in bytes, where each region counts as at least 1 MiB. The
+    /// balancer evens out this number.
     pub weight: u64,
 }
 

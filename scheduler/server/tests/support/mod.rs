@@ -1,4 +1,5 @@
-//! An etcd and schedulers as processes on loopback, and clients that look for the one that leads.
+//! Test helpers that run etcd and several schedulers as processes on loopback, and connect clients to the
+//! leading scheduler.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -11,7 +12,7 @@ use tempfile::TempDir;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-/// The timeout of each step. A correct scheduler is far quicker.
+/// The longest time that a test waits for any one event. A correct scheduler is far quicker.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 /// The pause between two attempts.
 const AGAIN: Duration = Duration::from_millis(20);
@@ -37,7 +38,7 @@ impl Schedulers {
         schedulers
     }
 
-    /// Starts a scheduler.
+    /// Starts the scheduler with index `place`.
     pub fn start_scheduler(&mut self, place: usize) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tinyscheduler-server"));
         command.args(["--addr", &self.addresses[place], "--replicas", "1"]);
@@ -46,7 +47,7 @@ impl Schedulers {
         self.processes[place] = Some(Process::spawn(&mut command, &self.log(place)).unwrap());
     }
 
-    /// Kills a scheduler.
+    /// Kills the scheduler with index `place`.
     pub fn kill_scheduler(&mut self, place: usize) {
         self.processes[place] = None;
     }

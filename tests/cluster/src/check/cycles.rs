@@ -32,10 +32,11 @@ pub struct Appender {
     pub reads: Vec<(Bytes, Vec<u64>)>,
 }
 
-/// Checks a history whose keys were written only by appending transactions.
+/// Checks that `history` satisfies snapshot isolation. Each key must hold a list of transaction ids, and each
+/// write must append the writer's id to such a list.
 ///
 /// # Errors
-/// [`SNAPSHOT_READ`].
+/// A violation of the rule [`SNAPSHOT_READ`].
 pub fn check(history: &[Appender]) -> Verdict {
     let lists = lists(history)?;
     let failed: BTreeSet<u64> = history.iter().filter(|txn| txn.has_failed).map(|txn| txn.name).collect();

@@ -40,9 +40,10 @@ pub struct Committed {
 pub struct Group {
     /// The log index just before the first entry that the checker tracks for this region.
     pub base: Index,
-    /// The term at index `base`.
+    /// The term of the entry at `base`, the index just before the first entry that the checker tracks.
     pub base_term: Term,
-    /// The digest of the initial data, which a region created by a split inherits from its parent.
+    /// A hash of the region's initial key-value data. A region created by a split inherits that data from its
+    /// parent.
     base_digest: Digest,
     /// Committed entries; the first is at `base + 1`.
     log: Vec<Committed>,
@@ -55,9 +56,9 @@ pub struct Group {
     prefixes: BTreeMap<(Index, Term), u64>,
     /// The store that was seen to lead in each term.
     leaders: BTreeMap<Term, u64>,
-    /// The candidate of each vote that was sent, by voter and term.
+    /// Maps a voter and a term to the candidate for which the voter has sent a vote in that term.
     votes: BTreeMap<(u64, Term), u64>,
-    /// The region's metadata, by `conf_ver` and version.
+    /// The region's metadata as seen in each epoch, keyed by the epoch's `conf_ver` and `version`.
     epochs: BTreeMap<(u64, u64), Region>,
     /// The highest log index whose effects a successful response has shown to a client. Later reads must not
     /// return older data.
@@ -114,8 +115,8 @@ impl Group {
         self.regions.push((index, region));
     }
 
-    /// Records the membership change or split that the entry at `index` performs. Returns the initial
-    /// histories of the regions that a split creates.
+    /// Records the membership change or split that the entry at `index` performs. `descent` holds the
+    /// resulting regions. Returns the initial histories of the regions that a split creates.
     pub fn follow(&mut self, index: Index, descent: Descent) -> Vec<Group> {
         let Descent { region, born } = descent;
         self.set_region(index, region);
@@ -218,8 +219,8 @@ pub struct Command {
     pub region_id: u64,
     /// The time at which the store received the command.
     pub at: Micros,
-    /// The lowest log index as of which the command may read the data. Reading older data would be a stale
-    /// read.
+    /// The oldest state that the command may read, as a log index. Returning data from before that index
+    /// would be a stale read.
     pub fresh: Index,
     /// Whether the command only reads.
     pub reads: bool,
@@ -253,8 +254,8 @@ pub struct Ghost {
     /// Maps a store id and a region id to the id of that region's peer that was last removed from that store.
     /// Peer ids increase, so this is also the highest removed id.
     pub tombstones: BTreeMap<(u64, u64), u64>,
-    /// Maps a store id and a region id to the id of that region's last peer that was removed from that store
-    /// and whose apply state was deleted too. Every key of this map is also in `tombstones`.
+    /// The removed peers whose apply state has been deleted too, a subset of `tombstones`. Maps a store id
+    /// and a region id to the id of the last such peer of that region on that store.
     pub buried: BTreeMap<(u64, u64), u64>,
     /// The store and region of each command whose callback a running store dropped. Dropping a callback is
     /// legal only if the command's peer is then destroyed.

@@ -59,10 +59,11 @@ pub fn check(history: &[Seen]) -> Verdict {
     Ok(())
 }
 
-/// Checks the final data. `found` holds every key that has a value at the end of the run.
+/// Checks that the data at the end of a run is what the committed transactions in `history` wrote last.
+/// `found` holds every key that has a value at that point.
 ///
 /// # Errors
-/// [`ALL_OR_NOTHING`], if a key differs from its last committed version.
+/// A violation of the rule [`ALL_OR_NOTHING`], if a key differs from its last committed version.
 pub fn check_end(history: &[Seen], found: &BTreeMap<Bytes, Bytes>) -> Verdict {
     for (key, versions) in versions(history) {
         let Some((commit_ts, start_ts, expected)) = versions.last() else { continue };

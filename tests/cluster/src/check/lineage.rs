@@ -67,7 +67,8 @@ fn change_peer(region: &Region, change: &ChangePeerRequest) -> Option<Region> {
     after.peers.iter().any(|peer| !peer.is_learner()).then_some(after)
 }
 
-/// Splits the range at each key, and increases the `version` of all parts by the number of new regions.
+/// Splits `region` at each key in `cuts`, and increases the `version` of all parts by the number of new
+/// regions. The original region keeps the last part if `right_derive` is set, and otherwise the first.
 /// Returns `None` if the split is invalid.
 fn divide(region: &Region, cuts: &[SplitRequest], right_derive: bool) -> Option<Descent> {
     let mut edges = vec![region.start_key.clone()];

@@ -53,7 +53,8 @@ pub enum Change {
     },
 }
 
-/// Returns the entries of all `groups` that changed data, in the order in which they were first applied.
+/// Returns the committed entries that changed data, in the order in which they were first applied. `groups`
+/// holds the history of each region.
 pub(super) fn applied<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<Applied> {
     let mut log: Vec<Applied> = Vec::new();
     for entry in groups.flat_map(|group| group.log()).filter(|entry| entry.is_effective) {
@@ -119,8 +120,8 @@ pub fn check(history: &History, log: &[Applied]) -> Verdict {
 struct Shown<'a> {
     /// The highest number of log entries whose effects any response has shown.
     most: usize,
-    /// Whether the log spans several regions. Regions are not ordered relative to each other, so a response
-    /// then constrains only its own keys.
+    /// Whether the log has entries of several regions. If so, a response sets a minimum freshness only for
+    /// later reads of the same keys, because the entries of different regions have no common order.
     has_regions: bool,
     keys: BTreeMap<&'a DataKey, usize>,
     scans: Vec<(&'a Range, usize)>,

@@ -162,7 +162,8 @@ impl Checker {
         self.judge(|world| invariant::answer::on_answer(world, store, id, result));
     }
 
-    /// Checks that `store` may open, close or delete a snapshot file.
+    /// Records that `store` opens, closes or deletes a snapshot file, and checks that it deletes no file that
+    /// is still needed.
     pub fn on_snapshot_file(&mut self, store: StoreId, file: SnapshotFile, event: FileEvent) {
         self.judge(|world| invariant::snapshot_file::on_event(world, store, file, event));
     }

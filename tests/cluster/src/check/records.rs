@@ -77,7 +77,8 @@ pub fn check<'a>(log: impl IntoIterator<Item = &'a Applied>, one_phase: bool) ->
     Ok(())
 }
 
-/// Returns the user key and its timestamp suffix. The timestamp is 0 for a lock.
+/// Decodes the stored key of a lock, a write record or a value into the user key and the timestamp. A lock's
+/// key has no timestamp, so 0 is returned for it.
 fn parse(place: &DataKey) -> Option<(Vec<u8>, u64)> {
     let (key, ts) = if place.cf == Cf::Lock { (&place.key[..], 0) } else { split_version(&place.key)? };
     Some((decode_key(key)?, ts))

@@ -55,7 +55,8 @@ pub struct Store {
     unsynced: Vec<BTreeMap<u64, Change>>,
     /// The contents of kvdb.
     pub kv: Mirror,
-    /// The states in kvdb that would survive a power loss, by region id.
+    /// The metadata records in kvdb, such as apply states and region states, that would survive a power loss,
+    /// by region id.
     pub durable_kv: BTreeMap<u64, States>,
     /// The number of open readers of each snapshot file.
     pub open_files: BTreeMap<SnapshotFile, u32>,

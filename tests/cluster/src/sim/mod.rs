@@ -71,7 +71,8 @@ struct World<'a> {
     strays: Strays,
     /// The snapshot transfers, by number; `None` once a transfer has ended.
     transfers: Vec<Option<Transfer>>,
-    /// The number of snapshot transfer steps so far.
+    /// The number of steps, such as the delivery of a chunk, that all snapshot transfers have taken so far.
+    /// An increase counts as progress of the cluster.
     pieces: u64,
     /// The stores, by position: store `id` is at index `id - 1`.
     stores: Vec<Store>,
@@ -103,7 +104,7 @@ struct World<'a> {
     cost: Cost,
     /// The recorder of events, if this run is repeated to produce an event log for a failure report.
     recorder: Option<Box<Recorder>>,
-    /// The store and call that are currently running, for panic reports.
+    /// The store whose code is currently running, and the call that it is in. A panic report names both.
     doing: Place,
     /// Whether the simulation slows down the stores' pollers and workers with random delays. It becomes
     /// `false` when the run's fault injection phase ends.
@@ -298,7 +299,8 @@ impl<'a> World<'a> {
         self.shared.lock().expect("no code under test runs under this lock")
     }
 
-    /// Returns the hooks that intercept the disk and network operations of store `i` since its last start.
+    /// Returns the hooks that intercept the disk and network operations of store `i`. They are valid only
+    /// until the store crashes or restarts.
     fn seam(&self, i: usize) -> Seam {
         Seam::new(self.shared.clone(), i, self.stores[i].life)
     }
@@ -350,8 +352,8 @@ impl<'a> World<'a> {
         leaders
     }
 
-    /// Returns the index of a store that leads a region, if any. With several regions, the choice moves on to
-    /// the next region every virtual millisecond.
+    /// Returns the index of a store that leads a region, if any. If there are several regions, the virtual
+    /// time selects the region: each gets a turn of one millisecond.
     fn leader(&self) -> Option<usize> {
         let leaders = self.leaders();
         let turn = (self.now / 1_000) as usize % leaders.len().max(1);
@@ -359,7 +361,7 @@ impl<'a> World<'a> {
     }
 
     /// Mixes an event at store `i`, and the resulting status of the store's peers, into the hash that
-    /// identifies the run's execution.
+    /// identifies the run's execution. `kind` and `detail` are numbers that tell events apart in that hash.
     fn fold_event(&mut self, i: usize, kind: u64, detail: u64) {
         let mut hash = rng::fold(self.hash, self.now);
         hash = rng::fold(hash, kind << 32 | i as u64);

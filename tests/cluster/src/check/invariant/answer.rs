@@ -159,7 +159,7 @@ fn kind(error: &errorpb::Error) -> Option<&'static str> {
     kinds.into_iter().find(|&(_, is)| is).map(|(kind, _)| kind)
 }
 
-/// Checks a write that `store` reported as successful.
+/// Checks that `store` has applied the log entry of a write that it reported as successful.
 fn written(world: &mut World, store: StoreId, id: CommandId, command: &Command) -> Verdict {
     let region_id = command.region_id;
     let applied = world.store(store).states(region_id).applied();
@@ -225,9 +225,9 @@ fn read(world: &mut World, store: StoreId, id: CommandId, command: &Command, res
     }
 }
 
-/// Checks the applied index and term in the response to a snapshot read that went through the log at index
-/// `place`. The response may report `place` or `place - 1`: a read's entry changes no data, so the data is
-/// the same at both.
+/// Checks the applied index and term of the snapshot `view`, which a store returned for a read that has its
+/// own log entry at index `place`. The term must be that entry's. The applied index may be `place` or
+/// `place - 1`, because a read's entry changes no data.
 fn stands(group: &Group, window: &Window, view: &RegionSnapshot, place: Index) -> Verdict {
     let Some(entry) = group.committed(place) else { return Ok(()) };
     let counts = view.applied_index == place || view.applied_index + 1 == place;

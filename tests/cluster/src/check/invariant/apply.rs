@@ -60,7 +60,8 @@ pub fn on_write(world: &mut World, case: &Case<'_>) -> Verdict {
     if to > from && new.is_normal() { data(world, case) } else { Ok(()) }
 }
 
-/// Checks that the truncated index advances, does not pass the applied index, and has the right term.
+/// Checks a log compaction that a kvdb write records. `truncated` is the index and term of the last compacted
+/// entry. The index must increase and must not pass the applied index, and the term must be that entry's.
 fn truncation(world: &World, case: &Case<'_>, truncated: LogId) -> Verdict {
     let Case { store, region_id, old, new, .. } = *case;
     let before = old.truncated();
@@ -169,7 +170,8 @@ fn command(entry: &proto::eraftpb::Entry) -> Option<RaftCmdRequest> {
     if data.is_empty() { None } else { RaftCmdRequest::decode(data).ok() }
 }
 
-/// Checks that the command `id`, which takes effect now, has not taken effect or been rejected before.
+/// Checks that the command `id` has not taken effect or been rejected before. It takes effect now, at
+/// `place`: a region id and a log index.
 fn once(world: &mut World, store: StoreId, id: u64, place: (u64, Index)) -> Verdict {
     let other = world.ghost.places.insert(id, place);
     let (region_id, index) = place;

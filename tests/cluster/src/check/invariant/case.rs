@@ -10,9 +10,9 @@ pub struct Case<'a> {
     pub store: StoreId,
     /// The id of the region.
     pub region_id: u64,
-    /// The region's states before the batch.
+    /// The region's metadata records in kvdb, such as its apply state and region state, before the batch.
     pub old: &'a States,
-    /// The region's states after the batch.
+    /// The region's metadata records in kvdb, such as its apply state and region state, after the batch.
     pub new: &'a States,
     /// Whether the batch changes the region's data.
     pub writes_data: bool,

@@ -1,4 +1,5 @@
-//! R14, R1 and R4: one vote per term, one leader per term, and leader completeness.
+//! Checks Raft's election guarantees: one vote per term (rule R14 in failure reports), one leader per term
+//! (R1), and leader completeness (R4).
 //!
 //! A leader of an *old* term may lack entries that a later term has committed, because it has not yet learned
 //! of that term.

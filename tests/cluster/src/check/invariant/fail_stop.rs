@@ -1,4 +1,5 @@
-//! S22: after a failed write or sync, a store has no further side effects.
+//! Checks that a store has no further side effects after a failed write or sync (rule S22 in failure
+//! reports).
 
 use ::kv::raftstore::StoreId;
 use proto::raft_serverpb::RaftMessage;

@@ -21,8 +21,8 @@ use super::super::rules::{LOG_GC, NO_LEFTOVERS, RESTARTABLE};
 use super::super::world::World;
 use super::super::{Verdict, ensure};
 
-/// Checks a `change` that `store` has written to raftdb. Stores in each of its entries the hash of the log up
-/// to that entry.
+/// Checks a `change` that `store` has written to a region's Raft log and state. Also fills in, for each entry
+/// that `change` writes, the hash of the log up to that entry.
 pub fn on_write(world: &mut World, store: StoreId, region_id: u64, change: &mut Change) -> Verdict {
     let view = world.stores.entry(store).or_default();
     let states = view.kv.states.get(&region_id).cloned().unwrap_or_default();
@@ -63,8 +63,9 @@ fn hard_state(store: StoreId, region_id: u64, old: HardState, group: &Group, sta
     })
 }
 
-/// Checks that each deleted entry is either covered by the durable truncated index or beyond the new last
-/// index.
+/// Checks that a store deletes no log entry that it still needs. Each deleted entry must be beyond the log's
+/// new last index, or at or below the truncated index in `durable`, the kvdb metadata that would survive a
+/// power loss.
 fn deleted(store: StoreId, region_id: u64, change: &Change, group: &Group, durable: &States) -> Verdict {
     let truncated = durable.truncated().index;
     let is_kept = |&&index: &&Index| index > truncated && index <= group.last_index();

@@ -1,4 +1,4 @@
-//! R12: a committed entry is durable on a majority.
+//! Checks that a committed entry is durable on a majority (rule R12 in failure reports).
 
 use ::kv::raftstore::StoreId;
 use proto::eraftpb::{Entry, EntryType};

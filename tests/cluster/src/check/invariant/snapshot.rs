@@ -1,4 +1,5 @@
-//! S10: a snapshot holds the committed state at its index, and is installed atomically.
+//! Checks that a snapshot holds the committed state at its index, and is installed atomically (rule S10 in
+//! failure reports).
 
 use ::kv::raftstore::StoreId;
 use proto::eraftpb::MessageType;

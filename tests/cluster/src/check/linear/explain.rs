@@ -12,7 +12,8 @@ use super::prepare::{covers, is_answered};
 const TOLD: usize = 4;
 
 /// Returns the text of a failure report that explains why no linearization of the operations on `keys` can
-/// include the operation `stuck`.
+/// include the operation `stuck`. `prefix` is the longest valid order that was found. Both refer to
+/// operations by their position in `history`.
 pub(super) fn tell(history: &History, keys: &[DataKey], prefix: &[usize], stuck: usize) -> String {
     let operation = &history.operations[stuck];
     let mut told = format!("No order of the operations explains this: {operation}.");
@@ -133,8 +134,9 @@ fn effective_ref<'a>(effective: &'a impl Fn(&&Write<'_>) -> bool) -> impl FnMut(
     move |write| effective(write)
 }
 
-/// Returns the time by which `write` had certainly taken effect: it was acknowledged, or a read saw its
-/// unique value. Returns `None` if it may still take effect.
+/// Returns the time by which `write` had certainly taken effect: the time of its acknowledgement, or of the
+/// first read that returned a value which only this write wrote, whichever is earlier. Returns `None` if it
+/// may still take effect.
 fn ended(history: &History, key: &DataKey, write: &Write<'_>) -> Option<Micros> {
     let answered = is_answered(write.0).then_some(write.0.returned);
     let same = writes(history, key).into_iter().filter(|other| other.1 == write.1).count();

@@ -38,8 +38,8 @@ use breakage::{Breakage, broken};
 use prepare::Component;
 use search::Found;
 
-/// A step budget that suffices for every history within the simulation's limits: at most eight clients, and 1
-/// % of outcomes unknown.
+/// A limit on the steps of the search for a linearization. It suffices for the simulation's histories, which
+/// have at most eight clients, and an unknown outcome for at most 1 % of the operations.
 pub const BUDGET: u64 = 2_000_000;
 
 /// The result of the linearizability check.

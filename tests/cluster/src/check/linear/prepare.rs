@@ -36,7 +36,8 @@ pub(super) struct Component {
     pub keys: Vec<DataKey>,
 }
 
-/// The precondition and effect of an operation.
+/// A client operation as the linearizability checker models it: the values that it requires keys to have, and
+/// the value that it writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
     /// Requires each of these keys to have the given value, and changes nothing.

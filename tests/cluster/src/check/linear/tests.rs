@@ -11,8 +11,8 @@ use super::super::history::{Answer, Call, DataKey, History, Operation, Outcome, 
 use super::breakage::BROKEN;
 use super::{BUDGET, Breakage, Verdict, brute, check, known_bad};
 
-/// Returns a random history: operations with random times are executed in a valid order, and some are altered
-/// afterwards.
+/// Returns a small random history, which may or may not be linearizable. It is generated as a valid one, and
+/// then one of its operations is usually altered at random.
 pub fn random(seed: u64) -> History {
     let mut rng = Rng::new(seed, 17);
     let keys = rng.range(1, 3);
@@ -89,7 +89,8 @@ fn random_call(rng: &mut Rng, keys: u64, values: u64) -> Call {
     }
 }
 
-/// Alters one response, or the times of one operation.
+/// Alters the response or the times of one random operation, which may make the history invalid. `keys` and
+/// `values` are the numbers of distinct keys and values to choose from.
 fn spoil(rng: &mut Rng, operations: &mut [Operation], keys: u64, values: u64) {
     let at = rng.below(operations.len() as u64) as usize;
     let other = operations[rng.below(operations.len() as u64) as usize].clone();

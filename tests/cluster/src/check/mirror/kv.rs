@@ -80,13 +80,15 @@ impl States {
     }
 }
 
-/// The changes that a batch makes to one region's states. `Some(None)` is a deletion.
+/// The changes that a write batch makes to one region's metadata records in kvdb. In each field, `None` means
+/// unchanged and `Some(None)` means deleted.
 #[derive(Clone, Debug, Default)]
 pub struct Change {
     /// The change to the apply state, which holds the applied index and the truncated state. It is `None` if
     /// the state is unchanged, and `Some(None)` if it is deleted.
     pub apply: Option<Option<RaftApplyState>>,
-    /// Region state.
+    /// The change to the region state, which holds the region's range, epoch and peers. It is `None` if the
+    /// state is unchanged, and `Some(None)` if it is deleted.
     pub region: Option<Option<Arc<RegionLocalState>>>,
     /// The change to the Raft state that is saved in kvdb while a snapshot is being installed. It is `None`
     /// if that state is unchanged, and `Some(None)` if it is deleted.
@@ -104,7 +106,8 @@ impl Change {
     }
 }
 
-/// A copy of a store's kvdb: region states and data digests.
+/// The checker's copy of a store's kvdb. It holds each region's metadata records, and hashes of the key-value
+/// data.
 #[derive(Clone, Debug, Default)]
 pub struct Mirror {
     /// The metadata that kvdb holds for each region, by region id: the apply state, the region state, and the
@@ -187,7 +190,7 @@ impl Mirror {
     }
 }
 
-/// Returns the changes that a batch makes to each region's states.
+/// Returns the changes that a write batch makes to each region's metadata records in kvdb, by region id.
 ///
 /// # Errors
 /// A description of the record that could not be decoded.

@@ -125,7 +125,8 @@ fn terms_and_commit_indexes_do_not_go_back() {
     fixture.broken("R7", 1);
 }
 
-/// Returns a fixture whose log is applied up to index 9 and compacted up to index 8.
+/// Returns a fixture in which store 1 has applied its log up to index 9, and has recorded in kvdb that it is
+/// compacted up to index 8. That record is durable only if `sync` is set.
 fn truncated(sync: bool) -> Fixture {
     let mut fixture = four();
     fixture.apply(1, 6, 9);

@@ -23,7 +23,7 @@ use super::super::Checker;
 use super::super::observe::{CommandId, Db, stamp};
 
 pub const REGION: u64 = 1;
-/// The log index, and also the term, after which the test region's log starts.
+/// The test region's initial log index and initial term. Its first log entry has the next index.
 pub const INIT: u64 = 5;
 
 pub struct Fixture {
@@ -113,7 +113,8 @@ impl Fixture {
         self.write(store, Db::Raft, batch);
     }
 
-    /// Applies the entries `from..=to` from raftdb in one batch, which `spoil` may corrupt.
+    /// Makes `store` apply its log entries `from..=to` in one kvdb write batch. The closure `spoil` may
+    /// corrupt the batch before it is written.
     pub fn apply_spoilt(&mut self, store: u64, from: u64, to: u64, spoil: impl FnOnce(&mut WriteBatch)) {
         let mut batch = WriteBatch::new();
         for index in from..=to {

@@ -1,4 +1,9 @@
-//! Tests of the rules on messages: R1, R4, R9, R10, R11, R14, S22.
+//! Tests of the checker's rules on the messages that stores send. Failure reports cite each rule by the id
+//! shown here.
+//!
+//! - R1, R4, R14: one leader per term, leader completeness, and one vote per term.
+//! - R9, R10, R11: a message is sent only after the state that it depends on is durable.
+//! - S22: a store has no side effects after a failed write or sync.
 
 use ::kv::engine::WriteBatch;
 use proto::eraftpb::{Message, MessageType::*};

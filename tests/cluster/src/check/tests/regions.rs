@@ -70,7 +70,8 @@ fn about_to_split() -> Fixture {
     fixture
 }
 
-/// Makes `store` apply the split with these `halves`. `spoil` may corrupt the batch.
+/// Makes `store` apply a split that results in the two regions `halves`. The closure `spoil` may corrupt the
+/// kvdb write batch before it is written.
 fn apply_split(fixture: &mut Fixture, store: u64, halves: &[Region; 2], spoil: impl FnOnce(&mut WriteBatch)) {
     let mut batch = WriteBatch::new();
     halves.iter().for_each(|region| put_region(&mut batch, PeerState::Normal, region));

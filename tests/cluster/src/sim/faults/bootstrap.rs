@@ -1,5 +1,6 @@
-//! Power losses during the bootstrap of stores, before each disk operation and with every choice of surviving
-//! unsynced writes. The store then repeats the bootstrap, and the cluster must start normally.
+//! Injects a power loss into the bootstrap of stores. It tries one before each disk operation, combined with
+//! each possible number of unsynced writes that survive. The store then repeats the bootstrap, and the
+//! cluster must start normally.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -39,7 +40,8 @@ pub fn cuts() -> Vec<Cut> {
     cuts
 }
 
-/// Runs `plan` on stores whose bootstrap was interrupted by `cut` and then repeated.
+/// Runs the simulation that `plan` describes, on stores whose bootstrap was interrupted by the power loss
+/// `cut` and then repeated.
 ///
 /// # Errors
 /// A description of the rule violation or panic.
@@ -62,7 +64,7 @@ impl World<'_> {
     }
 }
 
-/// Returns the disks of a store whose bootstrap was interrupted by `cut` and then repeated.
+/// Returns the disks of a store whose bootstrap was interrupted by the power loss `cut` and then repeated.
 pub fn disks_after(cut: Cut, store: u64, region: &Region) -> Disks {
     let (mut disks, _) = stopped_bootstrap(store, region, cut.calls);
     disks.raft.lose_power(cut.keep[0]);

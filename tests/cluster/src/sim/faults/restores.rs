@@ -85,8 +85,8 @@ impl World<'_> {
         }
     }
 
-    /// Opens the restore guard of store `i`, which exchanges start-up reports with the scheduler to detect
-    /// lost data. Returns whether the store may start its raftstore now.
+    /// Runs the start-up check for lost data on store `i`, in which the store reports its progress to the
+    /// scheduler. Returns whether the store may start its raftstore now.
     pub fn admit(&mut self, i: usize) -> bool {
         let (Some(restores), Some(scheduler)) = (&mut self.restores, &mut self.scheduler) else {
             return true;

@@ -76,7 +76,8 @@ pub fn transfer(plan: &mut Plan, rng: &mut Rng, at_us: u64) {
     plan.operations.push(Timed { at_us, what: Operation::Transfer { to } });
 }
 
-/// Draws a fault that slows one store's disk or apply poller for a long time.
+/// Returns a random fault that slows down one store's disk, or its applying of log entries, for 0.2 to 1.5
+/// seconds.
 fn draw_slow_span(knobs: &Knobs, rng: &mut Rng) -> Timed<Fault> {
     let node = rng.range(1, knobs.nodes);
     let for_ms = rng.range(200, 1_500);

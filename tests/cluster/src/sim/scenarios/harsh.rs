@@ -51,8 +51,9 @@ fn draw_byte_limits(plan: &mut Plan, rng: &mut Rng) {
     }
 }
 
-/// Adds a fault that permanently destroys store `node`, one of the first three, at `at_us`. The last store
-/// then starts as an empty replacement with its own id, and the scheduler recreates the lost replicas.
+/// Adds a fault to `plan` that permanently destroys store `node` at `at_us`. `node` must be one of the first
+/// three stores. The store with the highest id then starts empty, and the scheduler recreates the lost
+/// replicas.
 fn replace_store(plan: &mut Plan, node: u64, at_us: u64) {
     prepare_replacement(plan, at_us);
     plan.faults.push(Timed { at_us, what: Fault::Store(StoreFault::Lost { node }) });

@@ -70,8 +70,8 @@ fn election_us(plan: &Plan) -> u64 {
     u64::from(plan.knobs.election_ticks) * 10_000
 }
 
-/// Cuts the link between the leader and one follower, and then isolates the leader. Returns the duration in
-/// microseconds.
+/// Schedules faults from `at_us` on: they cut the link between the leader and one follower, so that the
+/// follower campaigns, and then isolate the leader. Returns their total duration in microseconds.
 fn rival(plan: &mut Plan, rng: &mut Rng, at_us: u64) -> u64 {
     let election_us = election_us(plan);
     let alone_us = rng.range(election_us, 3 * election_us);
@@ -135,8 +135,8 @@ fn add(plan: &mut Plan, at_us: u64, what: Fault) {
     plan.faults.push(Timed { at_us, what });
 }
 
-/// Draws requests in which half of the clients mostly read and the others mostly write, often at a random
-/// store.
+/// Generates random client requests for the test of lease reads. Half of the clients mostly read, and the
+/// others mostly write. Many requests are sent to a random store, which need not be the leader.
 fn requests(plan: &Plan, rng: &mut Rng) -> Vec<Timed<Operation>> {
     let knobs = &plan.knobs;
     let mut operations = Vec::new();

@@ -72,8 +72,8 @@ pub fn away_under_writes(plan: &mut Plan) {
     demand(plan, by_ms, caught_up);
 }
 
-/// The maximum number of snapshots that a store may be sent while catching up. One may be lost to the
-/// partition, and one may become outdated.
+/// The maximum number of snapshots that may be sent to a store that catches up after a network partition. It
+/// allows for one that is lost in the partition and one that becomes outdated, before the one that succeeds.
 const SNAPSHOTS_MAX: u64 = 3;
 
 /// The disk space that stores keep free, in bytes.
@@ -143,8 +143,8 @@ fn at(at_ms: u64, what: Fault) -> Timed<Fault> {
     Timed { at_us: at_ms * 1_000, what }
 }
 
-/// Returns one request per client every `gap_ms` milliseconds, cycling through the keys. `writes` selects
-/// which requests are puts.
+/// Returns one request per client every `gap_ms` milliseconds, cycling through the keys. Request number `n`
+/// of a client is a put if `writes(n + client)` is true, and a get otherwise.
 fn steady(
     plan: &Plan,
     (from_ms, until_ms): (u64, u64),

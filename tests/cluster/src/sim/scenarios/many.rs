@@ -37,10 +37,10 @@ pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     plan.operations.sort_by_key(|operation| operation.at_us);
 }
 
-/// The number of crash points that [`sweep`] tries on each store. Each is a power loss after a different
-/// number of disk operations.
+/// The number of crash points per store in the scenario that tries a power loss at each disk operation
+/// ([`sweep`]). Crash point `n` is a power loss after `n` disk operations.
 const BOUNDARIES: u64 = 1_200;
-/// The number of stores in the scenario that [`sweep`] runs with a power loss at each disk operation.
+/// The number of stores in the scenario that tries a power loss at each disk operation ([`sweep`]).
 const STORES: u64 = 4;
 /// The number of seeds needed to try a power loss at each disk operation of each store, one per seed.
 pub const SWEEP: u64 = STORES * BOUNDARIES;

@@ -10,7 +10,8 @@ use super::profile::{Kinds, StoreTest, Story};
 /// Log size limits, in bytes, that are small enough for a run to reach.
 const LOG_BYTES: [u64; 3] = [1_000, 3_000, 20_000];
 
-/// Adds a random choice of read index, several pollers and log compaction by size to `plan`.
+/// Randomly enables some of these features in the run that `plan` describes: ReadIndex reads, several poller
+/// threads per store, and log compaction by size.
 pub fn draw(test: &StoreTest, seed: u64, plan: &mut Plan) {
     // The script of a sweep is the same for all its seeds.
     if matches!(test.profile.story, Story::PowerSweep | Story::NamedPlaces | Story::RegionSweep) {

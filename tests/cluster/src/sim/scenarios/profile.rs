@@ -14,7 +14,7 @@ pub struct StoreTest {
 }
 
 impl StoreTest {
-    /// Returns a test with this full name and profile.
+    /// Returns the simulated test called `name`, whose runs may contain the faults and features in `profile`.
     pub const fn new(name: &'static str, profile: Profile) -> StoreTest {
         StoreTest { name, profile }
     }
@@ -82,7 +82,8 @@ pub enum Story {
     DeposedLeader,
     /// A follower that was partitioned while the log was compacted catches up from a snapshot.
     OneSnapshot,
-    /// A short script in which the seed selects the store and the disk operation at which power fails.
+    /// A short fixed scenario with one power loss. The seed selects the store, and the disk operation at
+    /// which its power fails.
     PowerSweep,
     /// A short fixed scenario in which the seed selects the store and the fail point (a named place in the
     /// store's code) at which power fails.
@@ -163,37 +164,38 @@ impl Profile {
     pub const REGIONS: Profile =
         Profile { stores: &[3, 4, 5, 5], extensions: true, regions: Regions::All, ..Profile::SNAPSHOT_CHAOS };
 
-    /// Returns a profile with three stores for a scenario that the course does not cover.
+    /// Returns the settings of a test that runs `story`, a scenario that the course does not cover, on three
+    /// stores.
     pub const fn beyond(story: Story) -> Profile {
         Profile { stores: &[3], snapshots: true, extensions: true, ..Profile::CALM }.story(story)
     }
 
-    /// Returns this profile with the client count drawn from `clients`.
+    /// Returns these test settings, changed so that each run picks its number of clients from `clients`.
     pub const fn clients(self, clients: &'static [u64]) -> Profile {
         Profile { clients, ..self }
     }
 
-    /// Returns this profile with the store count drawn from `stores`.
+    /// Returns these test settings, changed so that each run picks its number of stores from `stores`.
     pub const fn stores(self, stores: &'static [u64]) -> Profile {
         Profile { stores, ..self }
     }
 
-    /// Returns this profile with another scenario.
+    /// Returns these test settings, changed so that runs follow the scenario `story`.
     pub const fn story(self, story: Story) -> Profile {
         Profile { story, ..self }
     }
 
-    /// Returns this profile with a network that loses, duplicates and reorders messages.
+    /// Returns these test settings, changed so that the network loses, duplicates and reorders messages.
     pub const fn unreliable(self) -> Profile {
         Profile { unreliable: true, ..self }
     }
 
-    /// Returns this profile with the given region changes.
+    /// Returns these test settings, changed so that regions split or change members as `regions` says.
     pub const fn regions(self, regions: Regions) -> Profile {
         Profile { regions, ..self }
     }
 
-    /// Returns this profile with transaction clients.
+    /// Returns these test settings, changed so that some clients run transactions.
     pub const fn transactions(self) -> Profile {
         Profile { transactions: true, ..self }
     }
@@ -210,8 +212,8 @@ impl Profile {
         Profile { one_phase: true, ..self.transactions() }
     }
 
-    /// Returns this profile with tight byte limits, scheduler restarts and, if the scheduler moves regions
-    /// between stores, a permanently lost store.
+    /// Returns these test settings, changed so that byte limits are tight and the scheduler restarts. If the
+    /// scheduler moves regions between stores, a store may also be lost permanently.
     pub const fn harsh(self) -> Profile {
         Profile { harsh: true, ..self }
     }
@@ -222,7 +224,7 @@ impl Profile {
         Profile { server_defaults: true, ..self }
     }
 
-    /// Returns this profile with log compaction and snapshots.
+    /// Returns these test settings, changed so that logs are compacted and lagging stores need snapshots.
     pub const fn snapshots(self) -> Profile {
         Profile { snapshots: true, ..self }
     }
@@ -273,7 +275,8 @@ pub static FULL_DISK: StoreTest = StoreTest::new("soak::full_disk", Profile::bey
 /// The soak test in which clients flood the cluster with writes.
 pub static FLOOD: StoreTest = StoreTest::new("soak::flood", Profile::beyond(Story::Flood));
 
-/// Prints the simulation speed of the profiles with random faults, over `seeds` seeds.
+/// Prints how many simulated seconds the simulator runs per CPU second, for six representative tests. Each
+/// test runs with `seeds` seeds, on three and on five stores.
 pub fn bench(seeds: u64) {
     let sized = PROFILES[..4].iter().chain([&REGIONS, &TRANSACTIONS]).map(|test| {
         [&[3u64] as &[u64], &[5]].map(|stores| {

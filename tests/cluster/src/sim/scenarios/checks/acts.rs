@@ -32,15 +32,18 @@ const WAKE_US: u64 = 50 * WATCH_US;
 /// The current stage of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// Phase 1: faults are injected.
+    /// The first stage of a run, in which faults are injected.
     Chaos,
-    /// Phase 2: the faults have ended, and the cluster must converge.
+    /// The faults have ended, or the crashed leader has restarted, and the run waits for the cluster to
+    /// converge.
     Settle,
-    /// Clients read every key, and each client writes once.
+    /// The cluster has converged and must serve requests: clients read every key, and each client writes
+    /// once.
     Serve,
-    /// Phase 3: the leader crashes and restarts.
+    /// The run's final fault: the leader loses power and restarts. `leader` is the index of its store, and
+    /// `life` is how often that store had been started before this crash.
     Fall { leader: usize, life: u64 },
-    /// The run waits for logs to be compacted.
+    /// The last stage before a run ends, in which it waits for the stores to compact their logs.
     Tidy,
     /// The run has ended.
     Over,
@@ -53,9 +56,9 @@ pub struct Acts {
     fell: bool,
     /// The earliest virtual time at which the cluster may count as having converged after the faults.
     settles_at: u64,
-    /// The virtual time, in microseconds, at which the clients last began to check the recovered cluster by
-    /// reading every key and writing once each. `u64::MAX` before the first such check, and from the final
-    /// leader crash until the next one.
+    /// The virtual time, in microseconds, at which the clients last began to test the recovered cluster by
+    /// reading every key and writing once each. It is `u64::MAX` until they first begin, and the final leader
+    /// crash resets it to that value.
     pub serves_since: u64,
     progress_timeout: ProgressTimeout<Progress>,
     /// The reason why the cluster had not converged at the last check, and the number of times that the
@@ -277,7 +280,8 @@ impl World<'_> {
 
     /// Drives the stage of a run in which the leader loses power while it handles the clients' final writes.
     /// If the leader is still up once the clients are idle, or after 100 ms, this function crashes it. The
-    /// stage ends when that store has restarted.
+    /// stage ends when that store has restarted. `leader` is the store's index, and `life` is how often it
+    /// had been started when the stage began.
     fn fall(&mut self, leader: usize, life: u64) {
         if self.stores[leader].life == life && self.stores[leader].is_up() {
             if self.now > self.acts.progress_timeout.since + 100_000 || self.are_clients_idle() {
@@ -313,10 +317,10 @@ impl World<'_> {
                     .all(|peer| self.may_rest(&peer) || peer.raft.last.index <= truncated(&peer) + most))
     }
 
-    /// Returns whether this peer's log may stay uncompacted at the end of a run. This is allowed for
-    /// followers in runs with a scheduler, which are the runs in which regions change. Only a leader proposes
-    /// compactions, based on its own log. A leader that was initialized from a snapshot may have too short a
-    /// log to propose one, although its followers' logs are long.
+    /// Returns whether this peer's log may stay uncompacted at the end of a run. That is allowed for
+    /// followers in runs in which regions split or change members. There, a leader may have started from a
+    /// snapshot, so that its own log is too short for it to propose a compaction, although its followers'
+    /// logs are long.
     fn may_rest(&self, peer: &PeerStatus) -> bool {
         self.scheduler.is_some() && peer.raft.role != Role::Leader
     }

@@ -26,7 +26,8 @@ const SPARE_ENTRIES: u64 = 8;
 pub enum NotConverged {
     /// This region has no leader.
     NoLeader(u64),
-    /// This peer does not follow the leader, which is on the given store.
+    /// A peer (first field) does not follow its region's leader. The second field is the id of the leader's
+    /// store.
     Strays(Box<PeerStatus>, u64),
     /// This peer lags behind its leader, or has different region metadata.
     Lags(Box<PeerStatus>),
